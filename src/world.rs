@@ -5,6 +5,7 @@ mod allocation;
 mod blocking;
 mod clock;
 mod files;
+mod interface;
 mod medium;
 mod neighbours;
 mod net;

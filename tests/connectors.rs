@@ -64,7 +64,7 @@ impl PythonTest {
     fn run(&self) -> Result<(), Failed> {
         // These tests need to be root of their own network and mounts.
         let wrapper: &[&str] = match self.file.as_str() {
-            "namespaces" => &["unshare", "--user", "--map-root-user", "--net", "--mount"],
+            "namespaces" | "address" => &["unshare", "--user", "--map-root-user", "--net", "--mount"],
             _ => &["env"],
         };
         let output = Command::new(wrapper[0])

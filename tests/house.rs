@@ -31,7 +31,7 @@ const ARROWS: [(&str, &str); 21] = [
     ("actors", "env payload query client api store proto"),
     // Sinks read the journal of the data plane, whose supervisor restarts them.
     ("connectors", "env payload query client api store gateway lake actors"),
-    ("cluster", "env store query api actors proto"),
+    ("cluster", "env store query client api actors proto"),
     ("firmware", "env store query api actors proto cluster"),
     ("sql", "query lake actors"),
     ("cloud", "env store query api actors proto cluster lake sql"),

@@ -194,6 +194,29 @@ fn a_stranger_gets_nowhere() {
 }
 
 #[test]
+fn a_pod_creates_or_joins_a_site_once_and_otherwise_says_how() {
+    let folder = folder();
+    let prepare = |name: &str, option: &str| {
+        let mut command = Command::new(MILLPOND);
+        command.args(["node", "prepare", "--name", name, option, "--data"]).arg(folder.path().join(name));
+        let output = command.output().expect("it runs");
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    assert_eq!(prepare("only", "--create=forge"), (true, "Created site forge. Its first node is only.\n".to_owned()));
+    assert_eq!(prepare("only", "--create=other"), (true, "only belongs to site forge.\n".to_owned()));
+
+    let (has_joined, words) = prepare("south", "--invitation=");
+    assert!(!has_joined && words.contains("millpond node remove south"), "{words}");
+    let (north, node) = Place::found("mill", "north", &write(folder.path(), "edge.toml", ""), &[]);
+    let invitation = format!("--invitation={}", north.invite());
+    assert_eq!(prepare("south", &invitation), (true, "south joined site mill.\n".to_owned()));
+    assert_eq!(prepare("south", &invitation), (true, "south belongs to site mill.\n".to_owned()));
+    let (has_joined, words) = prepare("west", &invitation);
+    assert!(!has_joined && words.contains("For a new invitation"), "{words}");
+    node.terminate();
+}
+
+#[test]
 fn a_node_that_has_left_and_founded_again_agrees_with_the_others() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", CONFIG);

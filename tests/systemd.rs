@@ -38,6 +38,16 @@ fn a_node_under_systemd_can_look_for_others_by_mdns() {
 }
 
 #[test]
+fn a_node_under_systemd_can_hold_the_address_of_its_site() {
+    let unit = unit();
+    let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key));
+    assert_eq!(value("AmbientCapabilities="), Some("CAP_NET_ADMIN CAP_NET_RAW"));
+    assert_eq!(value("CapabilityBoundingSet="), value("AmbientCapabilities="));
+    assert_eq!(value("PrivateUsers="), None);
+    assert!(value("RestrictAddressFamilies=").is_some_and(|families| families.contains("AF_PACKET")));
+}
+
+#[test]
 #[ignore = "needs systemd-analyze"]
 fn systemd_understands_every_line_of_the_unit() {
     let folder = tempfile::tempdir().expect("a folder");

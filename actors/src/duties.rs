@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use millpond_core::duty::{Duty, Holding};
+use millpond_core::duty::{Duty, Holding, Offers};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -20,6 +20,7 @@ struct State {
     /// With the number of their offers: a part that is replaced may end after its successor has begun.
     offered: BTreeMap<Duty, usize>,
     passed: Vec<Duty>,
+    unable: BTreeSet<Duty>,
     /// `None` on a node without peers, which does everything itself.
     held: Option<BTreeMap<Duty, Holding>>,
 }
@@ -44,10 +45,11 @@ impl DutyBoard {
         Offer { board: self.clone(), duty }
     }
 
-    /// The offered duties, and those that were passed on since the last call.
-    pub fn take_offers(&self) -> (BTreeSet<Duty>, Vec<Duty>) {
+    /// Each duty that was passed on is returned once.
+    pub fn take_offers(&self) -> Offers {
         let mut state = self.state.lock();
-        (state.offered.keys().cloned().collect(), std::mem::take(&mut state.passed))
+        let passed = std::mem::take(&mut state.passed);
+        Offers { offered: state.offered.keys().cloned().collect(), passed, unable: state.unable.clone() }
     }
 
     /// Sets the duties of this node.
@@ -91,19 +93,35 @@ impl Offer {
         }
     }
 
-    /// Asks another node to try the duty. Returns whether there is one that has not tried it yet.
-    pub fn pass(&self) -> bool {
-        let can_pass = self.holding().is_some_and(|holding| holding.can_pass);
-        self.board.state.lock().passed.extend(can_pass.then(|| self.duty.clone()));
-        can_pass
+    /// Whether another node would take the duty: one that has not failed at it recently, and does not know that it would.
+    pub fn can_pass(&self) -> bool {
+        self.holding().is_some_and(|holding| holding.can_pass)
+    }
+
+    /// Asks that node to try the duty, if there is one.
+    pub fn pass(&self) {
+        if self.can_pass() {
+            self.board.state.lock().passed.push(self.duty.clone());
+        }
+    }
+
+    /// A node that is not able leaves the duty to one that is.
+    pub fn set_able(&self, is_able: bool) {
+        let unable = &mut self.board.state.lock().unable;
+        if is_able {
+            unable.remove(&self.duty);
+        } else if !unable.contains(&self.duty) {
+            unable.insert(self.duty.clone());
+        }
     }
 }
 
 impl Drop for Offer {
     fn drop(&mut self) {
-        let offered = &mut self.board.state.lock().offered;
+        let State { offered, unable, .. } = &mut *self.board.state.lock();
         if offered.get_mut(&self.duty).is_some_and(|offers| std::mem::replace(offers, *offers - 1) == 1) {
             offered.remove(&self.duty);
+            unable.remove(&self.duty);
         }
     }
 }

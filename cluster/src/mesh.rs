@@ -42,6 +42,7 @@ mod journal_writer;
 mod links;
 mod members;
 mod metrics;
+mod names;
 mod other_sites;
 mod outdated;
 mod outlook;
@@ -254,6 +255,9 @@ impl MeshHandle {
     /// Begins to handle the requests of other sites, and those of peers about them. A cloud node gives its `intake`.
     /// Returns the API for the rest of the node.
     pub fn open_to_sites(&mut self, intake: Option<Arc<dyn sites::Intake>>) -> Arc<MeshApi> {
+        if intake.is_some() {
+            self.transport.accept_tunnels();
+        }
         let api = MeshApi { intake, ..MeshApi::clone(&self.api) };
         api.serve(other_sites::handlers().with(api.clone()));
         let mut events = std::mem::replace(&mut self.of_other_sites, mpsc::unbounded_channel().1);

@@ -1,6 +1,6 @@
 //! The section `[site]` of the configuration.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use millpond_actors::{
     retention_of,
@@ -17,12 +17,17 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields, default)]
 pub struct SiteSettings {
     /// UDP address for the other nodes of the site. Connections need a certificate of this site or of a trusted one, or
-    /// an invitation. Default: `0.0.0.0:7800`.
+    /// an invitation. A cloud node also listens on this TCP port, for sites without UDP. Default: `0.0.0.0:7800`.
     #[schemars(extend("format" = "address"))]
     pub listen: SocketAddr,
-    /// Address at which other nodes reach this one, as `IP:port`, if it is not the one in `listen`. Default: unset.
+    /// Address at which other nodes and sites reach this one, as `host:port`, if it is not the one in `listen`.
+    /// Invitations and tickets have it. A host name is resolved again when the node is out of reach. Default: unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
+    /// A free IPv4 address in the network of the nodes, for devices and screens. One ready node holds it, and another one
+    /// takes it over when that fails. Set it for the whole site with `millpond config set`. Default: unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<Ipv4Addr>,
     /// Nodes from which this one gets the addresses of its peers, as `host:port`. `mdns` stands for all nodes that
     /// announce themselves on the local network, and announces this one too. The node also remembers every peer it has
     /// connected to. A node that starts with seeds on an empty disk accepts nothing until it has joined a site. Default:
@@ -71,6 +76,11 @@ impl SiteSettings {
     /// The seed that stands for all nodes on the local network.
     pub const MDNS: &str = "mdns";
 
+    /// `advertise`, if it has a host name.
+    pub fn advertised_name(&self) -> Option<&str> {
+        self.advertise.as_deref().filter(|address| address.parse::<SocketAddr>().is_err())
+    }
+
     /// Limits for a replica of a journal of another site: the same as for this node's own, except for events.
     pub fn retention_of_other_sites(&self, own: &RetentionSettings) -> Retention {
         let mut retention = retention_of(own);
@@ -84,6 +94,7 @@ impl Default for SiteSettings {
         SiteSettings {
             listen: ([0, 0, 0, 0], 7800).into(),
             advertise: None,
+            address: None,
             seeds: Vec::new(),
             authorities: Vec::new(),
             replicas: 1,

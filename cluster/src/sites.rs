@@ -20,6 +20,7 @@
 pub(crate) mod answer;
 mod audit;
 mod cloud_links;
+mod cloud_nodes;
 mod firmware_links;
 mod metrics;
 mod open_files;
@@ -126,6 +127,7 @@ pub(crate) struct Inner {
     has_new_uplinks: Notify,
     firmware: firmware_links::Requests,
     audit: audit::State,
+    own_nodes: Mutex<cloud_nodes::Cached>,
     /// The remaining bandwidth for each cloud.
     pub lines: Mutex<BTreeMap<String, bandwidth::Bandwidth>>,
     pub state: Mutex<State>,
@@ -208,6 +210,7 @@ impl Sites {
             own: Own { journal_id, node: node.clone() },
             firmware: firmware_links::Requests::default(),
             audit: audit::State::new(trail),
+            own_nodes: Mutex::default(),
             lines: Mutex::default(),
             new_uplinks: Mutex::default(),
             has_new_uplinks: Notify::new(),
@@ -230,6 +233,7 @@ impl Sites {
         let uplink = |(cloud, upward): (&String, &Upward)| Uplink {
             cloud: cloud.clone(),
             connected: upward.connected.clone(),
+            is_over_tcp: upward.connected.is_some() && upward.link.upgrade().is_some_and(|link| link.is_over_tcp),
             why: upward.why.clone(),
             left: Left { results: upward.progress.left()[0], raw: upward.progress.left()[1] },
             eta_s: upward.progress.eta(),
@@ -305,6 +309,11 @@ impl Sites {
         replies: Replies,
     ) {
         let question = wire::decode::<sites::Question>(frame);
+        if let (Some(_), Ok(sites::Question::Ledger { nodes: Some(known), .. })) = (intake, &question)
+            && let Some(nodes) = self.nodes_other_than(*known)
+        {
+            return self.respond_with_nodes(nodes, replies);
+        }
         use sites::Question::{Deliver, Instructions, Ledger, Obey, Stamps};
         match (intake, question) {
             (

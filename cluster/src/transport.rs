@@ -1,5 +1,6 @@
 //! Connections between nodes: one UDP port per node, one QUIC connection per pair of nodes, mutual TLS 1.3. A node can also
-//! use redundant networks ([`paths`]), and marked connections for alerts ([`express`]).
+//! use redundant networks ([`paths`]), and marked connections for alerts ([`express`]). A site without UDP reaches its cloud
+//! through a [`tunnel`].
 //!
 //! A connection carries data in three ways. *Datagrams* carry membership. *Pushes* use one long-lived unidirectional
 //! stream per class, with priorities and bounded queues. The sender does not wait, and records that do not fit into a
@@ -13,6 +14,7 @@
 //! 3. Memory per peer is limited, by the queues per class for sending and by the credit per class for receiving.
 //! 4. A protocol violation closes that connection and affects nothing else.
 
+mod address;
 mod config;
 mod dial;
 mod dormant;
@@ -26,6 +28,7 @@ mod paths;
 mod receive;
 mod request;
 mod site_link;
+mod tunnel;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,25 +51,28 @@ use millpond_env::{Env, Marks};
 pub use millpond_proto::wire::Dialect;
 use millpond_proto::{identity::Subject, wire};
 use parking_lot::Mutex;
-use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, VarInt};
+use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, ServerConfig, VarInt};
 use rand::RngExt;
 use rustls::{crypto::CryptoProvider, pki_types::CertificateDer, time_provider::TimeProvider};
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
-use self::{
-    config::Configs,
-    dormant::Dormant,
-    handshake::{Mark, Welcomed},
-    lanes::Lanes,
-};
 pub use self::{
+    address::resolve,
     frame::LinkError,
-    join::{JoinError, join},
+    join::{JoinError, join, join_by_any_way},
     link::{Link, LinkId},
     paths::Network,
     receive::Credit,
     request::{Replies, ReplyFrames},
     site_link::{OtherSite, SiteLink},
+    tunnel::datagrams_in,
+};
+use self::{
+    config::Configs,
+    dormant::Dormant,
+    handshake::{Mark, Welcomed},
+    lanes::Lanes,
 };
 use crate::{
     identity::NodeIdentity,
@@ -182,6 +188,9 @@ pub(crate) struct Shared {
     dials: AtomicU64,
     links: AtomicU64,
     identities: AtomicU64,
+    tunnels: AtomicU64,
+    /// Cancelled when the transport closes.
+    closing: CancellationToken,
     /// Held while the identity or the trusted sites change: both changes rebuild the same settings.
     changing: Mutex<()>,
     state: Mutex<State>,
@@ -192,6 +201,7 @@ struct State {
     identity: Arc<NodeIdentity>,
     others: Vec<site_link::Other>,
     client: ClientConfig,
+    server: ServerConfig,
     peers: Arc<Peers>,
     revoked: BTreeSet<Origin>,
     admitted: Option<BTreeMap<Origin, [u8; 32]>>,
@@ -230,7 +240,7 @@ impl Transport {
         let failed = |error| OpenError::Listen(error, listen);
         let mut sockets = vec![Arc::new(Dormant::new(listen, network.clone(), Marks::default()))];
         let endpoint =
-            quic::endpoint(env, "link", sockets[0].clone(), Some((server, &identity.tls()))).map_err(failed)?;
+            quic::endpoint(env, "link", sockets[0].clone(), Some((server.clone(), &identity.tls()))).map_err(failed)?;
         let mut express = None;
         if network.alert_marks != Marks::default() {
             sockets.push(Arc::new(Dormant::new(SocketAddr::new(listen.ip(), 0), network.clone(), network.alert_marks)));
@@ -240,6 +250,7 @@ impl Transport {
         let state = State {
             origin: identity.origin,
             client,
+            server,
             peers,
             others: Vec::new(),
             revoked: identity.revoked.clone(),
@@ -262,6 +273,8 @@ impl Transport {
             dials: AtomicU64::new(0),
             links: AtomicU64::new(0),
             identities: AtomicU64::new(1),
+            tunnels: AtomicU64::new(0),
+            closing: CancellationToken::new(),
             changing: Mutex::default(),
             state: Mutex::new(state),
         });
@@ -340,8 +353,31 @@ impl Transport {
         site_link::call(&self.shared, site, addrs).await
     }
 
+    /// The same through a tunnel, to one `host:port`.
+    ///
+    /// # Errors
+    /// A description.
+    pub async fn call_over_tcp(&self, site: &str, address: &str) -> Result<SiteLink, String> {
+        site_link::call_over_tcp(&self.shared, site, address).await
+    }
+
+    /// Also listens on the TCP port with the number of the UDP port, for the tunnels of other sites.
+    pub fn accept_tunnels(&self) {
+        let shared = self.shared.clone();
+        let address = self.local_addr();
+        self.shared.env.spawn(async move {
+            match shared.env.net.listen(address).await {
+                Ok(listener) => tunnel::accept(shared, listener).await,
+                Err(error) => {
+                    tracing::error!(%address, %error, "cannot listen on TCP; sites without UDP cannot deliver")
+                }
+            }
+        });
+    }
+
     /// Says goodbye to all peers and closes the port.
     pub async fn close(&self) {
+        self.shared.closing.cancel();
         self.shared.state.lock().closed = true;
         self.shared.endpoint.close(VarInt::from_u32(GOODBYE), b"goodbye");
         let _ = self.shared.env.timeout(LINGER, self.shared.endpoint.wait_idle()).await;
@@ -349,6 +385,7 @@ impl Transport {
 }
 
 async fn accept(shared: Arc<Shared>) {
+    let _closing = shared.closing.clone().drop_guard();
     loop {
         let incoming = tokio::select! {
             biased;
@@ -410,8 +447,9 @@ impl Shared {
         let authorities: Vec<CertificateDer<'static>> = others.iter().map(|other| other.authority.clone()).collect();
         let configs = config::configs(&self.env, &purpose, &self.provider, identity, &authorities)?;
         let new = site_link::others(self, &purpose, identity, others)?;
-        self.endpoint.set_server_config(Some(configs.server));
+        self.endpoint.set_server_config(Some(configs.server.clone()));
         let mut state = self.state.lock();
+        state.server = configs.server;
         let before = std::mem::take(&mut state.others);
         state.others = site_link::replaced(before, new);
         (state.client, state.peers, state.identity) = (configs.client, configs.peers, identity.clone());

@@ -43,6 +43,7 @@ use millpond_proto::{
         beat::Beat,
         feed::Feed,
         holdback::Holdback,
+        nodes::CloudNodes,
         offline_time::{Endurance, Stock},
         pace::Pace,
         reports::Reports,
@@ -100,16 +101,20 @@ impl Work for UplinkActor {
         let (mut uplink, mut failures) = (0, 0);
         loop {
             let (begun, session) = (env.now(), CancellationToken::new());
+            let addresses = choice::addresses(sites, trusted).await;
+            if uplink >= addresses.len() {
+                uplink = 0;
+            }
+            let Some(address) = addresses.get(uplink) else { return };
             let outcome = tokio::select! {
                 biased;
-                outcome = deliver_to(&env, self, uplink, &session) => outcome,
-                () = choice::earlier_is_up(sites, trusted, uplink) => Ok(()),
+                outcome = deliver_to(&env, self, address, &session) => outcome,
+                () = choice::earlier_is_up(sites, trusted, &addresses[..uplink]) => Ok(()),
             };
             session.cancel();
-            let next = if outcome.is_ok() { 0 } else { (uplink + 1) % trusted.uplink.len().max(1) };
+            let next = if outcome.is_ok() { 0 } else { uplink + 1 };
             self.show_disconnected();
             if let Err(why) = outcome {
-                let address = trusted.uplink.get(uplink).map(String::as_str).unwrap_or_default();
                 tracing::debug!(cloud = trusted.site, address, why, "the cloud cannot be reached; retrying");
                 sites.show_upward(&trusted.site, |upward| upward.why = why);
             }
@@ -182,15 +187,28 @@ async fn watch(sites: Arc<Inner>, trusted: Arc<Trusted>) {
     }
 }
 
-/// Delivers over one connection until it closes.
-async fn deliver_to(
+/// Connects, and delivers until the connection closes or there is a better way.
+async fn deliver_to(env: &Env, actor: &UplinkActor, address: &str, session: &CancellationToken) -> Result<(), String> {
+    let UplinkActor { sites, trusted, .. } = actor;
+    let link = Arc::new(choice::connect(sites, trusted, address).await?);
+    let is_over_tcp = link.is_over_tcp;
+    if is_over_tcp {
+        tracing::info!(cloud = trusted.site, address, "the cloud does not respond over UDP; delivering over TCP");
+    }
+    tokio::select! {
+        biased;
+        outcome = deliver_over(env, actor, address, link, session) => outcome,
+        () = choice::udp_works(sites, trusted, address), if is_over_tcp => Ok(()),
+    }
+}
+
+async fn deliver_over(
     env: &Env,
     UplinkActor { sites, services, trusted }: &UplinkActor,
-    uplink: usize,
+    address: &str,
+    link: Arc<SiteLink>,
     session: &CancellationToken,
 ) -> Result<(), String> {
-    let address = trusted.uplink.get(uplink).ok_or("the trust file has no uplink address")?;
-    let link = Arc::new(choice::connect(sites, trusted, address).await?);
     sites.show_upward(&trusted.site, |upward| upward.link = Arc::downgrade(&link));
     let meter = Arc::new(Meter::new(sites.clone(), trusted.clone(), link.clone()));
     let own = &sites.own;
@@ -211,10 +229,12 @@ async fn deliver_to(
     let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
     let least = bandwidth::unhurried(trusted, LOOK_EVERY);
     let beat = Arc::new(Mutex::new(Beat { since: sites.env.now(), pause_ms: 0 }));
+    let mut nodes = CloudNodes::default();
     loop {
         let (begun, heard) = (sites.env.now(), link.received());
-        let asked = ask(sites, &link).await;
-        let took = sites.env.now().since(begun);
+        let asked = ask_and_follow(sites, trusted, &link, &mut nodes).await;
+        // The first response may have waited for the start of the cloud, which says nothing about the link.
+        let took = if known.is_some() { sites.env.now().since(begun) } else { Span::ZERO };
         meter.count();
         // When the bandwidth is low, acknowledgements can arrive before the response. They also show that the cloud is
         // up.
@@ -227,7 +247,7 @@ async fn deliver_to(
         beat.lock().pause_ms = brought.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
         let least = least.max(Span(2 * beat.lock().pause().0));
         note_delivered(own, trusted, &brought);
-        sites.show_upward(&trusted.site, |upward| (upward.connected, upward.known) = (Some(address.clone()), true));
+        sites.show_upward(&trusted.site, |upward| (upward.connected, upward.known) = (Some(address.to_owned()), true));
         let on_offer = sites.on_offer().await.ok_or("the node is stopping")?;
         sites.show_journals(&trusted.site, &on_offer, &brought);
         feeding.retain(|_, feed| !feed.ended.is_cancelled());
@@ -337,8 +357,27 @@ async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought])
     Err("this node was restored from an earlier state of its disk".to_owned())
 }
 
-async fn ask(sites: &Inner, link: &SiteLink) -> Result<Vec<Brought>, String> {
-    let question = wire::encode(&Question::Ledger { version: VERSION });
+/// Requests the ledger, and saves the cloud's nodes if they differ from the `known` ones.
+async fn ask_and_follow(
+    sites: &Inner,
+    trusted: &Trusted,
+    link: &SiteLink,
+    known: &mut CloudNodes,
+) -> Result<Vec<Brought>, String> {
+    let mut answer = ask(sites, link, Some(known.digest())).await?;
+    if let Answer::Nodes(nodes) = answer {
+        match sites.env.timeout(TIMEOUT, choice::keep(sites, trusted, &nodes)).await {
+            Ok(Ok(())) => *known = nodes,
+            failed => tracing::debug!(cloud = trusted.site, ?failed, "the cloud's addresses are not saved yet"),
+        }
+        answer = ask(sites, link, None).await?;
+    }
+    if let Answer::Ledger(brought) = answer { Ok(brought) } else { Err("the cloud has sent no ledger".to_owned()) }
+}
+
+/// Returns the ledger, or the cloud's nodes if they differ from those with the digest `nodes`.
+async fn ask(sites: &Inner, link: &SiteLink, nodes: Option<u64>) -> Result<Answer, String> {
+    let question = wire::encode(&Question::Ledger { version: VERSION, nodes });
     let asked = sites.env.timeout(TIMEOUT, async {
         let mut answers = link.ask(question).await.map_err(|error| error.to_string())?;
         answers.next().await.map_err(|error| error.to_string())
@@ -346,7 +385,7 @@ async fn ask(sites: &Inner, link: &SiteLink) -> Result<Vec<Brought>, String> {
     let frame =
         asked.await.map_err(|_| "no response in time".to_owned())??.ok_or("the stream ended without a response")?;
     match wire::decode::<Answer>(&frame).map_err(|error| error.to_string())? {
-        Answer::Ledger(brought) => Ok(brought),
+        answer @ (Answer::Ledger(_) | Answer::Nodes(_)) => Ok(answer),
         Answer::Busy { .. } => Err("the cloud is busy".to_owned()),
         _ => Err("the node is not a cloud node, or does not accept records of this site".to_owned()),
     }

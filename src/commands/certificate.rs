@@ -163,7 +163,7 @@ impl Folder {
             IssueError::BadName(_) => UserError::new(error.to_string()).hint("for example plant-1.local or 10.0.0.5"),
             IssueError::BadAuthority => UserError::new(format!("{}: {error}", self.path.display()))
                 .hint("choose another folder with --folder to create a new authority"),
-            IssueError::Failed(_) => UserError::new(error.to_string()),
+            IssueError::OtherAuthority | IssueError::Failed(_) => UserError::new(error.to_string()),
         })?;
         self.write(name, &issued)
     }

@@ -55,7 +55,7 @@ enum What {
     },
     /// Change a setting of the site
     Set {
-        /// `ingest.time_zone` or `site.authorities`
+        /// `ingest.time_zone`, `site.address` or `site.authorities`
         key: String,
         /// TOML, or else text
         value: String,

@@ -13,7 +13,7 @@ use crate::{
 /// Show which node polls each source, and does other work for the site
 ///
 /// One of the CANDIDATES is the HOLDER of a duty. When it fails, another one takes over. KIND is `source` (polls it), `sink` (forwards the records
-/// of a node that is down), `firmware` (opens the waves of a rollout) or `fetch` (fetches the records of another site).
+/// of a node that is down), `firmware` (opens the waves of a rollout), `fetch` (fetches the records of another site) or `address` (holds the site's address).
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond duties

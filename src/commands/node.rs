@@ -1,10 +1,10 @@
 //! `millpond node`: the membership of a node in a site.
 
 pub mod invitation;
+mod prepare;
 
 use std::{
     io,
-    net::SocketAddr,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -67,6 +67,7 @@ enum What {
         #[command(flatten)]
         place: Place,
     },
+    Prepare(prepare::Args),
     /// Leave the site; the node keeps its journal and can join again
     Leave {
         #[command(flatten)]
@@ -127,6 +128,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             );
             eprintln!("Next: start the node. It finds its peers automatically.");
         }
+        What::Prepare(args) => prepare::run(args).await?,
         What::Remove { node, force, remote } => remove(&remote, &node, force).await?,
         What::Leave { place } => leave(&place.data)?,
         What::Revoke { origin, place } => revoke(&place.data, origin)?,
@@ -296,7 +298,7 @@ pub fn identity_told(error: IdentityError) -> anyhow::Error {
 }
 
 pub fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
-    let addresses: Vec<String> = token.addrs.iter().map(SocketAddr::to_string).collect();
+    let addresses = token.addresses().join(" or ");
     let refused = |hint: &str| {
         let told = UserError::new("the invitation was refused").code("MP0603");
         told.failure(Failure::Refused).hint(hint)
@@ -319,7 +321,11 @@ pub fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
         EnrolError::Reach(_) => UserError::new("cannot reach the inviting node")
             .code("MP0605")
             .failure(Failure::Unavailable)
-            .hint(format!("is it running, and is UDP to {} open from here?", addresses.join(" or "))),
+            .hint(if token.is_for_site {
+                format!("is it running, and is UDP or TCP to {addresses} open from here? HTTPS_PROXY names a proxy")
+            } else {
+                format!("is it running, and is UDP to {addresses} open from here?")
+            }),
     };
     told.because(error).into()
 }

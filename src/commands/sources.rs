@@ -12,7 +12,8 @@ use crate::{
 
 /// Show when each source last stored something, and which of its items fail
 ///
-/// STATE is `connecting`, `up`, `partial` (some items fail) or `down`. `millpond source` adds and changes sources.
+/// STATE is `connecting`, `up`, `partial` (some items fail) or `down`. The nodes in UNREACHABLE FROM could not take over: they get no
+/// connection to the equipment. `millpond source` adds and changes sources.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond sources
@@ -35,6 +36,9 @@ pub async fn run(Args { source, remote }: Args) -> anyhow::Result<ExitCode> {
         for down in all.iter().filter(|source| source["state"] == "down") {
             eprintln!("the source is down: {}", down["last_error"]);
         }
+        for unreachable in all.iter().flat_map(|source| table::items(&source["unreachable"])) {
+            eprintln!("{} could not take over: {}", table::show(&unreachable["node"]), unreachable["reason"]);
+        }
         let items = Vec::from_iter(all.iter().flat_map(|source| table::items(&source["failing"])).cloned());
         table::answer(
             remote.json,
@@ -45,6 +49,8 @@ pub async fn run(Args { source, remote }: Args) -> anyhow::Result<ExitCode> {
     }
     for source in all.iter_mut().filter(|_| !remote.json) {
         source["failing"] = table::items(&source["failing"]).len().into();
+        let nodes = Vec::from_iter(table::items(&source["unreachable"]).iter().map(|of| table::show(&of["node"])));
+        source["unreachable"] = (!nodes.is_empty()).then(|| nodes.join(", ")).into();
     }
     let columns = [
         Column("SOURCE", "name"),
@@ -53,6 +59,7 @@ pub async fn run(Args { source, remote }: Args) -> anyhow::Result<ExitCode> {
         Column("STATE", "state"),
         Column("LAST STORED", "last_stored_at@"),
         Column("FAILING", "failing"),
+        Column("UNREACHABLE FROM", "unreachable"),
         Column("LAST ERROR", "last_error"),
     ];
     table::answer(remote.json, &columns, &all)?;

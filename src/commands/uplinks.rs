@@ -37,6 +37,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("WHY", "why"),
     ];
     let is_table = table::answer(args.remote.json, &columns, items)?;
+    for uplink in items.iter().filter(|uplink| is_table && uplink["over_tcp"] == true) {
+        eprintln!("{} does not respond over UDP, so the node delivers over TCP", table::show(&uplink["cloud"]));
+    }
     if is_table && items.is_empty() {
         eprintln!(
             "this node delivers to no cloud; `millpond site trust CLOUD.crt --uplink HOST:PORT` starts a delivery within seconds"

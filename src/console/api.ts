@@ -6,6 +6,8 @@ import { t } from './texts';
 import { noteRefusal, noteWarnings } from './warnings';
 
 export const isReachable = signal(true);
+/** Counts how often the node has responded again after a silence. Requests from before that may never end. */
+export const recoveries = signal(0);
 /** A request was refused because the login is missing or has expired. */
 export const needsLogin = signal(false);
 

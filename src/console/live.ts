@@ -1,5 +1,6 @@
 // Events as the node stores them, handed on together: in an animation frame, at most ten times a second.
-import { needsLogin, path, request } from './api';
+import { computed } from '@preact/signals';
+import { needsLogin, path, recoveries, request } from './api';
 import type { Quality, Scalar } from './types';
 
 export interface LiveEvent {
@@ -78,8 +79,8 @@ export function follow(device: string, onEvents: (events: LiveEvent[]) => void, 
     disconnect();
     if (!document.hidden) void connect();
   };
-  const stopWaiting = needsLogin.subscribe((isLoggedOut) => {
-    if (!isLoggedOut) onVisible();
+  const stopWaiting = computed(() => (needsLogin.value ? undefined : recoveries.value)).subscribe((count) => {
+    if (count !== undefined) onVisible();
   });
   document.addEventListener('visibilitychange', onVisible);
   return () => {

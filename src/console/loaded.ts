@@ -1,6 +1,6 @@
 // Data that a component shows: loaded when the component appears, and again at an interval while the page is visible.
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { ApiError, get, needsLogin } from './api';
+import { ApiError, get, needsLogin, recoveries } from './api';
 
 /** A connection over a cut cable never ends by itself. */
 const ANSWER_MS_MAX = 60_000;
@@ -69,10 +69,16 @@ export function polled<T>(
     if (!document.hidden && everyMs > 0) void now();
   };
   document.addEventListener('visibilitychange', onVisible);
-  void now();
+  // A subscription also runs at once.
+  let hasRun = false;
+  const unsubscribe = recoveries.subscribe(() => {
+    if (!hasRun || everyMs > 0) void now();
+    hasRun = true;
+  });
   return {
     now,
     stop: () => {
+      unsubscribe();
       clearTimeout(timer);
       running.abort();
       document.removeEventListener('visibilitychange', onVisible);

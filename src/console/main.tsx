@@ -9,6 +9,7 @@ import { Wall } from './pages/wall';
 import { watchPlant } from './plant/model';
 import 'uplot/dist/uPlot.min.css';
 import { isReachable, needsLogin } from './api';
+import { watchOtherNodes } from './failover';
 import { isWall, watchNode } from './node';
 import { Alerts } from './pages/alerts';
 import { Audit } from './pages/audit';
@@ -80,5 +81,6 @@ function Console() {
 
 watchNode();
 watchPlant();
+watchOtherNodes();
 void openSession();
 render(<Console />, document.body);

@@ -12,7 +12,9 @@ export const can = (action: Action): boolean => session.value?.can.includes(acti
 /** The login is limited to places, and has only the routes about them. */
 export const isLimited = (): boolean => can('plant') && !can('overview');
 
-export async function logIn(login: { user: string; password: string } | { token: string }): Promise<void> {
+export async function logIn(
+  login: { user: string; password: string } | { token: string } | { pass: string },
+): Promise<void> {
   session.value = await send<Session>('POST', '/v1/session', login);
   needsLogin.value = false;
 }
@@ -27,8 +29,17 @@ addEventListener('hashchange', ({ oldURL, newURL }) => {
   if (location.hash.startsWith('#token=') || /[?&]key=/.test(oldURL + newURL)) void openSession();
 });
 
-/** Finds out who is logged in. A token in the address (`#token=…`) logs in, and leaves the address and the history. */
+/**
+ * Finds out who is logged in. A token in the address (`#token=…`) logs in, and leaves the address and the history. So does the pass
+ * of a page that comes from another node.
+ */
 export async function openSession(): Promise<void> {
+  if (location.hash.startsWith('#pass=')) {
+    const brought = new URLSearchParams(location.hash.slice(1));
+    replace(`#${brought.get('view')?.slice(1) ?? ''}`);
+    await logIn({ pass: brought.get('pass') ?? '' }).catch(() => undefined);
+    if (session.value) return;
+  }
   const token = /^#token=([^&]+)/.exec(location.hash)?.[1];
   if (token) {
     replace(href(location.hash.endsWith('&wall') ? ['wall'] : []));

@@ -46,6 +46,7 @@ export const t = {
   logOut: 'Log out',
   unreachable: 'The node cannot be reached',
   incomplete: 'This page may be incomplete.',
+  elsewhere: 'Continue at another node, without what you have typed',
   reconnecting: 'The node cannot be reached. The console keeps trying to reconnect.',
   refused: 'Your role does not allow all of this page. The node refuses these requests:',
   noOverview: 'Your role does not allow the overview',
@@ -481,6 +482,7 @@ export const t = {
     none: 'No sources yet',
 
     states: { connecting: 'Connecting', up: 'Up', partial: 'Some items fail', down: 'Down' },
+    unreachable: (node: string) => `${node} could not take over:`,
     stored: 'Last stored:',
     never: 'nothing yet',
   },

@@ -389,4 +389,5 @@ export interface Source {
   last_error: string | null;
   last_error_at: number | null;
   failing: { item: string; reason: string; since: number }[];
+  unreachable?: { node: string; reason: string }[];
 }

@@ -3,16 +3,16 @@
 
 use std::{
     io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
 };
 
 use async_trait::async_trait;
-use millpond_env::{Datagrams, Listener, Marks, Neighbours, Net, Stream};
+use millpond_env::{Datagrams, Interface, Listener, Marks, Neighbours, Net, Stream};
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
-use super::{neighbours::Mdns, udp::Udp};
+use super::{interface::Ethernet, neighbours::Mdns, udp::Udp};
 
 /// Streams send small writes at once (`TCP_NODELAY`): our callers write whole frames.
 #[derive(Debug)]
@@ -85,6 +85,10 @@ impl Net for Tcp {
         })?;
         port.discard_buffers()?;
         Ok(Box::new(port))
+    }
+
+    fn interface_for(&self, address: Ipv4Addr) -> io::Result<Box<dyn Interface>> {
+        Ok(Box::new(Ethernet::open(address)?))
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {

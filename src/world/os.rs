@@ -307,14 +307,21 @@ pub fn host_name() -> String {
     name.unwrap_or_default().trim().to_owned()
 }
 
-/// The addresses of this machine in its networks, IPv4 first.
+/// The addresses of this machine in its networks, IPv4 first. The site's address is not one of them, because it moves.
 pub fn addresses() -> Vec<IpAddr> {
     let all = if_addrs::get_if_addrs().unwrap_or_default();
     let is_reachable = |address: &IpAddr| match address {
         IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
         IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
     };
-    let mut found: Vec<IpAddr> = all.iter().map(if_addrs::Interface::ip).filter(is_reachable).collect();
+    let v4 = |interface: &if_addrs::Interface| match &interface.addr {
+        if_addrs::IfAddr::V4(address) => Some(address.clone()),
+        if_addrs::IfAddr::V6(_) => None,
+    };
+    let is_in_a_network = |ip| all.iter().filter_map(v4).any(|network| super::interface::is_within(&network, ip));
+    let own =
+        all.iter().filter(|interface| v4(interface).is_none_or(|of| of.prefixlen < 32 || !is_in_a_network(of.ip)));
+    let mut found: Vec<IpAddr> = own.map(if_addrs::Interface::ip).filter(is_reachable).collect();
     found.sort();
     found
 }

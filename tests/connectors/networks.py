@@ -1,4 +1,4 @@
-"""Two nodes of a site, each in its own network namespace, with two cables between them.
+"""Nodes in network namespaces of their own: two with two cables between them, or several at a switch.
 
 The process needs namespaces of its own: unshare --user --map-root-user --net --mount COMMAND
 """
@@ -56,3 +56,52 @@ class TwoPaths:
         yield
         with self.at_south():
             run(*f"ip link set path{path} up".split())
+
+
+class Switch:
+    """The network 10.0.0.0/24. The process is 10.0.0.99 in it, and each box has a namespace of its own."""
+
+    def __init__(self) -> None:
+        assert not run(*"ip link show up".split()).replace(run(*"ip link show lo up".split()), ""), __doc__
+        for command in ("link set lo up", "link add switch type bridge", "address add 10.0.0.99/24 dev switch", "link set switch up"):
+            run("ip", *command.split())
+        # Otherwise it changes with the ports.
+        run(*"ip link set switch address 02:00:00:00:00:99".split())
+        self.here = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        self.boxes: dict[str, int] = {}
+
+    def add(self, box: str) -> str:
+        """Returns its address."""
+        assert libc.unshare(CLONE_NEWNET) == 0
+        self.boxes[box] = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        assert libc.setns(self.here, CLONE_NEWNET) == 0
+        run(*f"ip link add {box} type veth peer name eth0 netns /proc/{os.getpid()}/fd/{self.boxes[box]}".split())
+        self.connect(box)
+        address = f"10.0.0.{len(self.boxes)}"
+        with self.at(box):
+            for command in ("link set lo up", f"address add {address}/24 dev eth0", "link set eth0 up"):
+                run("ip", *command.split())
+        return address
+
+    @contextlib.contextmanager
+    def at(self, box: str) -> Iterator[None]:
+        """For new sockets and processes of this thread."""
+        assert libc.setns(self.boxes[box], CLONE_NEWNET) == 0
+        try:
+            yield
+        finally:
+            assert libc.setns(self.here, CLONE_NEWNET) == 0
+
+    def connect(self, box: str) -> None:
+        run(*f"ip link set {box} master switch up".split())
+
+    def cut_off(self, box: str) -> None:
+        """It keeps its link, as behind another switch."""
+        run(*f"ip link set {box} nomaster".split())
+
+    def holders(self, address: str) -> list[str]:
+        def has_it(box: str) -> bool:
+            with self.at(box):
+                return f" {address}/" in run(*"ip address show".split())
+
+        return [box for box in self.boxes if has_it(box)]

@@ -7,7 +7,7 @@ import http.server
 import json
 import threading
 
-from support import START, Case, Node, until
+from support import MILLPOND, START, Case, Node, run, until
 
 WINDOW = '[[windows]]\nname = "ten"\nsize = "10s"\nby = "site"\nidle_after = "1s"\nlateness = "2h"\naggregates = ["count"]\n'
 
@@ -66,6 +66,19 @@ class CloudNodes(Case):
         until("the one that is back", lambda: have(4100))
         until("that all forget", lambda: others[0].call("/v1/cloud/devices/press-3/events", None, "DELETE"))
         assert not any(cloud.values("press-3", "n") for cloud in clouds)
+
+    def test_a_site_delivers_to_a_node_that_has_joined_the_cloud_after_its_ticket(self) -> None:
+        first = Node(self, "", "first", role="cloud")
+        mill = Node(self, "", in_site=True, logs=True)
+        ticket = run(MILLPOND, "site", "invite", "--address", first.site.replace("127.0.0.1", "localhost"), "--data", first.data)
+        run(MILLPOND, "site", "connect", ticket.strip(), "--data", mill.data)
+        mill.send(range(100))
+        until("the delivery", lambda: len(first.values("press-0", "n")) == 10)
+        second = Node(self, f'cloud.lake = "{first.data}/lake"', "second", role="cloud", joins=first)
+        until("its address", lambda: second.site in (self.folder / "mill.stderr").read_text())
+        first.kill()
+        mill.send(range(100, 200))
+        until("all events", lambda: second.values("press-0", "n")[-10:] == list(range(100, 200, 10)))
 
     def test_a_node_that_joins_later_accounts_for_records_that_it_never_gets(self) -> None:
         def ledger(cloud: Node) -> list[int]:

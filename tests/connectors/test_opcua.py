@@ -1,9 +1,10 @@
 """OPC UA, with asyncua as the server.
 
-Needs Python with tests/requirements.txt.
+Needs Python with tests/requirements.txt, Chromium, and Node.js with tests/package.json.
 """
 
 import asyncio
+import hashlib
 import shutil
 from typing import Any
 
@@ -12,7 +13,7 @@ from asyncua.common.structures104 import new_struct, new_struct_field
 from asyncua.common.utils import ServiceError
 from asyncua.server.internal_session import InternalSession
 from quirks import Controller
-from support import START, Case, Node, browse, free_port, run, until
+from support import ROOT, START, Case, Node, browse, free_port, run, until
 
 
 class Opcua(Case):
@@ -54,6 +55,29 @@ class Opcua(Case):
         self.assertEqual(node.order("press", "unplug", [21]).get("answer"), {"outputs": [42]})
         [bad] = until("its quality", lambda: [event for event in node.values("press", "*") if event.get("quality") == "bad"])
         assert bad["metrics"] == {"Oil.Temperature": 21.3}
+
+    def test_a_server_that_is_trusted_in_the_console_is_read_by_any_node_with_one_identity(self) -> None:
+        def source() -> Any:
+            return next(iter(nodes[0].call("/v1/sources")["sources"]), {})
+
+        north = Node(self, "", "north", in_site=True, sets={"http.anonymous": "false"})
+        nodes = [north, Node(self, "", "south", joins=north)]
+        north.cli("source", "add", "press", "kind=opcua", f"url={self.url}", 'variables={n="Line1/Press/Count"}')
+        until("the refusal", lambda: "is not trusted" in str(source().get("last_error")))
+        of_server = (self.folder / "server.der").read_bytes()
+        thumbprint = hashlib.sha1(of_server).hexdigest()
+        fingerprint = hashlib.sha256(of_server).hexdigest()
+        login = "admin:" + (north.data / "admin.token").read_text().strip()
+        run("node", ROOT / "tests/console/certificates.mjs", north.url, login, "press", thumbprint, self.folder / "site.der")
+        reader = until("a value", lambda: source().get("state") == "up" and source()["node"])
+        downloaded = (self.folder / "site.der").read_bytes()
+        until("one identity", lambda: all((node.data / "opcua/own/cert.der").read_bytes() == downloaded for node in nodes))
+        nodes.sort(key=lambda node: node.data.name == reader)
+        nodes[1].kill()
+        self.write("target", "100")
+        until("the values at the other node", lambda: 99 in nodes[0].values("press", "n"))
+        nodes[0].call("/v1/site/config", {"changes": [{"kind": "trusted_servers", "name": fingerprint, "value": None}]})
+        until("the end of the session", lambda: "trusted" in str(source().get("last_error")) and source()["state"] == "down")
 
 
 class Field(Case):

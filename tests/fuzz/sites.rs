@@ -28,6 +28,7 @@ fuzz_target!(|data: &[u8]| {
     let Some(([kind, choice], bytes)) = data.split_first_chunk::<2>() else { return };
     let (kind, choice) = (RecordKind::ALL[usize::from(*kind) % RecordKind::ALL.len()], *choice);
     stays_the_same::<Question>(bytes);
+    assert!(millpond_cluster::transport::datagrams_in(data).0.concat().len() < data.len());
     if let Some(terms) = stays_the_same::<SharingPolicy>(bytes) {
         left_of(record(kind, b"rubbish"), &terms, &[]);
     }
@@ -47,6 +48,10 @@ fuzz_target!(|data: &[u8]| {
             let left = filter(&terms, &windows).run(run.clone());
             assert!(left.records.len() <= run.records.len() && (left.first, left.last) == (run.first, run.last));
             assert!(!sound || left.is_sound());
+        }
+        Some(Answer::Nodes(nodes)) => {
+            let kept = nodes.replacing(&Default::default());
+            assert!(kept.further("mill", &[]).iter().all(|address| millpond_proto::identity::is_address(address)));
         }
         Some(
             Answer::Busy { .. }

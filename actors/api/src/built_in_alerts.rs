@@ -30,8 +30,20 @@ pub async fn raise(node: &dyn AlertApi, rule: &str, key: &str, message: &str) ->
 /// # Errors
 /// When the alerts cannot be read now.
 pub async fn firing(node: &dyn AlertApi, rule: &str) -> Result<Vec<Alert>, ApiError> {
-    let (state, rule) = (Some("firing".to_owned()), Some(rule.to_owned()));
-    node.alerts(AlertQuery { state, rule, is_own: true, limit: LIST_LINES_MAX, ..AlertQuery::default() }).await
+    node.alerts(AlertQuery { is_own: true, ..query_of(rule) }).await
+}
+
+/// The same with those of all peers.
+///
+/// # Errors
+/// When the alerts cannot be read now.
+pub async fn firing_in_site(node: &dyn AlertApi, rule: &str) -> Result<Vec<Alert>, ApiError> {
+    node.alerts(query_of(rule)).await
+}
+
+fn query_of(rule: &str) -> AlertQuery {
+    let state = Some("firing".to_owned());
+    AlertQuery { state, rule: Some(rule.to_owned()), limit: LIST_LINES_MAX, ..AlertQuery::default() }
 }
 
 /// Ends the alerts of a rule with the chosen keys.
@@ -40,11 +52,17 @@ pub async fn firing(node: &dyn AlertApi, rule: &str) -> Result<Vec<Alert>, ApiEr
 /// When the alerts cannot be changed now.
 pub async fn end(node: &dyn AlertApi, rule: &str, chosen: &(dyn Fn(&str) -> bool + Sync)) -> Result<(), ApiError> {
     for alert in firing(node, rule).await?.iter().filter(|alert| chosen(&alert.key)) {
-        match node.alert_action(&alert.id, AlertAction::Resolve, BY).await {
-            // Another node, or a person, was faster.
-            Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => {}
-            Err(error) => return Err(error),
-        }
+        resolve(node, alert).await?;
     }
     Ok(())
+}
+
+/// # Errors
+/// When the alerts cannot be changed now.
+pub async fn resolve(node: &dyn AlertApi, alert: &Alert) -> Result<(), ApiError> {
+    match node.alert_action(&alert.id, AlertAction::Resolve, BY).await {
+        // Another node, or a person, was faster.
+        Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }

@@ -101,6 +101,9 @@ pub trait NoteApi: Send + Sync {
     /// What the other nodes have noted under a kind and a name.
     fn notes(&self, kind: &str, name: &str) -> Vec<String>;
 
+    /// Whether this node has such a note.
+    fn has_noted(&self, kind: &str, name: &str) -> bool;
+
     /// Replaces the note of this node. Returns when it is on disk.
     async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError>;
 }

@@ -28,7 +28,7 @@ pub struct Duties {
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Duty {
     /// `source`: polls it. `sink`: forwards the records of a node that is down. `firmware`: opens the waves of a rollout.
-    /// `fetch`: fetches the records of another site.
+    /// `fetch`: fetches the records of another site. `address`: holds the site's address.
     pub kind: String,
     pub name: String,
     /// The node that does it; `null` while none does.

@@ -59,6 +59,9 @@ pub struct Uplink {
     pub cloud: String,
     /// The address, while there is a connection.
     pub connected: Option<String>,
+    /// The connection uses TCP, because the cloud did not respond over UDP.
+    #[serde(rename = "over_tcp")]
+    pub is_over_tcp: bool,
     /// Why there is no connection.
     pub why: String,
     /// Records of this node's journal that the cloud does not have yet.

@@ -89,6 +89,11 @@ pub trait StatusApi: Send + Sync {
     /// The name of the node.
     fn name(&self) -> String;
 
+    /// `site.address`.
+    fn site_address(&self) -> Option<std::net::Ipv4Addr> {
+        None
+    }
+
     async fn activity(&self) -> Result<Activity, ApiError>;
 
     /// The Prometheus text format.

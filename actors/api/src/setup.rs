@@ -1,7 +1,5 @@
 //! What helps to set a node up from a browser.
 
-use std::net::IpAddr;
-
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_query::{ApiError, Json};
@@ -14,6 +12,9 @@ pub trait SetupApi: Send + Sync {
     fn schema(&self) -> Json;
 
     async fn browse(&self, asked: Browsing) -> Result<Offered, ApiError>;
+
+    /// Creates the site's certificate for OPC UA if it has none.
+    async fn certificates(&self, asked: Browsing) -> Result<Certificates, ApiError>;
 
     /// `options` are those of `millpond import registers`.
     async fn read_registers(&self, file: Bytes, options: Vec<(String, String)>) -> Result<RegisterList, ApiError>;
@@ -46,6 +47,30 @@ pub struct Offered {
     pub notes: Vec<String>,
 }
 
+/// What the site and an OPC UA server must trust of each other.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Certificates {
+    /// The site's certificate: DER in Base64.
+    pub own: String,
+    pub own_thumbprint: String,
+    /// `null` without security, or after a problem.
+    pub server: Option<ServerCertificate>,
+    /// Why the server has shown no certificate.
+    pub problem: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ServerCertificate {
+    /// Its common name.
+    pub name: String,
+    /// SHA-256, which is the name of an entry of the kind `trusted_servers`.
+    pub fingerprint: String,
+    /// SHA-1, which controllers show.
+    pub thumbprint: String,
+    #[serde(rename = "trusted")]
+    pub is_trusted: bool,
+}
+
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct RegisterList {
     pub registers: Vec<Json>,
@@ -57,8 +82,8 @@ pub struct RegisterList {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewInvitation {
-    /// The IP address at which the guest reaches this node. Required when `site.listen` has none.
-    pub address: Option<IpAddr>,
+    /// The IP address or host name at which the guest reaches this node. Required when `site.listen` has none.
+    pub address: Option<String>,
     /// On a cloud node: a ticket for a site. Default: an invitation for a node.
     #[serde(default)]
     pub for_site: bool,

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 pub trait SourceApi: Send + Sync {
     /// Those that run at this node.
     fn sources(&self) -> Vec<Source>;
+
+    /// Those that run at another node, and that this one cannot reach.
+    fn unreachable(&self) -> Vec<Unreachable>;
 }
 
 /// A source at the node that runs it. Times are in ms since 1970.
@@ -22,6 +25,17 @@ pub struct Source {
     pub last_error_at: Option<i64>,
     /// At most 1,000.
     pub failing: Vec<FailingItem>,
+    /// The other nodes that could not take over. Absent when all can.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreachable: Vec<Unreachable>,
+}
+
+/// A node cannot open a connection to the equipment of a source.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Unreachable {
+    pub source: String,
+    pub node: String,
+    pub reason: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

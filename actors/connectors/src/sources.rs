@@ -10,6 +10,7 @@ pub(crate) mod intake;
 pub mod modbus;
 mod mqtt;
 pub mod opcua;
+pub(crate) mod reach;
 mod rhythm;
 mod s7;
 pub(crate) mod scaling;
@@ -110,7 +111,9 @@ fn as_duty<S: Clone + Serialize + Send + Sync + 'static, C: Connector>(
 ) -> Plan {
     let (node, settings, text) = (node.clone(), settings.clone(), serde_json::json!(settings));
     let duty = Duty { variant: device_hash(&text.to_string()), ..Duty::new(Duty::SOURCE, name) };
-    Plan { duty: Some(duty), ..Plan::new(Source, name, text, move || open(node.clone(), settings.clone())) }
+    // The settings of HTTP sources are the first of a pair.
+    let probe = text["url"].as_str().or(text[0]["url"].as_str()).and_then(reach::Probe::of);
+    Plan { duty: Some(duty), probe, ..Plan::new(Source, name, text, move || open(node.clone(), settings.clone())) }
 }
 
 /// Passes bytes to the decoders of sources, for fuzzing.

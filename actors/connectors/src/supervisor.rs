@@ -19,14 +19,14 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Mono};
-use millpond_query::Json;
+use millpond_query::{ApiError, Json};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Node,
-    sources::{board::Account, intake::Intake},
+    sources::{board::Account, intake::Intake, reach::Probe},
 };
 
 /// Shorter outages raise no alert.
@@ -36,7 +36,10 @@ const ALERT_AFTER: Span = Span::from_secs(5);
 const STALE_AFTER: Span = Span::from_secs(12);
 const FAILING_RULE: &str = "millpond-source-failing";
 
-/// How often a connector that works looks for an alert about it that a failed peer has left.
+/// A node that fails again within this time raises the alert before it passes the duty on.
+const TRIED_FOR: Span = Span::from_secs(900);
+
+/// How often a connector that works looks for an alert about it that a peer has left.
 const LOOK_EVERY: Span = Span::from_secs(30);
 
 #[async_trait]
@@ -81,6 +84,8 @@ pub(crate) struct Plan {
     pub settings: Json,
     /// With a duty, it runs only while this node holds that.
     pub duty: Option<Duty>,
+    /// Runs while another node holds the duty.
+    pub probe: Option<Probe>,
     pub open: Box<dyn Fn() -> Box<dyn Connector> + Send + Sync>,
 }
 
@@ -91,7 +96,14 @@ impl Plan {
         settings: Json,
         open: impl Fn() -> C + Send + Sync + 'static,
     ) -> Plan {
-        Plan { role, name: name.to_owned(), settings, duty: None, open: Box::new(move || Box::new(open())) }
+        Plan {
+            role,
+            name: name.to_owned(),
+            settings,
+            duty: None,
+            probe: None,
+            open: Box::new(move || Box::new(open())),
+        }
     }
 }
 
@@ -135,11 +147,11 @@ impl Started {
 
     /// Starts those that do not run yet, and ends the alerts of connectors that are no longer configured.
     pub fn start(&mut self, plans: Vec<Plan>) {
-        for Plan { role, name, settings, duty, open } in plans {
+        for Plan { role, name, settings, duty, probe, open } in plans {
             if let Entry::Vacant(place) = self.all.entry((role, name.clone())) {
                 let offer = duty.map(|duty| Arc::new(self.node.duties.offer(duty)));
-                let (child, stop) =
-                    (Supervised { open, status: Status::new(&self.node, role, &name, offer) }, self.stop.child_token());
+                let child = Supervised { open, probe, status: Status::new(&self.node, role, &name, offer) };
+                let stop = self.stop.child_token();
                 let ended = self.node.supervisor.spawn_work(role.branch(), &name, &stop, child);
                 place.insert(Running { settings, stop, ended });
             }
@@ -161,6 +173,7 @@ impl Started {
 
 struct Supervised {
     open: Box<dyn Fn() -> Box<dyn Connector> + Send + Sync>,
+    probe: Option<Probe>,
     status: Status,
 }
 
@@ -171,6 +184,7 @@ impl Work for Supervised {
         loop {
             if !offer.is_held() {
                 self.status.stand_by().await;
+                self.wait_for_duty(&offer).await;
             }
             offer.work(self.work()).await;
         }
@@ -182,6 +196,17 @@ impl Work for Supervised {
 }
 
 impl Supervised {
+    async fn wait_for_duty(&mut self, offer: &Offer) {
+        let Some(probe) = &mut self.probe else { return };
+        tokio::select! {
+            biased;
+            () = offer.until_held(true) => {}
+            never = probe.watch(&self.status.node, &self.status.name, offer) => match never {},
+        }
+        // From now on the connector shows that.
+        offer.set_able(true);
+    }
+
     /// When it is dropped, so is the connector with its connections.
     async fn work(&mut self) {
         let (mut connector, status) = ((self.open)(), &mut self.status);
@@ -214,6 +239,8 @@ pub(crate) struct Status {
     /// That of a source, while it runs here.
     account: Option<Arc<parking_lot::Mutex<Account>>>,
     looked: Mono,
+    /// When this node last asked another one to try the duty, unless the connector has worked here since.
+    passed_at: Option<Mono>,
 }
 
 struct Outage {
@@ -242,6 +269,7 @@ impl Status {
             may_fire_for_items: role == Role::Source,
             account: None,
             looked: node.env.now(),
+            passed_at: None,
         }
     }
 
@@ -260,6 +288,7 @@ impl Status {
             }
         }
         self.up.set(1);
+        self.passed_at = None;
         if self.outage.take().is_some() {
             self.node.supervisor.works(self.role.branch(), &self.name);
             tracing::info!(name = self.name, "the {} works again", self.role.name());
@@ -270,9 +299,37 @@ impl Status {
     /// Another node has the duty. This one shows no state of the connector.
     async fn stand_by(&mut self) {
         let _ = self.role.metrics(&self.node).0.remove_label_values(&[&self.name]);
-        (self.outage, self.account) = (None, None);
+        self.account = None;
         self.node.supervisor.works(self.role.branch(), &self.name);
+        // The alert stays until the connector works at the next holder, which then ends it.
+        if self.outage.take().is_some_and(|outage| outage.is_passed) {
+            self.may_fire = false;
+            self.looked = self.node.env.now();
+        }
         self.end_alert().await;
+        self.may_fire = true;
+    }
+
+    /// Ends the alerts that the other candidates of this node's duty have raised.
+    async fn end_alerts_of_peers(&self) -> Result<(), ApiError> {
+        if !self.offer.as_ref().is_some_and(|offer| offer.is_held()) || self.node.progress.is_alone() {
+            return Ok(());
+        }
+        let services = &self.node.services;
+        let mut left = built_in_alerts::firing_in_site(&*services.alerts, &self.role.rule()).await?;
+        left.retain(|alert| alert.key == self.name);
+        if left.is_empty() {
+            return Ok(());
+        }
+        let mut held = services.duties.duties().await?.duties;
+        held.retain(|duty| duty.kind == self.role.name() && duty.name == self.name);
+        held.retain(|duty| duty.holder.as_ref() == Some(&self.node.settings.node));
+        for alert in &left {
+            if alert.node.as_ref().is_some_and(|node| held.iter().any(|duty| duty.candidates.contains(node))) {
+                built_in_alerts::resolve(&*services.alerts, alert).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn end_alert(&mut self) {
@@ -280,8 +337,8 @@ impl Status {
             self.looked = self.node.env.now();
             self.may_fire_for_items = self.role == Role::Source;
             let (rule, own) = (self.role.rule(), self.name.as_str());
-            self.may_fire =
-                built_in_alerts::end(&*self.node.services.alerts, &rule, &|name| name == own).await.is_err();
+            let ended = built_in_alerts::end(&*self.node.services.alerts, &rule, &|name| name == own).await;
+            self.may_fire = ended.is_err() || self.end_alerts_of_peers().await.is_err();
         }
         if self.may_fire_for_items && self.account.as_ref().is_none_or(|of| of.lock().shown.state == SourceState::Up) {
             self.may_fire_for_items =
@@ -336,24 +393,27 @@ impl Status {
         self.alert_if_due().await;
     }
 
-    /// Raises the alert of an outage that has lasted long enough.
+    /// Raises the alert of an outage that has lasted long enough, and lets another node try the duty.
     pub async fn alert_if_due(&mut self) {
-        let (Some(outage), now, role, name) = (&mut self.outage, self.node.env.now(), self.role.name(), &self.name)
-        else {
-            return;
-        };
-        let why = &outage.why;
-        if !outage.is_reported && now >= outage.alert_at {
-            outage.alert_at = now.after(Span::from_secs(1));
-            // The cause may be this box, or its network. Each candidate tries once, and the last one raises the alert.
-            if !std::mem::replace(&mut outage.is_passed, true) && self.offer.as_ref().is_some_and(|offer| offer.pass())
-            {
-                return tracing::info!(name, "another node tries the {role}");
-            }
-            let (rule, message) = (self.role.rule(), format!("the {role} {name} is down: {why}"));
+        let now = self.node.env.now();
+        let Some(outage) = self.outage.as_mut().filter(|outage| now >= outage.alert_at) else { return };
+        outage.alert_at = now.after(Span::from_secs(1));
+        let role = self.role.name();
+        let name = &self.name;
+        // The cause may be this node, or its network. So each candidate tries once before the alert.
+        let passing = self.offer.as_ref().filter(|offer| offer.can_pass());
+        let has_tried = self.passed_at.is_some_and(|at| now.since(at) < TRIED_FOR);
+        if !outage.is_reported && (passing.is_none() || has_tried) {
+            let message = format!("the {role} {name} is down: {}", outage.why);
             self.may_fire = true;
-            outage.is_reported =
-                built_in_alerts::raise(&*self.node.services.alerts, &rule, name, &message).await.unwrap_or(false);
+            let raised = built_in_alerts::raise(&*self.node.services.alerts, &self.role.rule(), name, &message).await;
+            outage.is_reported = raised.unwrap_or(false);
+        }
+        if let Some(offer) = passing {
+            tracing::info!(name, "another node tries the {role}");
+            offer.pass();
+            outage.is_passed = true;
+            self.passed_at = Some(now);
         }
     }
 }

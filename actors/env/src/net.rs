@@ -3,12 +3,13 @@
 use std::{
     fmt::Debug,
     io,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
     task::{Context, Poll},
 };
 
 use async_trait::async_trait;
+use millpond_core::time::Span;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A connected, ordered, reliable stream of bytes, like TCP.
@@ -67,6 +68,27 @@ pub trait Neighbours: Debug + Send + 'static {
     async fn next(&mut self) -> Option<Vec<SocketAddr>>;
 }
 
+/// A network interface, with a further IPv4 address that it can hold. The address is released when this is dropped.
+#[async_trait]
+pub trait Interface: Debug + Send + 'static {
+    /// Its hardware address, and its own address in that network.
+    fn own_addresses(&self) -> ([u8; 6], Ipv4Addr);
+
+    /// Whether it has a link, and still has its own address.
+    fn is_connected(&self) -> io::Result<bool>;
+
+    /// Adds the further address or renews it. It ends after `lease`, also if the process does not run then.
+    fn hold(&mut self, lease: Span) -> io::Result<()>;
+
+    fn release(&mut self) -> io::Result<()>;
+
+    /// Sends an ARP packet to all machines in the network.
+    fn broadcast(&mut self, packet: &[u8]) -> io::Result<()>;
+
+    /// The next ARP packet, as far as it fits. Loses nothing when it is cancelled.
+    async fn receive(&mut self, into: &mut [u8]) -> io::Result<usize>;
+}
+
 /// How a serial port sends its characters of 8 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SerialMode {
@@ -117,6 +139,11 @@ pub trait Net: Debug + Send + Sync + 'static {
 
     /// Opens a serial port. The default implementation has none.
     fn serial(&self, _path: &str, _mode: SerialMode) -> io::Result<Box<dyn Stream>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// The interface in whose network `address` is. The default implementation has none.
+    fn interface_for(&self, _address: Ipv4Addr) -> io::Result<Box<dyn Interface>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

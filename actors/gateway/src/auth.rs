@@ -321,7 +321,10 @@ impl Auth {
                 named(&claims.name)?;
                 return Ok(self.login_of_claims(&directory, claims).await?);
             }
-            Credential::Cookie { .. } => return Err(Reason::Wrong),
+            Credential::AdminOfPeer { name, token_hash } if self.admins_of_peers().contains(token_hash) => {
+                return directory.login_as(LoginKind::User, name, None, Role::Admin.name()).ok_or(Reason::Wrong);
+            }
+            Credential::AdminOfPeer { .. } | Credential::Cookie { .. } => return Err(Reason::Wrong),
             Credential::Certificate(certificate) => {
                 let login = certified(LoginKind::Certificate, &certificate.name)?;
                 self.check_certificate(certificate).await?;

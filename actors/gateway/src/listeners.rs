@@ -17,7 +17,7 @@ use futures_util::future::select_all;
 use millpond_api::certificates::ClientCertificate;
 use millpond_env::{Env, Listener, Stream};
 pub use settings::ListenerSettings;
-pub use tls::{Tls, TlsError};
+pub use tls::{Reissuer, Tls, TlsError};
 use tokio::sync::mpsc;
 
 /// Number of WebSockets that wait until the MQTT listener accepts them. Further ones are closed.
@@ -79,13 +79,23 @@ impl Listeners {
         env: &Env,
         listener: Box<dyn Listener>,
         settings: &ListenerSettings,
+        reissuer: Arc<dyn Reissuer>,
     ) -> Result<(), TlsError> {
         let tls = match settings.files() {
-            Some(files) => Some(Tls::new(env, files).await?),
+            Some(files) => Some(Tls::new(env, files, reissuer).await?),
             None => None,
         };
         self.0.push(Source::Port { listener, anonymous: settings.anonymous, tls });
         Ok(())
+    }
+
+    /// The address of each listener, and whether it has TLS.
+    pub fn ports(&self) -> Vec<(SocketAddr, bool)> {
+        let port = |source: &Source| match source {
+            Source::Port { listener, tls, .. } => Some((listener.local_addr(), tls.is_some())),
+            Source::Sockets(_) => None,
+        };
+        self.0.iter().filter_map(port).collect()
     }
 
     /// Also accepts the connections that are sent to the returned queue.

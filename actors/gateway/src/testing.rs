@@ -117,6 +117,10 @@ impl SetupApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
+    async fn certificates(&self, _: setup::Browsing) -> Result<setup::Certificates, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     async fn read_registers(&self, _: bytes::Bytes, _: Vec<(String, String)>) -> Result<setup::RegisterList, ApiError> {
         Err(ApiError::Unavailable)
     }
@@ -487,6 +491,10 @@ impl SiteApi for Unavailable {}
 
 impl sources::SourceApi for Unavailable {
     fn sources(&self) -> Vec<sources::Source> {
+        Vec::new()
+    }
+
+    fn unreachable(&self) -> Vec<sources::Unreachable> {
         Vec::new()
     }
 }

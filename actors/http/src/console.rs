@@ -18,8 +18,10 @@ use crate::{
     status,
 };
 
-/// Pages may only load what this node serves, and no page of another server may show them in a frame.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+/// Pages may only load what this node serves, and no page of another server may show them in a frame. Of other
+/// nodes they may ask only whether these are ready.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+                      connect-src 'self' http://*:*/console/ready https://*:*/console/ready; \
                       img-src 'self' data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
 /// A file of the console.
@@ -90,6 +92,14 @@ pub(super) fn own_routes() -> Vec<Route> {
         ),
         Route::new(
             "get",
+            "/console/ready",
+            Access::Open,
+            get(ready),
+            "Like /readyz, without the reasons, for the console of another node.",
+            Answer::Media("text/plain"),
+        ),
+        Route::new(
+            "get",
             "/console/{file}",
             Access::Open,
             get(file),
@@ -103,6 +113,12 @@ async fn first_page(State(server): State<Arc<Server>>, headers: HeaderMap) -> Re
     let accepts = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let page = accepts.contains("text/html").then(|| server.console.answer("index.html", &headers)).flatten();
     page.unwrap_or_else(|| status::WELCOME.into_response())
+}
+
+async fn ready(State(server): State<Arc<Server>>) -> Response {
+    let is_ready = server.node.status.health().await.ready;
+    let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, [(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")]).into_response()
 }
 
 async fn file(

@@ -35,7 +35,7 @@ mod telemetry;
 mod tests;
 mod websocket;
 
-use std::{pin::pin, sync::Arc};
+use std::{net::SocketAddr, pin::pin, sync::Arc};
 
 pub(crate) use audited::only;
 use axum::{Router, body::Body, response::IntoResponse};
@@ -81,7 +81,7 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 /// How long a connection for health checks may be idle.
 const SPARE_IDLE_MAX: Span = Span::from_secs(5);
 /// What a client can ask for when all connections are used.
-const ALWAYS_ANSWERED: [&str; 2] = ["/healthz", "/readyz"];
+const ALWAYS_ANSWERED: [&str; 3] = ["/healthz", "/readyz", "/console/ready"];
 
 /// State that the handlers share.
 pub(crate) struct Server {
@@ -93,6 +93,8 @@ pub(crate) struct Server {
     /// Where WebSockets with MQTT go.
     sockets: Option<Sockets>,
     settings: HttpSettings,
+    /// The address of each listener, and whether it has TLS.
+    ports: Vec<(SocketAddr, bool)>,
     console: console::Console,
     metrics: HttpMetrics,
     turns: audited::Turns,
@@ -140,6 +142,7 @@ pub async fn serve(
         broker,
         sockets,
         settings,
+        ports: listeners.ports(),
         console,
         metrics,
         stop,

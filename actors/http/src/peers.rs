@@ -8,7 +8,7 @@ use millpond_api::{
     journal::{Budget, BudgetChange},
     peers::Answers,
     sinks::{RefusedItem, Sink, SinkAction},
-    sources::Source,
+    sources::{Source, Unreachable},
 };
 use millpond_core::time::Span;
 use millpond_gateway::untaken::UntakenTopic;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Server,
-    routes::{clients, dead_letters, overview, sinks},
+    routes::{clients, consoles, dead_letters, overview, sinks},
     tap,
 };
 
@@ -37,7 +37,9 @@ pub(crate) const DISCONNECT: Call<clients::Disconnect, clients::Disconnected> = 
 pub(crate) const BUDGET: Call<BudgetChange, Budget> = Call::json(VIEW).variant("budget");
 /// The number of dead letters, and the hashes of the unread topics.
 pub(crate) const COUNTS: Call<(), (u64, Vec<u64>)> = Call::json(VIEW).variant("counts").within(POLL_TIMEOUT);
+pub(crate) const CONSOLE: Call<(), consoles::Console> = Call::json(VIEW).variant("console").within(POLL_TIMEOUT);
 pub(crate) const SOURCES: Call<(), Vec<Source>> = Call::json(VIEW).variant("sources");
+pub(crate) const UNREACHABLE: Call<(), Vec<Unreachable>> = Call::json(VIEW).variant("unreachable");
 pub(crate) const SINKS: Call<(), Vec<Sink>> = Call::json(VIEW).variant("sinks");
 pub(crate) const REFUSED: Call<RefusedPage, Option<Vec<RefusedItem>>> = Call::json(VIEW).variant("refused");
 /// Its timeout is longer than the test of a silent destination.
@@ -99,7 +101,9 @@ pub(crate) fn handlers() -> Handlers<Arc<Server>> {
         .on(DISCONNECT, async |server, _, wanted| Ok(clients::disconnect_here(&server, &wanted)))
         .on(BUDGET, async |server, _, change| server.node.journal.budget(change).await)
         .on(COUNTS, async |server, _, ()| overview::counts(&server).await)
+        .on(CONSOLE, async |server, _, ()| Ok(consoles::here(&server)))
         .on(SOURCES, async |server, _, ()| Ok(server.node.sources.sources()))
+        .on(UNREACHABLE, async |server, _, ()| Ok(server.node.sources.unreachable()))
         .on(SINKS, async |server, _, ()| Ok(server.node.sinks.sinks()))
         .on(REFUSED, async |server, _, page| Ok(server.node.sinks.refused(&page.sink, page.limit)))
         .on(SINK_ACTION, async |server, _, on| Ok(sinks::act_here(&server, &on.sink, on.action).await))
@@ -123,7 +127,9 @@ mod tests {
         golden.check(DISCONNECT);
         golden.check(BUDGET);
         golden.check(COUNTS);
+        golden.check(CONSOLE);
         golden.check(SOURCES);
+        golden.check(UNREACHABLE);
         golden.check(SINKS);
         golden.check(REFUSED);
         golden.check(SINK_ACTION);

@@ -9,6 +9,7 @@ pub(crate) mod clients;
 mod cloud;
 mod commands;
 mod configuration;
+pub(crate) mod consoles;
 pub(crate) mod dead_letters;
 mod definitions;
 mod devices;
@@ -107,6 +108,7 @@ pub(super) fn routes() -> Vec<Route> {
     let subjects = [
         dead_letters::routes,
         clients::routes,
+        consoles::routes,
         sources::routes,
         sinks::routes,
         topics::routes,

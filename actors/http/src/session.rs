@@ -11,7 +11,7 @@ use axum::{
 };
 use hyper::{HeaderMap, StatusCode, header};
 use millpond_gateway::{
-    auth::{Login, Role, SESSION_LASTS},
+    auth::{Login, Reason, Role, SESSION_LASTS},
     listeners::Caller,
 };
 use schemars::{JsonSchema, SchemaGenerator};
@@ -71,13 +71,14 @@ struct Node {
     is_cloud: bool,
 }
 
-/// A name and a password, or a token.
+/// A name and a password, a token, or the pass of a session at another node.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Credentials {
     user: Option<String>,
     password: Option<String>,
     token: Option<String>,
+    pass: Option<String>,
 }
 
 pub(super) fn own_routes() -> Vec<Route> {
@@ -98,7 +99,7 @@ pub(super) fn own_routes() -> Vec<Route> {
             "/v1/session",
             Access::Open,
             post(log_in),
-            "Logs a browser in, with a user name and password or a token, by a cookie.",
+            "Logs a browser in, with a user name and password, a token or a pass, by a cookie.",
             answer(),
         )
         .json_body::<Credentials>(),
@@ -143,19 +144,30 @@ async fn log_in(
     sent: Body,
 ) -> Result<Response, Problem> {
     let sent = body::read(&server, sent).await?;
-    let Credentials { user, password, token } =
+    let credentials =
         serde_json::from_slice(&sent).map_err(|error| Problem::new(Code::BadRequestBody).because(error.to_string()))?;
-    // A token is also a password, so a page needs only one field for both.
-    let (user, secret) = (user.unwrap_or_default(), password.or(token).unwrap_or_default());
-    let login = match user.trim() {
-        "" => server.auth.token(secret.trim(), caller.peer.ip()).await,
-        name => server.auth.password(name, secret.as_bytes(), caller.peer.ip()).await,
-    };
-    let login = login.map_err(refused)?;
-    let kept = server.auth.begin_session(&login).await.map_err(refused)?;
+    let (login, kept) = begin(&server, &caller, credentials).await.map_err(refused)?;
     let session = session(&server, &Who { login: login.clone(), anonymous: false }).await;
     // The audit trail takes the login from the response.
     Ok(([(header::SET_COOKIE, set_cookie(&caller, &kept))], Extension(login), Json(session)).into_response())
+}
+
+/// Returns the login and its cookie.
+async fn begin(server: &Server, caller: &Caller, credentials: Credentials) -> Result<(Login, String), Reason> {
+    let Credentials { user, password, token, pass } = credentials;
+    if let Some(pass) = pass {
+        let login = server.auth.session(&pass).await?;
+        let cookie = server.auth.renew_session(&login).await.ok_or(Reason::Wrong)?;
+        return Ok((login, cookie));
+    }
+    // A token is also a password, so a page needs only one field for both.
+    let secret = password.or(token).unwrap_or_default();
+    let login = match user.unwrap_or_default().trim() {
+        "" => server.auth.token(secret.trim(), caller.peer.ip()).await?,
+        name => server.auth.password(name, secret.as_bytes(), caller.peer.ip()).await?,
+    };
+    let cookie = server.auth.begin_session(&login).await?;
+    Ok((login, cookie))
 }
 
 async fn log_out(State(server): State<Arc<Server>>, headers: HeaderMap) -> Result<Response, Problem> {

@@ -41,6 +41,9 @@ pub struct HttpSettings {
     /// The files of the web console, which are part of the program.
     #[serde(skip)]
     pub pages: &'static [Page],
+    /// `node.url`.
+    #[serde(skip)]
+    pub url: Option<String>,
 }
 
 impl Default for HttpSettings {
@@ -55,6 +58,7 @@ impl Default for HttpSettings {
             idle_timeout: Span::from_secs(60),
             transfer_timeout: Span::from_secs(30),
             pages: &[],
+            url: None,
         }
     }
 }

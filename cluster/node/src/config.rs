@@ -7,7 +7,7 @@ pub mod problem;
 pub mod schema;
 pub mod tree;
 
-use std::path::PathBuf;
+use std::{net::Ipv4Addr, path::PathBuf};
 
 use millpond_actors::{
     monitoring::traces::TraceSettings,
@@ -17,7 +17,11 @@ use millpond_actors::{
 };
 use millpond_api::tenants::SiteOfCloud;
 use millpond_cluster::settings::SiteSettings;
-use millpond_connectors::{IcebergSettings, models, sinks::SinkSpec, sources::Sources};
+use millpond_connectors::{
+    IcebergSettings, models,
+    sinks::SinkSpec,
+    sources::{Sources, opcua::TrustedServer},
+};
 use millpond_core::{
     admission::Policy,
     alert::AlertSettings,
@@ -48,6 +52,9 @@ pub struct Config {
     pub http: HttpSettings,
     /// Equipment and servers from which the node gets values by other protocols.
     pub sources: Sources,
+    /// OPC UA servers whose certificates the sources accept.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trusted_servers: Vec<TrustedServer>,
     /// Other systems to which the node forwards its own events, panes and alerts.
     pub sinks: Vec<SinkSpec>,
     /// Users and their permissions.
@@ -134,8 +141,12 @@ impl Config {
 
     /// Takes from `other` all that a site can share, except definitions.
     pub(crate) fn adopt(&mut self, other: Config) {
-        let Config { auth, mqtt, ingest, site, sources, sinks, models, webhooks, mails, plant, .. } = other;
+        let Config {
+            auth, mqtt, ingest, site, sources, sinks, models, webhooks, mails, plant, trusted_servers, ..
+        } = other;
         self.plant = plant;
+        self.site.address = site.address;
+        self.trusted_servers = trusted_servers;
         (self.auth.users, self.auth.roles, self.mqtt.topics) = (auth.users, auth.roles, mqtt.topics);
         (self.ingest.time_zone, self.site.authorities) = (ingest.time_zone, site.authorities);
         (self.sources, self.sinks, self.models, self.webhooks, self.mails) = (sources, sinks, models, webhooks, mails);
@@ -163,9 +174,25 @@ impl Config {
 
     /// Everyone who receives notifications.
     pub fn receivers(&self) -> Vec<Receiver> {
-        let (console, tz) = (self.node.url.as_deref(), self.ingest.time_zone.as_deref());
+        let url = self.console_url();
+        let console = url.as_deref();
+        let tz = self.ingest.time_zone.as_deref();
         let mails = self.mails.iter().flat_map(|mail| Receiver::mails(mail, console, tz));
         self.webhooks.iter().map(|hook| Receiver::webhook(hook, console, tz)).chain(mails).collect()
+    }
+
+    /// Where links to the console lead. The site's address replaces an IP address in `node.url`, but not a host name.
+    fn console_url(&self) -> Option<String> {
+        let Some(address) = self.site.address else { return self.node.url.clone() };
+        let Some(url) = &self.node.url else {
+            let more = self.http.listeners.iter().map(|listener| (listener.certificate.is_some(), listener.listen));
+            let open = more.chain([(false, self.http.listen)]).filter(|(_, listen)| listen.ip().is_unspecified());
+            let (has_tls, listen) = open.max_by_key(|(has_tls, _)| *has_tls)?;
+            return Some(format!("{}://{address}:{}", if has_tls { "https" } else { "http" }, listen.port()));
+        };
+        let host = url.split_once("://").and_then(|(_, rest)| rest.split([':', '/']).next());
+        let own = host.filter(|host| host.parse::<Ipv4Addr>().is_ok());
+        Some(own.map_or_else(|| url.clone(), |own| url.replacen(own, &address.to_string(), 1)))
     }
 }
 
@@ -195,10 +222,11 @@ pub struct NodeSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report_every: Option<Span>,
     /// Address at which people reach this node with a browser, such as `http://10.0.0.5:8080`. Notifications contain a
-    /// link to the alert there. Default: unset, which means no links.
+    /// link to the alert there; `site.address` replaces an IP address in it. Default: unset, which means no links unless
+    /// the site has an address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// HTTP proxy for the outgoing requests of sinks, notifications, traces and key sets, as `http://USER:PASSWORD@HOST:PORT`.
+    /// HTTP proxy for the outgoing requests of sinks, notifications, traces and key sets, and for an uplink without UDP, as `http://USER:PASSWORD@HOST:PORT`.
     /// `""` means none. Default: the environment variables `HTTPS_PROXY` and `HTTP_PROXY`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
@@ -314,4 +342,22 @@ pub enum LogFormat {
     #[default]
     Text,
     Json,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_lead_to_the_address_of_the_site_unless_the_node_has_a_name() {
+        for (keys, expected) in [
+            ("", None),
+            ("http.listen = '0.0.0.0:80'", Some("http://10.0.0.100:80")),
+            ("node.url = 'https://10.0.0.5:8443/'", Some("https://10.0.0.100:8443/")),
+            ("node.url = 'https://mill.example'", Some("https://mill.example")),
+        ] {
+            let config: Config = toml::from_str(&format!("site.address = '10.0.0.100'\n{keys}")).unwrap();
+            assert_eq!(config.console_url().as_deref(), expected, "{keys}");
+        }
+    }
 }

@@ -5,7 +5,9 @@
 //! file ────┐            ┌─ users, roles ──────────── auth
 //!          ├─ merged ───┼─ topics ────────────────── broker
 //! entries ─┘            ├─ receivers, time zone ──── data plane
-//!    ▲                  └─ sources, sinks, models ── connectors
+//!    ▲                  ├─ sources, sinks, models ── connectors
+//!    │                  ├─ the site's address ────── address
+//!    │                  └─ trusted servers ───────── opcua
 //!    └─ change ── routes, carried
 //! ```
 //!
@@ -44,6 +46,7 @@ use self::change::Site;
 pub(crate) use self::merged::{Merged, live};
 use crate::{
     ReadConfig,
+    address::SiteAddress,
     carried::{self, Carried},
     config::{
         Config,
@@ -70,6 +73,8 @@ pub struct Configuration {
     pub auth: Arc<Auth>,
     pub broker: Arc<Broker>,
     pub audit: Arc<dyn AuditApi>,
+    pub address: SiteAddress,
+    pub opcua: Arc<crate::opcua::Certificates>,
     pub connectors: mpsc::UnboundedSender<millpond_connectors::Settings>,
     pub state: Mutex<State>,
     /// Why entries are not in effect, for health.
@@ -138,6 +143,8 @@ impl Configuration {
             let _ = self.connectors.send(merged.connectors());
             let _ = self.mesh.set_authorities(config.site.authorities.clone()).await;
         }
+        self.address.configure(config);
+        self.opcua.configure(config, &entries);
         let known = std::mem::replace(&mut *self.problems.lock(), problems.clone());
         for problem in problems.iter().filter(|problem| !known.contains(problem)) {
             tracing::error!(problem, "an entry of the configuration is not in effect");
@@ -173,7 +180,9 @@ impl Configuration {
                 return Ok(false);
             }
             self.auth.share_revocations().await?;
+            self.auth.share_own_admin().await?;
             let mut state = self.state.lock().await;
+            self.mesh.share_name(&state.file.site).await?;
             if !state.carried.0.is_empty() {
                 let left_out = self.share_carried(&state).await?;
                 self.mesh.reconfigure(state.file.definitions()).await?;

@@ -7,6 +7,7 @@
 //!
 //! So the state is recovered, and the node can answer for its site, before a listener opens.
 
+mod address;
 pub mod admin;
 pub mod backup;
 mod broker_store;
@@ -14,6 +15,7 @@ pub mod carried;
 pub mod config;
 mod configuration;
 mod listeners;
+mod opcua;
 mod own;
 mod plant;
 mod services;
@@ -59,6 +61,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::listeners::Addresses;
 use self::{
+    address::SiteAddress,
     configuration::{Configuration, Merged},
     listeners::OpenListeners,
     services::{Combined, Status},
@@ -110,6 +113,8 @@ struct Parts {
     /// Ends the tasks of the configuration and of the services.
     tasks: Option<DropGuard>,
     listeners: Option<OpenListeners>,
+    /// Releases the site's address.
+    address: Option<DropGuard>,
     connectors: Option<Connectors>,
 }
 
@@ -318,7 +323,13 @@ impl Parts {
         let audit = mesh.audit();
         let (connectors, changes) = mpsc::unbounded_channel();
         let auth = Arc::new(auth.of_node(site.clone(), site.clone(), audit.clone()));
+        let releasing = CancellationToken::new();
+        self.address = Some(releasing.clone().drop_guard());
+        let tasks = CancellationToken::new();
+        self.tasks = Some(tasks.clone().drop_guard());
         let configuration = Arc::new(Configuration {
+            address: SiteAddress::new(plane, site.clone(), releasing),
+            opcua: Arc::new(opcua::Certificates::new(plane, site.clone(), audit.clone(), tasks.clone())),
             read: read_config,
             plane: plane.clone(),
             mesh: site.clone(),
@@ -329,8 +340,7 @@ impl Parts {
             state: configuration::State::new(file, merged, carried).into(),
             problems: Default::default(),
         });
-        let tasks = CancellationToken::new();
-        self.tasks = Some(tasks.clone().drop_guard());
+        let certificates = configuration.address.certificates.clone();
         let (config, of_connectors) = configuration.start(&tasks).await;
 
         let backups = Backups::open(plane, config.backup.clone(), Some(replicas)).await?;
@@ -390,7 +400,8 @@ impl Parts {
         });
 
         mesh.start_uplinks(services.clone());
-        let (listeners, addresses) = OpenListeners::open(plane, &config, &services, &broker, &auth).await?;
+        let (listeners, addresses) =
+            OpenListeners::open(plane, &config, &services, &broker, &auth, certificates).await?;
         env.spawn(backups.run(self.listeners.insert(listeners).stop_token.clone()));
         let parts = millpond_connectors::Parts {
             services: services.clone(),
@@ -418,6 +429,8 @@ impl Parts {
         if let Some(listeners) = self.listeners {
             listeners.close().await;
         }
+        // Only now, so that clients at that address learn that their connections have ended.
+        drop(self.address);
         if let Some(trail) = self.trail {
             trail.close().await;
         }

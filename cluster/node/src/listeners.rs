@@ -8,7 +8,7 @@ use millpond_env::Env;
 use millpond_gateway::{
     auth::Auth,
     broker::Broker,
-    listeners::{ListenerSettings, Listeners},
+    listeners::{ListenerSettings, Listeners, Reissuer},
     mqtt,
 };
 use millpond_http as http;
@@ -42,11 +42,12 @@ impl OpenListeners {
         services: &Arc<Services>,
         broker: &Arc<Broker>,
         auth: &Arc<Auth>,
+        reissuer: Arc<dyn Reissuer>,
     ) -> Result<(OpenListeners, Addresses), OpenError> {
         let env = &running.env;
         let Config { mqtt, http, .. } = config;
-        let (mut mqtt, of_mqtt) = listen(env, "mqtt", mqtt.listen, mqtt.anonymous, &mqtt.listeners).await?;
-        let (http, of_http) = listen(env, "http", http.listen, http.anonymous, &http.listeners).await?;
+        let (mut mqtt, of_mqtt) = listen(env, "mqtt", mqtt.listen, mqtt.anonymous, &mqtt.listeners, &reissuer).await?;
+        let (http, of_http) = listen(env, "http", http.listen, http.anonymous, &http.listeners, &reissuer).await?;
         let sockets = mqtt.sockets();
         let stop = CancellationToken::new();
         let mut listeners =
@@ -74,7 +75,7 @@ impl OpenListeners {
                 running.tap.clone(),
                 broker.clone(),
                 Some(sockets),
-                config.http.clone(),
+                http::HttpSettings { url: config.node.url.clone(), ..config.http.clone() },
                 http::HttpMetrics::new(&running.registry)?,
                 stop.clone(),
             ),
@@ -112,6 +113,7 @@ async fn listen(
     address: SocketAddr,
     anonymous: bool,
     more: &[ListenerSettings],
+    reissuer: &Arc<dyn Reissuer>,
 ) -> Result<(Listeners, (SocketAddr, Vec<SocketAddr>)), OpenError> {
     let open =
         async |address| env.net.listen(address).await.map_err(|source| OpenError::Listen { protocol, address, source });
@@ -121,7 +123,7 @@ async fn listen(
     for (at, settings) in more.iter().enumerate() {
         let listener = open(settings.listen).await?;
         addresses.1.push(listener.local_addr());
-        let added = listeners.add(env, listener, settings).await;
+        let added = listeners.add(env, listener, settings, reissuer.clone()).await;
         added.map_err(|source| OpenError::Certificate { protocol, at, source })?;
     }
     Ok((listeners, addresses))

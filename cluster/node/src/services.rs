@@ -74,12 +74,18 @@ impl StatusApi for Status {
                 .into_iter()
                 .flatten()
                 .chain(entries)
+                .chain(self.configuration.address.problems())
+                .chain(self.configuration.opcua.problem())
                 .chain(self.floor.problems()),
         )
     }
 
     fn name(&self) -> String {
         self.plane.name()
+    }
+
+    fn site_address(&self) -> Option<std::net::Ipv4Addr> {
+        self.configuration.address.address()
     }
 
     async fn activity(&self) -> Result<Activity, ApiError> {

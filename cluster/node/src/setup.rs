@@ -1,11 +1,11 @@
 //! Does for a browser what commands do on the node's machine: browsing, lists of registers, and invitations.
 
-use std::{fmt::Display, io::Cursor, net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{fmt::Display, io::Cursor, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::DataPlaneHandle;
-use millpond_api::setup::{Browsing, Invitation, Joined, NewInvitation, Offered, RegisterList, SetupApi};
+use millpond_api::setup::{Browsing, Certificates, Invitation, Joined, NewInvitation, Offered, RegisterList, SetupApi};
 use millpond_cluster::identity::{self, Guests, IdentityError, Newcomer, NodeIdentity, Token, files};
 use millpond_connectors::sources::{browse::Browse, modbus::list};
 use millpond_core::{ids::Incarnation, time::Span};
@@ -22,6 +22,7 @@ use crate::{
 };
 
 const BROWSING_MAX: Span = Span::from_secs(60);
+const OPCUA: &str = "opc.tcp://";
 const ADDRESSES: u16 = 20;
 const INVITATION_LASTS: Span = Span::from_secs(3600);
 const PORT_OPENS_WITHIN: Span = Span::from_secs(10);
@@ -53,6 +54,40 @@ impl Setup {
         done.map_err(|error| ApiError::Failed(error.to_string()))
     }
 
+    async fn browse_of(&self, Browsing { mut source, below, table, first }: Browsing) -> Result<Browse, ApiError> {
+        self.configuration.restore_secrets_of_source(&mut source).await?;
+        let or = |key: &str, default: Json| source.get(key).cloned().unwrap_or(default);
+        Ok(Browse {
+            url: read(or("url", "".into()))?,
+            login: read(or("login", json!({})))?,
+            below,
+            security: read(or("security", "sign_and_encrypt".into()))?,
+            data: self.data.clone(),
+            unit_id: read(or("unit_id", 1.into()))?,
+            serial: read(or("serial", Json::Null))?,
+            table: read(table.as_deref().unwrap_or("holding"))?,
+            addresses: first..=first.saturating_add(ADDRESSES - 1),
+            wait: Span::from_secs(5),
+        })
+    }
+
+    /// For OPC UA, the work uses the site's latest certificates, and the site gets one that it has created.
+    async fn with_equipment<T>(
+        &self,
+        browse: &Browse,
+        work: impl Future<Output = Result<T, impl Display>>,
+    ) -> Result<T, ApiError> {
+        let certificates = browse.url.starts_with(OPCUA).then_some(&self.configuration.opcua);
+        if let Some(certificates) = certificates {
+            certificates.compare().await?;
+        }
+        let found = self.plane.env.timeout(BROWSING_MAX, async { work.await.map_err(invalid) }).await;
+        if let Some(certificates) = certificates {
+            certificates.compare().await?;
+        }
+        found.map_err(|_| invalid("the source has not answered within a minute"))?
+    }
+
     async fn identity(&self) -> Result<NodeIdentity, ApiError> {
         self.files(|env| NodeIdentity::load(env.disk.as_ref())).await?.ok_or(ApiError::Unavailable)
     }
@@ -66,24 +101,18 @@ impl SetupApi for Setup {
         schema
     }
 
-    async fn browse(&self, Browsing { mut source, below, table, first }: Browsing) -> Result<Offered, ApiError> {
-        self.configuration.restore_secrets_of_source(&mut source).await?;
-        let or = |key: &str, default: Json| source.get(key).cloned().unwrap_or(default);
-        let browse = Browse {
-            url: read(or("url", "".into()))?,
-            login: read(or("login", json!({})))?,
-            below,
-            security: read(or("security", "sign_and_encrypt".into()))?,
-            data: self.data.clone(),
-            unit_id: read(or("unit_id", 1.into()))?,
-            serial: read(or("serial", Json::Null))?,
-            table: read(table.as_deref().unwrap_or("holding"))?,
-            addresses: first..=first.saturating_add(ADDRESSES - 1),
-            wait: Span::from_secs(5),
-        };
-        let found = self.plane.env.timeout(BROWSING_MAX, browse.run(&self.plane.env)).await;
-        let found = found.map_err(|_| invalid("the source has not answered within a minute"))?.map_err(invalid)?;
+    async fn browse(&self, asked: Browsing) -> Result<Offered, ApiError> {
+        let browse = self.browse_of(asked).await?;
+        let found = self.with_equipment(&browse, browse.run(&self.plane.env)).await?;
         Ok(Offered { columns: found.columns.to_vec(), rows: found.rows, notes: found.notes })
+    }
+
+    async fn certificates(&self, asked: Browsing) -> Result<Certificates, ApiError> {
+        let browse = self.browse_of(asked).await?;
+        if !browse.url.starts_with(OPCUA) {
+            return Err(invalid(format!("the address must start with {OPCUA}")));
+        }
+        self.with_equipment(&browse, browse.certificates(&self.plane.env)).await
     }
 
     async fn read_registers(&self, file: Bytes, given: Vec<(String, String)>) -> Result<RegisterList, ApiError> {
@@ -136,11 +165,14 @@ impl SetupApi for Setup {
             self.files(|env| files::address(env.disk.as_ref())).await?.filter(|_| !self.plane.progress.is_alone());
         let own =
             own.ok_or_else(|| ApiError::Failed("the node cannot open its port: is `site.listen` in use?".into()))?;
-        let ip = [own.ip()].into_iter().chain(address).find(|ip| !ip.is_unspecified());
-        token.addrs = vec![SocketAddr::new(
-            ip.ok_or_else(|| invalid("name the IP address at which others reach this node"))?,
-            own.port(),
-        )];
+        let port = own.rsplit(':').next().unwrap_or_default();
+        let with_port =
+            |host: String| if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let given = address.map(with_port);
+        let address = [own].into_iter().chain(given).find(|address| identity::is_reachable_address(address));
+        token.add_address(
+            &address.ok_or_else(|| invalid("name the IP address or host name at which others reach this node"))?,
+        );
         Ok(Invitation { token: token.to_string() })
     }
 
@@ -148,7 +180,7 @@ impl SetupApi for Setup {
         let token: Token =
             token.trim().parse().map_err(|_| invalid("the invitation is malformed: copy its whole line"))?;
         let (env, me) = (&self.plane.env, self.identity().await?);
-        let failed = |error| invalid(format!("{error} (the inviting node is at {:?}, over UDP)", token.addrs));
+        let failed = |error| invalid(format!("{error} (the inviting node is at {})", token.addresses().join(" or ")));
         if token.authority == me.authority() {
             return Err(invalid("this node's own site has made the invitation: enter it at the other node"));
         } else if token.is_for_site {

@@ -3,7 +3,8 @@
 //!
 //! Each node reports the duties that it offers, and those that it holds. Peers pass a report on, so that it also reaches a
 //! node without a link to its author. A duty that no live node holds goes to the best of its live candidates, by
-//! [`placement::score`]. The holder keeps it until it fails, stops offering it, or passes it on. When a partition heals,
+//! [`placement::score`]. The holder keeps it until it fails, stops offering it, or passes it on. A node that has
+//! passed it on recently, or knows that it cannot do it, is the last choice. When a partition heals,
 //! the better of two holders keeps it. Time is monotonic.
 //!
 //! So a duty is done at least once, and on both sides of a partition. Its results must tolerate that: polled readings are
@@ -39,7 +40,7 @@ const DUTIES_MAX: usize = 16_384;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stance {
     pub holds: bool,
-    /// It has held the duty recently, and could not do it.
+    /// It has held the duty recently and could not do it, or knows that it cannot do it now.
     pub has_passed: bool,
 }
 
@@ -60,6 +61,7 @@ pub struct Assignment {
 pub struct Duties {
     me: Origin,
     own: BTreeMap<Duty, Offer>,
+    unable: BTreeSet<Duty>,
     /// The last report of each peer, also of those that are down.
     peers: BTreeMap<Origin, BTreeMap<Duty, Stance>>,
 }
@@ -69,17 +71,18 @@ struct Offer {
     since: Mono,
     holding: Option<Holding>,
     passed_at: Option<Mono>,
+    is_unable: bool,
 }
 
 impl Offer {
     fn stance(&self) -> Stance {
-        Stance { holds: self.holding.is_some(), has_passed: self.passed_at.is_some() }
+        Stance { holds: self.holding.is_some(), has_passed: self.passed_at.is_some() || self.is_unable }
     }
 }
 
 impl Duties {
     pub fn new(me: Origin) -> Duties {
-        Duties { me, own: BTreeMap::new(), peers: BTreeMap::new() }
+        Duties { me, own: BTreeMap::new(), unable: BTreeSet::new(), peers: BTreeMap::new() }
     }
 
     pub fn heard(&mut self, Report { of, duties }: Report) {
@@ -113,6 +116,11 @@ impl Duties {
         }
     }
 
+    /// Sets the duties that this node cannot do now.
+    pub fn set_unable(&mut self, unable: BTreeSet<Duty>) {
+        self.unable = unable;
+    }
+
     /// Decides which of the `offered` duties this node holds. `live` are the peers that are not down; `None` while their
     /// reports are awaited. Returns whether this node's report has changed.
     pub fn review(&mut self, now: Mono, offered: &BTreeSet<Duty>, live: Option<&[Origin]>) -> bool {
@@ -121,7 +129,12 @@ impl Duties {
         let mut has_changed = self.own.len() != before || self.own.len() != offered.len();
         if has_changed {
             for duty in offered {
-                self.own.entry(duty.clone()).or_insert(Offer { since: now, holding: None, passed_at: None });
+                self.own.entry(duty.clone()).or_insert(Offer {
+                    since: now,
+                    holding: None,
+                    passed_at: None,
+                    is_unable: false,
+                });
             }
         }
         // A peer that returns may have been restarted. If it still holds a duty, it reports that again.
@@ -132,8 +145,14 @@ impl Duties {
         let peers: Vec<_> =
             peers.map(|(peer, all)| (peer, all, groups(all.iter().map(|(duty, of)| (duty, *of))))).collect();
         for (duty, offer) in &mut self.own {
-            let (stance, score) =
-                (offer.stance(), |node| (placement::score(Origin(u128::from(duty.group).to_le_bytes()), node), node));
+            let reported = offer.stance();
+            let was_unable = std::mem::replace(&mut offer.is_unable, self.unable.contains(duty));
+            // What made it fail has probably ended.
+            if was_unable && !offer.is_unable {
+                offer.passed_at = None;
+            }
+            let stance = offer.stance();
+            let score = |node| (placement::score(Origin(u128::from(duty.group).to_le_bytes()), node), node);
             let rivals = peers.iter().filter(|_| !duty.is_of_box);
             let rivals = rivals
                 .filter_map(|(peer, all, groups)| Some((*peer, *all.get(duty)?, groups.contains_key(&duty.group))));
@@ -141,8 +160,8 @@ impl Duties {
             let rank = |(node, stance, has_group): (Origin, Stance, bool)| (!stance.has_passed, has_group, score(node));
             let has_fresh_rival = rivals.iter().any(|(_, stance, _)| !stance.has_passed);
             let holds = if stance.holds {
-                let gives_up = offer.passed_at == Some(now) && has_fresh_rival;
-                !gives_up && !rivals.iter().any(|(peer, stance, _)| stance.holds && score(*peer) > score(self.me))
+                let passes_on = (offer.passed_at == Some(now) || offer.is_unable) && has_fresh_rival;
+                !passes_on && !rivals.iter().any(|(peer, stance, _)| stance.holds && score(*peer) > score(self.me))
             } else {
                 let own = rank((self.me, stance, own_groups.contains_key(&duty.group)));
                 let was_heard = live.is_some_and(|live| live.is_empty() || now.since(offer.since) >= HEARING);
@@ -152,7 +171,7 @@ impl Duties {
             let can_pass = has_fresh_rival && own_groups.get(&duty.group).is_none_or(|held| *held == 1);
             offer.holding = holds.then_some(Holding { can_pass });
             offer.passed_at.take_if(|at| now.since(*at) >= PASSED_FOR);
-            has_changed |= offer.stance() != stance || offer.passed_at == Some(now);
+            has_changed |= offer.stance() != reported || offer.passed_at == Some(now);
         }
         has_changed
     }

@@ -2,6 +2,7 @@
 //!
 //! [`mesh::MeshCore`] owns those of a node of the site.
 
+pub mod address;
 pub mod commands;
 pub mod dedup;
 pub mod definitions;

@@ -26,6 +26,7 @@ const PREFIX: &str = "entry/";
 pub const USERS: &str = "users";
 pub const ROLES: &str = "roles";
 pub const TRUST: &str = "trust";
+pub const TRUSTED_SERVERS: &str = "trusted_servers";
 pub const QUARANTINE: &str = "quarantine";
 
 /// Texts by kind and name. `None` stands for an entry that was removed.

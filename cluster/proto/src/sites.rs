@@ -29,7 +29,7 @@ use crate::{
     RangeSet,
     lineage::Stamp,
     replication::JournalId,
-    uplink::{Brought, Lane},
+    uplink::{Brought, Lane, nodes::CloudNodes},
     wire::Run,
 };
 
@@ -62,7 +62,13 @@ pub enum Question {
     /// end of the stream. They may end long before `last`. Records of other classes are omitted.
     Range { origin: Origin, incarnation: Incarnation, track: Track, first: Seq, last: Seq, classes: Vec<Class> },
     /// Requests what the cloud has of the requesting site. The response is [`Answer::Ledger`].
-    Ledger { version: u16 },
+    Ledger {
+        version: u16,
+        /// The digest of the cloud's nodes that the requesting node has got. If they differ now, the response is
+        /// [`Answer::Nodes`] instead.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        nodes: Option<u64>,
+    },
     /// Delivers a lane of a journal: frames of [`Delivery`](crate::uplink::Delivery) follow, and the responses are
     /// frames of [`Receipt`](crate::uplink::Receipt).
     Deliver {
@@ -108,6 +114,7 @@ pub enum Answer {
     Firmware(Bytes),
     Audit(Bytes),
     Instructions(Bytes),
+    Nodes(CloudNodes),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

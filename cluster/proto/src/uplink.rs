@@ -28,6 +28,7 @@ pub mod cloud_definitions;
 pub mod feed;
 pub mod holdback;
 pub mod intake;
+pub mod nodes;
 pub mod offline_time;
 pub mod pace;
 pub mod progress;

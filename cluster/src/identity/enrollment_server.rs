@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     quic::Peers,
-    transport::{JoinError, join},
+    transport::{JoinError, join, join_by_any_way, resolve},
 };
 
 /// Responds to nodes that request a certificate. A node with the authority's key uses it to handle
@@ -184,6 +184,7 @@ pub fn invite(
     hashes.iter().try_for_each(|hash| files::save_invitation(env.disk.as_ref(), hash, expires))?;
     Ok(Token {
         addrs,
+        names: Vec::new(),
         authority: identity.authority(),
         secret,
         expires_ms: expires.as_millis(),
@@ -204,13 +205,13 @@ pub async fn connect(
 ) -> Result<Trusted, EnrolError> {
     let own = identity.authority_certificate().ok_or(EnrolError::Answer("no certificate"))?;
     let ask = Ask::Connect { secret: token.secret, authority: Bytes::copy_from_slice(own) };
-    let answer = join(env, "connect", provider, &token.addrs, token.authority, record::encode(&ask).into()).await?;
+    let uplink = token.addresses();
+    let answer = join_by_any_way(env, provider, &uplink, token.authority, record::encode(&ask).into()).await?;
     let authority = match record::decode(&answer) {
         Ok(Answer::Connected { authority }) if fingerprint(&authority) == token.authority => authority,
         Ok(Answer::Refused(refusal)) => return Err(EnrolError::Refused(refusal)),
         _ => return Err(EnrolError::Answer("it is malformed")),
     };
-    let uplink = token.addrs.iter().map(SocketAddr::to_string).collect();
     blocking(env, move |env| trust_guest(env.disk.as_ref(), &authority, uplink)).await
 }
 
@@ -253,10 +254,26 @@ pub async fn begin_joining(
     .await?;
     let (origin, node) = (newcomer.origin, newcomer.node.clone());
     let ask = Ask::Join { secret: token.secret, public_key: key.public(), origin, node };
-    let answer = join(env, "join", provider, &token.addrs, token.authority, record::encode(&ask).into()).await?;
+    let addrs = resolve_all(env, token).await?;
+    let answer = join(env, "join", provider, &addrs, token.authority, record::encode(&ask).into()).await?;
     let welcome = check(env, provider, &answer, token.authority, origin, &key)?;
-    let joining = record::encode(&(welcome, newcomer.incarnation, &token.addrs));
+    let joining = record::encode(&(welcome, newcomer.incarnation, &addrs));
     blocking(env, move |env| files::set_joining(env.disk.as_ref(), Some(&joining))).await
+}
+
+/// # Errors
+/// When no address is left.
+async fn resolve_all(env: &Env, token: &Token) -> Result<Vec<SocketAddr>, JoinError> {
+    let mut addrs = Vec::new();
+    let mut whys = Vec::new();
+    for name in &token.names {
+        match resolve(env, name).await {
+            Ok(found) => addrs.extend(found),
+            Err(error) => whys.push(format!("{name}: {error}")),
+        }
+    }
+    addrs.extend(&token.addrs);
+    if addrs.is_empty() { Err(JoinError::Unreachable(whys.join("; "))) } else { Ok(addrs) }
 }
 
 /// Takes the identity that [`begin_joining`] has got, if there is one. Blocks.

@@ -407,20 +407,21 @@ pub fn sign_revocations(disk: &dyn Disk, others: &BTreeSet<Origin>) -> Result<Op
 ///
 /// # Errors
 /// When the file cannot be read or is damaged.
-pub fn address(disk: &dyn Disk) -> Result<Option<SocketAddr>, IdentityError> {
+pub fn address(disk: &dyn Disk) -> Result<Option<String>, IdentityError> {
     let Some(text) = text(disk, ADDRESS)? else { return Ok(None) };
-    text.trim().parse().map(Some).map_err(|_| damaged(ADDRESS, "not an address"))
+    let address = text.trim();
+    if super::is_address(address) { Ok(Some(address.to_owned())) } else { Err(damaged(ADDRESS, "not an address")) }
 }
 
 /// Blocks.
 ///
 /// # Errors
 /// When the file cannot be written.
-pub fn save_address(disk: &dyn Disk, addr: SocketAddr) -> Result<(), IdentityError> {
-    if address(disk).is_ok_and(|known| known == Some(addr)) {
+pub fn save_address(disk: &dyn Disk, new: &str) -> Result<(), IdentityError> {
+    if address(disk).is_ok_and(|known| known.as_deref() == Some(new)) {
         return Ok(());
     }
-    disk.write(ADDRESS, addr.to_string().as_bytes()).map_err(failed(ADDRESS))
+    disk.write(ADDRESS, new.as_bytes()).map_err(failed(ADDRESS))
 }
 
 /// The founding incarnation of the node's newest store. 0 if the store was created before the node was enrolled.

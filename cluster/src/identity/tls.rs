@@ -3,11 +3,17 @@
 //! They have an authority of their own, with ECDSA keys: browsers and many devices do not accept the Ed25519 keys of a
 //! site's nodes. And what it signs is no node of the site.
 
+use std::net::IpAddr;
+
 use millpond_api::certificates::ClientCertificate;
 use millpond_core::time::{Span, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, date_time_ymd,
+};
+use x509_parser::{
+    certificate::X509Certificate,
+    extensions::{GeneralName, ParsedExtension},
 };
 
 use super::{BACKDATED, pem, since_1970};
@@ -36,6 +42,8 @@ pub enum Holder<'a> {
 pub enum IssueError {
     #[error("the authority's certificate or key is malformed")]
     BadAuthority,
+    #[error("the certificate is not one of this authority")]
+    OtherAuthority,
     #[error("{0:?} is neither a host name nor an IP address")]
     BadName(String),
     #[error("the certificate could not be created: {0}")]
@@ -66,6 +74,65 @@ pub fn found(now: Timestamp) -> Result<Certified, IssueError> {
 /// # Errors
 /// When the authority or a name is not usable.
 pub fn issue(authority: &Certified, holder: Holder<'_>, now: Timestamp, valid: Span) -> Result<Certified, IssueError> {
+    sign(authority, holder, &KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?, now, valid)
+}
+
+/// Whether clients accept the first certificate of a file in PEM format for an IP address.
+pub fn covers(certificate: &[u8], address: IpAddr) -> bool {
+    let Some(der) = pem::certificate(certificate) else { return false };
+    x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, parsed)| names_of(&parsed).contains(&address.to_string()))
+}
+
+/// Issues the certificate of a listener again with a further address. Its key and its validity stay. Returns it in PEM
+/// format.
+///
+/// # Errors
+/// When the authority has not issued it.
+pub fn with_address(authority: &Certified, listener: &Certified, address: IpAddr) -> Result<String, IssueError> {
+    let of_authority = pem::certificate(authority.certificate.as_bytes()).ok_or(IssueError::BadAuthority)?;
+    let (_, issuer) = x509_parser::parse_x509_certificate(&of_authority).map_err(|_| IssueError::BadAuthority)?;
+    let der = pem::certificate(listener.certificate.as_bytes()).ok_or(IssueError::OtherAuthority)?;
+    let (_, old) = x509_parser::parse_x509_certificate(&der).map_err(|_| IssueError::OtherAuthority)?;
+    if !is_issued_by(&old, &issuer) {
+        return Err(IssueError::OtherAuthority);
+    }
+    let key = pem::private_key(listener.key.as_bytes()).ok_or(IssueError::OtherAuthority)?;
+    let mut names = names_of(&old);
+    names.push(address.to_string());
+    let validity = old.validity();
+    let issued = Timestamp::from_millis(validity.not_before.timestamp().saturating_mul(1000)).saturating_add(BACKDATED);
+    let valid = Timestamp::from_millis(validity.not_after.timestamp().saturating_mul(1000)).since(issued);
+    Ok(sign(authority, Holder::Listener(&names), &KeyPair::try_from(&key)?, issued, valid)?.certificate)
+}
+
+/// All authorities have the same name, so only the identifiers of their keys tell them apart.
+fn is_issued_by(certificate: &X509Certificate<'_>, authority: &X509Certificate<'_>) -> bool {
+    let named = certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(of) => of.key_identifier.as_ref().map(|key| key.0),
+        _ => None,
+    });
+    let is_named = |parsed: &ParsedExtension<'_>| matches!(parsed, ParsedExtension::SubjectKeyIdentifier(key) if Some(key.0) == named);
+    authority.extensions().iter().any(|extension| is_named(extension.parsed_extension()))
+}
+
+fn names_of(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let Ok(Some(names)) = certificate.subject_alternative_name() else { return Vec::new() };
+    let text = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(host) => Some(host.to_owned()),
+        GeneralName::IPAddress(&[a, b, c, d]) => Some(IpAddr::from([a, b, c, d]).to_string()),
+        GeneralName::IPAddress(bytes) => Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_string()),
+        _ => None,
+    };
+    names.value.general_names.iter().filter_map(text).collect()
+}
+
+fn sign(
+    authority: &Certified,
+    holder: Holder<'_>,
+    holder_key: &KeyPair,
+    now: Timestamp,
+    valid: Span,
+) -> Result<Certified, IssueError> {
     let issuer = pem::certificate(authority.certificate.as_bytes()).ok_or(IssueError::BadAuthority)?;
     let key = pem::private_key(authority.key.as_bytes()).ok_or(IssueError::BadAuthority)?;
     let key = KeyPair::try_from(&key).map_err(|_| IssueError::BadAuthority)?;
@@ -85,10 +152,14 @@ pub fn issue(authority: &Certified, holder: Holder<'_>, now: Timestamp, valid: S
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![usage];
     params.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    params.serial_number = Some(ClientCertificate::serial(now, key.public_key_raw()).into());
-    let certificate = params.signed_by(&key, &issuer)?;
-    Ok(certified(certificate.der(), &key))
+    // Browsers refuse a second certificate with the same number, and one that is issued again has the same key and time.
+    let mut distinct = holder_key.public_key_raw().to_vec();
+    if let Holder::Listener(names) = holder {
+        distinct = super::fingerprint(&[distinct, names.join(",").into_bytes()].concat()).to_vec();
+    }
+    params.serial_number = Some(ClientCertificate::serial(now, &distinct).into());
+    let certificate = params.signed_by(holder_key, &issuer)?;
+    Ok(certified(certificate.der(), holder_key))
 }
 
 fn is_host_name(name: &str) -> bool {
@@ -127,6 +198,21 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::from_millis(1_798_000_000_000);
     const YEAR: Span = Span::from_secs(365 * 86_400);
+
+    #[test]
+    fn only_its_own_authority_adds_an_address_to_a_certificate() {
+        let authority = found(NOW).expect("an authority");
+        let names = ["plant-1".to_owned(), "10.0.0.5".to_owned(), "::1".to_owned()];
+        let old = issue(&authority, Holder::Listener(&names), NOW, YEAR).expect("a certificate");
+        let address = IpAddr::from([10, 0, 0, 100]);
+        assert!(!covers(old.certificate.as_bytes(), address));
+        let new = with_address(&authority, &old, address).expect("the same authority");
+        for ip in [address, IpAddr::from([10, 0, 0, 5]), "::1".parse().expect("an address")] {
+            assert!(covers(new.as_bytes(), ip), "{ip}");
+        }
+        assert_eq!(expires(new.as_bytes()), expires(old.certificate.as_bytes()));
+        assert_eq!(with_address(&found(NOW).expect("another one"), &old, address), Err(IssueError::OtherAuthority));
+    }
 
     #[test]
     fn names_that_no_client_can_use_are_refused() {

@@ -8,9 +8,11 @@ use millpond_env::Env;
 /// Opens the port, and saves its address for invitations.
 pub(super) async fn open_port(env: &Env, transport: &Transport, config: &SiteSettings) -> Result<(), MeshError> {
     transport.wake().await?;
-    let (disk, address) = (env.disk.clone(), advertised(config, transport.local_addr()));
+    let disk = env.disk.clone();
+    let by_number = || advertised(config, transport.local_addr()).to_string();
+    let address = config.advertised_name().map_or_else(by_number, str::to_owned);
     let save =
-        move || files::save_address(disk.as_ref(), address).and_then(|()| files::set_alone(disk.as_ref(), false));
+        move || files::save_address(disk.as_ref(), &address).and_then(|()| files::set_alone(disk.as_ref(), false));
     Ok(env.unblock(save).await.unwrap_or(Ok(()))?)
 }
 

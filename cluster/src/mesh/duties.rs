@@ -51,8 +51,7 @@ impl SavedCursors {
 impl Mesh {
     pub(super) fn review_duties(&mut self) {
         let (time, board, mut effects) = (self.context.time(), self.context.node.duties.clone(), Vec::new());
-        let (offered, passed) = board.take_offers();
-        self.core.review_duties(time, offered, &passed, &mut effects);
+        self.core.review_duties(time, board.take_offers(), &mut effects);
         self.carry_out(effects);
         if !self.context.node.progress.is_alone() {
             board.assign(self.core.duties().held());

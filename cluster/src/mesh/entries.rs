@@ -216,6 +216,10 @@ impl NoteApi for MeshApi {
             .collect()
     }
 
+    fn has_noted(&self, kind: &str, name: &str) -> bool {
+        self.entries().contains_key(&(kind.to_owned(), format!("{name}/{}", self.me.origin)))
+    }
+
     async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError> {
         let (key, text) = ((kind.to_owned(), format!("{name}/{}", self.me.origin)), Some(text));
         if self.entries().get(&key) == Some(&text) {

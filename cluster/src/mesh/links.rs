@@ -149,13 +149,11 @@ impl Mesh {
 
     pub(super) fn resolve_seeds(&self) {
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let seeds = self.context.config.seeds.clone();
+        let seeds = [self.context.config.seeds.clone(), self.names_of_peers()].concat();
         self.context.env.spawn(async move {
             let (mut addrs, mut failed) = (Vec::new(), false);
             for seed in seeds.into_iter().filter(|seed| seed != SiteSettings::MDNS) {
-                let Some((host, port)) = seed.rsplit_once(':') else { continue };
-                let Ok(port) = port.parse() else { continue };
-                match env.net.resolve(host, port).await {
+                match crate::transport::resolve(&env, &seed).await {
                     Ok(found) => addrs.extend(found),
                     Err(error) => {
                         failed = true;
@@ -199,7 +197,7 @@ pub(super) fn network(config: &SiteSettings, registry: &dyn Register) -> prometh
     })
 }
 
-/// The address at which other nodes reach this one.
+/// The IP address at which other nodes reach this one.
 pub(super) fn advertised(config: &SiteSettings, local: SocketAddr) -> SocketAddr {
     config.advertise.as_deref().and_then(|addr| addr.parse().ok()).unwrap_or(local)
 }

@@ -45,6 +45,16 @@ impl MemberApi for MeshApi {
     }
 }
 
+impl MeshApi {
+    /// Whether this node and the peers that it reaches are more than half of the site.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn has_majority(&self) -> Result<bool, ApiError> {
+        self.read(|mesh| mesh.core.has_majority()).await
+    }
+}
+
 impl Mesh {
     pub(crate) fn members(&self) -> Members {
         let devices = |origin| self.core.devices().count_at(origin);

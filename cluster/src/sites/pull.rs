@@ -1,6 +1,6 @@
 //! Carries out the effects of [`Pull`]. There is one actor for each site from which records are fetched.
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::supervision::Work;
@@ -134,9 +134,7 @@ impl Taker {
 
     async fn connect(&self, address: usize) -> Result<SiteLink, String> {
         let address = &self.trusted.addresses[address];
-        let (host, port) = address.rsplit_once(':').ok_or("the address is not host:port")?;
-        let port = port.parse().map_err(|_| "the port of the address is invalid")?;
-        let addrs: Vec<SocketAddr> = self.sites.env.net.resolve(host, port).await.map_err(|error| error.to_string())?;
+        let addrs = crate::transport::resolve(&self.sites.env, address).await.map_err(|error| error.to_string())?;
         let link = self.sites.transport.call(&self.trusted.site, &addrs).await?;
         tracing::info!(site = self.trusted.site, address, peer = %link.peer.short(), "connected to another site");
         Ok(link)
@@ -185,7 +183,8 @@ impl Taker {
                     | Answer::Stamps(_)
                     | Answer::Firmware(_)
                     | Answer::Audit(_)
-                    | Answer::Instructions(_),
+                    | Answer::Instructions(_)
+                    | Answer::Nodes(_),
                 )
                 | Err(_) => {
                     return FetchEnd::Failed;

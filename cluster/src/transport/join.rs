@@ -21,6 +21,7 @@ use rustls::{
 use super::{
     Dialect, Event, GOODBYE, JOIN_ALPN, MALFORMED, MEETING, Shared, config, frame, handshake,
     request::{Replies, ReplyFrames},
+    resolve, tunnel,
 };
 use crate::{
     identity::fingerprint,
@@ -64,25 +65,60 @@ pub async fn join(
     for (n, addr) in addrs.iter().enumerate() {
         let endpoint = endpoint(env, &format!("{purpose}/{n}"), provider, *addr, authority).await?;
         match connect(env, &endpoint, *addr).await {
-            Ok(connection) => {
-                let answer = env.timeout(ANSWER, ask(&connection, frame)).await;
-                connection.close(VarInt::from_u32(GOODBYE), b"thank you");
-                let _ = env.timeout(Span::from_secs(1), endpoint.wait_idle()).await;
-                return answer.unwrap_or_else(|_| Err(JoinError::NoAnswer("no response in time".to_owned())));
-            }
+            Ok(connection) => return exchange(env, &endpoint, &connection, frame).await,
             Err(why) => whys.push(format!("{addr}: {why}")),
         }
     }
     Err(JoinError::Unreachable(if whys.is_empty() { "no address given".to_owned() } else { whys.join("; ") }))
 }
 
-async fn endpoint(
+/// The same for a cloud at these `host:port`. Each is tried over UDP, and then through a tunnel.
+///
+/// # Errors
+/// When no node responds.
+pub async fn join_by_any_way(
     env: &Env,
-    purpose: &str,
     provider: &Arc<CryptoProvider>,
-    addr: SocketAddr,
+    addresses: &[String],
     authority: [u8; 32],
-) -> Result<Endpoint, JoinError> {
+    frame: Bytes,
+) -> Result<Bytes, JoinError> {
+    let mut whys = Vec::new();
+    for (n, address) in addresses.iter().enumerate() {
+        let purpose = format!("connect/{n}");
+        match resolve(env, address).await {
+            Ok(addrs) => match join(env, &purpose, provider, &addrs, authority, frame.clone()).await {
+                Err(JoinError::Unreachable(why)) => whys.push(why),
+                Err(JoinError::Socket(error)) => whys.push(format!("{address}: {error}")),
+                answer => return answer,
+            },
+            // A proxy may know the name.
+            Err(error) => whys.push(format!("{address}: {error}")),
+        }
+        let tls = trusting(env, provider, authority, JOIN_ALPN)?;
+        let client = quic::client_config(env, &purpose, tls, config::transport())?;
+        match tunnel::connect(env, &purpose, provider, tunnel::Target { address, authority }, client).await {
+            Ok((endpoint, connection)) => return exchange(env, &endpoint, &connection, frame).await,
+            Err(why) => whys.push(format!("over TCP: {why}")),
+        }
+    }
+    Err(JoinError::Unreachable(whys.join("; ")))
+}
+
+async fn exchange(env: &Env, endpoint: &Endpoint, connection: &Connection, frame: Bytes) -> Result<Bytes, JoinError> {
+    let answer = env.timeout(ANSWER, ask(connection, frame)).await;
+    connection.close(VarInt::from_u32(GOODBYE), b"thank you");
+    let _ = env.timeout(Span::from_secs(1), endpoint.wait_idle()).await;
+    answer.unwrap_or_else(|_| Err(JoinError::NoAnswer("no response in time".to_owned())))
+}
+
+/// For a client without a certificate, which accepts the nodes of the authority with this fingerprint.
+pub(super) fn trusting(
+    env: &Env,
+    provider: &Arc<CryptoProvider>,
+    authority: [u8; 32],
+    alpn: &[u8],
+) -> Result<ClientConfig, Error> {
     let verifier = Arc::new(ByFingerprint {
         algorithms: provider.signature_verification_algorithms,
         authority,
@@ -93,7 +129,18 @@ async fn endpoint(
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
-    tls.alpn_protocols = vec![JOIN_ALPN.to_vec()];
+    tls.alpn_protocols = vec![alpn.to_vec()];
+    Ok(tls)
+}
+
+async fn endpoint(
+    env: &Env,
+    purpose: &str,
+    provider: &Arc<CryptoProvider>,
+    addr: SocketAddr,
+    authority: [u8; 32],
+) -> Result<Endpoint, JoinError> {
+    let tls = trusting(env, provider, authority, JOIN_ALPN)?;
     let any = if addr.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let socket = env.net.bind(any.parse().expect("a valid address")).await?;
     let mut endpoint = quic::endpoint(env, purpose, socket, None)?;

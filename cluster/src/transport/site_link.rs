@@ -30,9 +30,10 @@ use super::{
     frame::{self, LinkError},
     handshake, protocol_of,
     request::{Replies, ReplyFrames},
+    tunnel,
 };
 use crate::{
-    identity::NodeIdentity,
+    identity::{NodeIdentity, fingerprint},
     quic::{self, Peers, WallClock},
 };
 
@@ -89,6 +90,7 @@ impl Drop for Visitor {
 pub struct SiteLink {
     connection: Connection,
     pub peer: Origin,
+    pub is_over_tcp: bool,
 }
 
 impl SiteLink {
@@ -268,8 +270,24 @@ async fn call_at(shared: &Shared, site: &str, addr: SocketAddr) -> Result<SiteLi
     let connecting = connecting.map_err(|error| error.to_string())?;
     let connected = shared.env.timeout(MEETING, connecting).await.map_err(|_| "no response".to_owned())?;
     let connection = connected.map_err(|error| error.to_string())?;
+    identify(shared, site, connection, false)
+}
+
+pub(super) async fn call_over_tcp(shared: &Shared, site: &str, address: &str) -> Result<SiteLink, String> {
+    let (client, authority) = {
+        let state = shared.state.lock();
+        let other = state.others.iter().find(|other| other.trusted.site == site).ok_or("the site is not trusted")?;
+        (other.client.clone(), fingerprint(&other.trusted.authority))
+    };
+    let purpose = format!("tunnel/{}", shared.tunnels.fetch_add(1, Ordering::Relaxed));
+    let target = tunnel::Target { address, authority };
+    let (_, connection) = tunnel::connect(&shared.env, &purpose, &shared.provider, target, client).await?;
+    identify(shared, site, connection, true)
+}
+
+fn identify(shared: &Shared, site: &str, connection: Connection, is_over_tcp: bool) -> Result<SiteLink, String> {
     match who(shared, &connection, Some(site)).map(|(_, _, peer)| peer) {
-        Ok(peer) => Ok(SiteLink { connection, peer }),
+        Ok(peer) => Ok(SiteLink { connection, peer, is_over_tcp }),
         Err(why) => {
             connection.close(VarInt::from_u32(REFUSED), why.as_bytes());
             Err(why.to_owned())

@@ -1,31 +1,96 @@
-//! Connects to a node of the cloud, and finds out when a preferred one is back.
+//! Which node of the cloud gets the deliveries, and by which way. A site tries the addresses of its trust file, and then
+//! those that the cloud has told it, each over UDP and then over TCP.
 
 use millpond_core::time::Span;
+use millpond_proto::{
+    mesh::DefinitionEdits,
+    uplink::nodes::{CloudNodes, KIND},
+};
 
 use super::{Inner, ask, bandwidth};
-use crate::{identity::Trusted, transport::SiteLink};
+use crate::{
+    identity::Trusted,
+    transport::{SiteLink, resolve},
+};
 
 const PROBE_EVERY: Span = Span::from_secs(20);
 /// A handshake has about as many bytes as this number of periodic messages.
 const PROBE_COST: i64 = 12;
+/// UDP is tried again after so many times the pause between probes.
+const UDP_PAUSES: i64 = 15;
+
+/// All addresses of a cloud, the preferred one first.
+pub(super) async fn addresses(sites: &Inner, trusted: &Trusted) -> Vec<String> {
+    let further = kept(sites, trusted).await.further(&own_site(sites), &trusted.uplink);
+    [trusted.uplink.clone(), further].concat()
+}
+
+/// Shares the nodes of a cloud with the site, so that also a node that joins later has them.
+pub(super) async fn keep(sites: &Inner, trusted: &Trusted, heard: &CloudNodes) -> Result<(), String> {
+    let earlier = kept(sites, trusted).await;
+    let nodes = heard.replacing(&earlier);
+    let further = |nodes: &CloudNodes| nodes.further(&own_site(sites), &trusted.uplink);
+    if further(&nodes) == further(&earlier) {
+        return Ok(());
+    }
+    tracing::info!(cloud = trusted.site, addresses = ?further(&nodes), "the cloud has further addresses");
+    let entry = [((KIND.to_owned(), trusted.site.clone()), Some(serde_json::json!(nodes).to_string()))].into();
+    let shared = sites.ask_mesh(move |mesh, reply| mesh.share(entry, DefinitionEdits::new(), reply)).await;
+    shared.ok_or("the node is stopping")?.map_err(|error| error.to_string())
+}
+
+async fn kept(sites: &Inner, trusted: &Trusted) -> CloudNodes {
+    let entries = sites.ask_mesh(|mesh, reply| drop(reply.send(mesh.entries()))).await.unwrap_or_default();
+    let Some(Some(text)) = entries.get(&(KIND.to_owned(), trusted.site.clone())) else { return CloudNodes::default() };
+    serde_json::from_str(text).unwrap_or_else(|error| {
+        tracing::warn!(cloud = trusted.site, %error, "the saved addresses of the cloud are malformed; asking it again");
+        CloudNodes::default()
+    })
+}
+
+fn own_site(sites: &Inner) -> String {
+    sites.settings.now().membership.as_ref().map(|membership| membership.site.clone()).unwrap_or_default()
+}
 
 pub(super) async fn connect(sites: &Inner, trusted: &Trusted, address: &str) -> Result<SiteLink, String> {
-    let (host, port) = address.rsplit_once(':').ok_or("the address is not host:port")?;
-    let port = port.parse().map_err(|_| "the port of the address is invalid")?;
-    let addrs = sites.env.net.resolve(host, port).await.map_err(|error| error.to_string())?;
+    let of_udp = match connect_over_udp(sites, trusted, address).await {
+        Ok(link) => return Ok(link),
+        Err(why) => why,
+    };
+    let tunneled = sites.transport.call_over_tcp(&trusted.site, address).await;
+    tunneled.map_err(|of_tcp| format!("{of_udp}; over TCP: {of_tcp}"))
+}
+
+async fn connect_over_udp(sites: &Inner, trusted: &Trusted, address: &str) -> Result<SiteLink, String> {
+    let addrs = resolve(&sites.env, address).await.map_err(|error| format!("{address}: {error}"))?;
     sites.transport.call(&trusted.site, &addrs).await.inspect_err(|_| sites.called_in_vain(trusted))
 }
 
-/// Returns when an address before number `present` accepts deliveries, so that all nodes of a site use the same one.
-pub(super) async fn earlier_is_up(sites: &Inner, trusted: &Trusted, present: usize) {
-    let pause = Span(bandwidth::unhurried(trusted, Span::ZERO).0 * PROBE_COST).max(PROBE_EVERY);
-    for address in trusted.uplink[..present].iter().cycle() {
-        sites.env.sleep(pause).await;
+/// Returns when one of the `earlier` addresses accepts deliveries, so that all nodes of a site use the same one.
+pub(super) async fn earlier_is_up(sites: &Inner, trusted: &Trusted, earlier: &[String]) {
+    for address in earlier.iter().cycle() {
+        sites.env.sleep(pause(trusted)).await;
         if let Ok(link) = connect(sites, trusted, address).await
-            && ask(sites, &link).await.is_ok()
+            && ask(sites, &link, None).await.is_ok()
         {
             return;
         }
     }
     std::future::pending().await
+}
+
+/// Returns when the cloud responds over UDP. Over TCP, a lost packet of the backlog delays alerts too.
+pub(super) async fn udp_works(sites: &Inner, trusted: &Trusted, address: &str) {
+    loop {
+        sites.env.sleep(Span(pause(trusted).0.saturating_mul(UDP_PAUSES))).await;
+        if let Ok(link) = connect_over_udp(sites, trusted, address).await
+            && ask(sites, &link, None).await.is_ok()
+        {
+            return;
+        }
+    }
+}
+
+fn pause(trusted: &Trusted) -> Span {
+    Span(bandwidth::unhurried(trusted, Span::ZERO).0 * PROBE_COST).max(PROBE_EVERY)
 }

@@ -101,7 +101,8 @@ impl LightSite {
     }
 
     async fn ledger(&self, link: &SiteLink, beat: &Mutex<Beat>) -> Result<Option<Brought>> {
-        let asked = async { next(&mut link.ask(wire::encode(&Question::Ledger { version: VERSION })).await?).await };
+        let question = wire::encode(&Question::Ledger { version: VERSION, nodes: None });
+        let asked = async { next(&mut link.ask(question).await?).await };
         let Ok(Ok(Answer::Ledger(mut all))) = self.env.timeout(TIMEOUT, asked).await else { bail!("no ledger") };
         beat.lock().pause_ms = all.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
         Ok(all.pop())

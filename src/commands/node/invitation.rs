@@ -7,7 +7,9 @@ use std::{
 };
 
 use millpond_actors::{STORE_FILE, stopped_journal};
-use millpond_cluster::identity::{self, ADDRESSES_MAX, BadToken, Guests, Token, files};
+use millpond_cluster::identity::{
+    self, ADDRESSES_MAX, BadToken, Guests, Token, files, is_address, is_reachable_address,
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_store::{OpenError, inspect};
@@ -25,10 +27,10 @@ const LOOK_EVERY: Span = Span::from_millis(100);
 
 #[derive(Debug, clap::Args)]
 pub struct Invitation {
-    /// Address at which the guest reaches this node (`site.listen`); may be repeated. Default: the addresses that the running node listens on or
-    /// advertises
-    #[arg(long = "address", value_name = "IP:PORT")]
-    addresses: Vec<SocketAddr>,
+    /// IP address or host name at which the guest reaches this node (`site.listen`); may be repeated. Default: the addresses that the running node
+    /// listens on or advertises
+    #[arg(long = "address", value_name = "HOST:PORT", value_parser = address)]
+    addresses: Vec<String>,
     /// How long the invitation is valid
     #[arg(long, default_value = "1h", value_name = "SPAN")]
     expires: Span,
@@ -50,24 +52,27 @@ impl Invitation {
             return Err(told.failure(Failure::NoInput).code("MP0602").hint(hint).into());
         }
         let Invitation { mut addresses, expires } = self;
-        if addresses.len() > ADDRESSES_MAX || addresses.iter().any(|addr| addr.ip().is_unspecified()) {
+        if addresses.len() > ADDRESSES_MAX || !addresses.iter().all(|address| is_reachable_address(address)) {
             let told = UserError::new("an invitation needs 1 to 16 addresses at which other nodes reach this one");
-            return Err(told.hint("for example --address 10.0.0.5:7800, not 0.0.0.0").into());
+            return Err(told
+                .hint("for example --address 10.0.0.5:7800 or --address cloud.example.com:7800, not 0.0.0.0")
+                .into());
         }
         let will_open = files::is_alone(env.disk.as_ref()).map_err(identity_told)? && is_running(&env, data);
         if addresses.is_empty() && !will_open {
             addresses = own_addresses(&env)?;
         }
         let until = env.wall().saturating_add(expires);
-        let invited = identity::invite(&env, &mut env.rng("invitation"), &me, addresses, until, guests);
+        let invited = identity::invite(&env, &mut env.rng("invitation"), &me, Vec::new(), until, guests);
         let mut token = invited.map_err(identity_told)?;
         if will_open {
             // The saved invitation is what makes the node open its port.
             wait_for_port(&env).await?;
-            if token.addrs.is_empty() {
-                token.addrs = own_addresses(&env)?;
+            if addresses.is_empty() {
+                addresses = own_addresses(&env)?;
             }
         }
+        addresses.iter().for_each(|address| token.add_address(address));
         match guests {
             Guests::Nodes(nodes) => {
                 let (whom, on) =
@@ -122,12 +127,17 @@ async fn wait_for_port(env: &Env) -> anyhow::Result<()> {
     })?
 }
 
-fn own_addresses(env: &Env) -> anyhow::Result<Vec<SocketAddr>> {
+fn address(text: &str) -> Result<String, &'static str> {
+    if is_address(text) { Ok(text.to_owned()) } else { Err("a host and a port are required, such as 10.0.0.5:7800") }
+}
+
+fn own_addresses(env: &Env) -> anyhow::Result<Vec<String>> {
     let address = files::address(env.disk.as_ref()).map_err(identity_told)?.ok_or_else(|| {
         let told = UserError::new("the address at which other nodes reach this one is unknown");
-        told.failure(Failure::BadInput).hint("start the node first, or give the address with --address IP:PORT")
+        told.failure(Failure::BadInput).hint("start the node first, or give the address with --address HOST:PORT")
     })?;
-    Ok(reachable(address, os::addresses()))
+    let Ok(listener) = address.parse() else { return Ok(vec![address]) };
+    Ok(reachable(listener, os::addresses()).iter().map(SocketAddr::to_string).collect())
 }
 
 /// The addresses of a listener on a machine with these interfaces.

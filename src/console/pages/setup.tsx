@@ -11,7 +11,7 @@ import { href, route } from '../router';
 import { Editor } from '../setup/editor';
 import { type Entry, GROUPS } from '../setup/entries';
 import type { Root } from '../setup/schema';
-import { Joining, Zone } from '../setup/site';
+import { Joining, SiteAddress, Zone } from '../setup/site';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
 
@@ -112,6 +112,7 @@ const Kinds = ({ entries }: { entries: Entry[] }) => (
         </Card>
       ))}
       <Zone />
+      <SiteAddress />
       <Joining />
     </div>
   </>

@@ -46,6 +46,12 @@ export const OneSource = ({ source }: { source: Source }) => (
           </p>
         )}
       </li>
+      {source.unreachable?.map(({ node, reason }) => (
+        <li key={node}>
+          <Badge tone="warning">{t.sources.unreachable(node)}</Badge>
+          <p>{reason}</p>
+        </li>
+      ))}
       {source.failing.map(({ item, reason, since }) => (
         <li key={item}>
           <Name text={item} />

@@ -3,6 +3,7 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { isReachable } from '../api';
+import { elsewhere } from '../failover';
 import { health, isOverviewRefused, overview } from '../node';
 import { go, href, route } from '../router';
 import { can, isLimited, logOut, session } from '../session';
@@ -90,6 +91,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
           <p class="unreachable" role="alert">
             <Icon name="off" />
             {t.reconnecting}
+            {elsewhere.value && <a href={elsewhere.value}>{t.elsewhere}</a>}
           </p>
         )}
         {warnings.value.length > 0 && (

@@ -1,6 +1,7 @@
 // Makes the link for a screen on the wall: a viewer with a token, who sees no more than needed.
 import { useState } from 'preact/hooks';
 import { send } from '../api';
+import { lastingOrigin } from '../failover';
 import { Dialog } from '../parts/action';
 import { Card, Copyable } from '../parts/basics';
 import { href } from '../router';
@@ -30,7 +31,7 @@ export function WallLink({ board, onCancel }: { board: Dashboard; onCancel: () =
       <p>
         {t.plant.linkHelp} {made.name}
       </p>
-      <Copyable text={`${location.origin}/${href(['wall', board.name], { key: made.token })}`} />
+      <Copyable text={`${lastingOrigin()}/${href(['wall', board.name], { key: made.token })}`} />
     </Card>
   );
 }

@@ -8,6 +8,7 @@ import { Copyable, Loading, Problem } from '../parts/basics';
 import { go } from '../router';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
+import { Certificates } from './certificates';
 import { change, type Entry, nameOf } from './entries';
 import { Browse, ImportRegisters } from './equipment';
 import { Form } from './form';
@@ -136,6 +137,7 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
       {kind === 'sources' && (
         <div key={variant} class="columns">
           {variant !== 's7' && variant !== 'coap' && <Browse source={value} onChange={setValue} />}
+          {variant === 'opcua' && value.security !== 'none' && <Certificates source={value} />}
           {variant === 'modbus' && <ImportRegisters source={value} onChange={setValue} />}
         </div>
       )}

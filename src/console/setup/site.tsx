@@ -1,6 +1,7 @@
-// What holds for the whole site: its time zone, its nodes and its cloud.
+// What holds for the whole site: its time zone, its address, its nodes and its cloud.
 import { useState } from 'preact/hooks';
 import { send } from '../api';
+import { siteAddress } from '../failover';
 import { timeZone } from '../format';
 import { Field, useAction } from '../parts/action';
 import { Card, Copyable, Loading, Problem } from '../parts/basics';
@@ -36,8 +37,34 @@ export function Zone() {
   );
 }
 
+export function SiteAddress() {
+  const [typed, setTyped] = useState<string>();
+  const { run, isBusy, error } = useAction();
+  const saved = siteAddress.value ?? '';
+  const value = typed ?? saved;
+  const save = async () => {
+    await change('settings', 'site.address', value ? { value } : null);
+    siteAddress.value = value || null;
+  };
+  return (
+    <Card title={t.setup.siteAddress}>
+      <p>{t.setup.siteAddressHint}</p>
+      <div class="inline">
+        <Field label={t.setup.siteAddress}>
+          <input type="text" value={value} onInput={(event) => setTyped(event.currentTarget.value.trim())} />
+        </Field>
+        <button type="button" disabled={isBusy || value === saved} onClick={() => run(save)}>
+          {t.setup.setAddress}
+        </button>
+      </div>
+      <Problem error={error} />
+    </Card>
+  );
+}
+
 export function Joining() {
-  const [address, setAddress] = useState(/^[\d.]+$/.test(location.hostname) ? location.hostname : '');
+  const isOwnAddress = /^[\d.]+$/.test(location.hostname) && location.hostname !== siteAddress.value;
+  const [address, setAddress] = useState(isOwnAddress ? location.hostname : '');
   const [token, setToken] = useState('');
   const [result, setResult] = useState<{ text: string; token?: string }>();
   const { run, isBusy, error } = useAction();

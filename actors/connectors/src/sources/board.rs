@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use millpond_api::sources::{FailingItem, Source, SourceApi, SourceState};
+use millpond_api::sources::{FailingItem, Source, SourceApi, SourceState, Unreachable};
 use millpond_core::time::{Mono, Span};
 use millpond_env::Env;
 use parking_lot::Mutex;
@@ -17,7 +17,10 @@ const LASTING: Span = Span::from_secs(10);
 const SHOWN_FOR: Span = Span::from_secs(600);
 
 #[derive(Default)]
-pub struct Board(Mutex<BTreeMap<String, Weak<Mutex<Account>>>>);
+pub struct Board {
+    accounts: Mutex<BTreeMap<String, Weak<Mutex<Account>>>>,
+    unreachable: Mutex<BTreeMap<String, Weak<Unreachable>>>,
+}
 
 /// A source is listed as long as this exists.
 #[derive(Default)]
@@ -40,8 +43,15 @@ struct Failure {
 }
 
 impl Board {
+    /// It is listed as long as the result exists.
+    pub(crate) fn list_unreachable(&self, unreachable: Unreachable) -> Arc<Unreachable> {
+        let listed = Arc::new(unreachable);
+        self.unreachable.lock().insert(listed.source.clone(), Arc::downgrade(&listed));
+        listed
+    }
+
     pub(crate) fn account(&self, node: &str, name: &str) -> Arc<Mutex<Account>> {
-        let mut all = self.0.lock();
+        let mut all = self.accounts.lock();
         all.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let shown = Source { name: name.to_owned(), node: node.to_owned(), ..Source::default() };
             let account = Arc::new(Mutex::new(Account { shown, ..Account::default() }));
@@ -128,6 +138,10 @@ impl SourceApi for Board {
                 ..account.shown.clone()
             }
         };
-        self.0.lock().values().filter_map(Weak::upgrade).map(describe).collect()
+        self.accounts.lock().values().filter_map(Weak::upgrade).map(describe).collect()
+    }
+
+    fn unreachable(&self) -> Vec<Unreachable> {
+        self.unreachable.lock().values().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
     }
 }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Result, bail};
+use millpond_api::setup::Certificates;
 use millpond_core::time::Span;
 use millpond_env::{Boxed, Env};
 use millpond_query::Json;
@@ -13,6 +14,8 @@ use crate::login::Login;
 
 /// After so many addresses in a row without a response, no further ones are tried.
 const SILENT_MAX: u16 = 20;
+#[cfg(not(feature = "opcua"))]
+const WITHOUT_OPCUA: &str = "this program was built without OPC UA: use a package, or build it with --features opcua";
 
 pub struct Browse {
     pub url: String,
@@ -50,9 +53,7 @@ impl Browse {
                 #[cfg(feature = "opcua")]
                 "opc.tcp" => self.opcua(env).await,
                 #[cfg(not(feature = "opcua"))]
-                "opc.tcp" => {
-                    bail!("this program was built without OPC UA: use a package, or build it with --features opcua")
-                }
+                "opc.tcp" => bail!(WITHOUT_OPCUA),
                 #[cfg(feature = "http-sources")]
                 "http" | "https" => self.http(env).await,
                 #[cfg(feature = "mqtt")]
@@ -64,6 +65,40 @@ impl Browse {
                 }
             }
         })
+    }
+
+    /// The certificates that the site and an OPC UA server must exchange.
+    ///
+    /// # Errors
+    /// When the site's cannot be read or created.
+    #[cfg(feature = "opcua")]
+    pub fn certificates<'a>(&'a self, env: &'a Env) -> Boxed<'a, Result<Certificates>> {
+        use base64ct::{Base64, Encoding};
+
+        use super::opcua::{folder, session};
+        Box::pin(async move {
+            let own = session::own_certificate(env, &self.data).await?;
+            let (server, problem) = match session::server_certificate(env, &self.of_opcua()?, &self.data).await {
+                Ok(server) => (server, None),
+                Err(error) => (None, Some(format!("{error:#}"))),
+            };
+            Ok(Certificates {
+                own: Base64::encode_string(&own),
+                own_thumbprint: folder::thumbprint(&own),
+                server,
+                problem,
+            })
+        })
+    }
+
+    #[cfg(not(feature = "opcua"))]
+    pub fn certificates<'a>(&'a self, _: &'a Env) -> Boxed<'a, Result<Certificates>> {
+        Box::pin(async { bail!(WITHOUT_OPCUA) })
+    }
+
+    #[cfg(feature = "opcua")]
+    fn of_opcua(&self) -> Result<super::opcua::Settings> {
+        Ok(from_value(json!({ "name": "", "url": self.url, "security": self.security, "login": self.login }))?)
     }
 
     #[cfg(feature = "modbus")]
@@ -133,8 +168,7 @@ impl Browse {
     #[cfg(feature = "opcua")]
     async fn opcua(&self, env: &Env) -> Result<Offer> {
         use super::opcua::{nodes, requests::Server, session, values};
-        let settings =
-            from_value(json!({ "name": "", "url": self.url, "security": self.security, "login": self.login }))?;
+        let settings = self.of_opcua()?;
         let rows = session::with(env, &settings, &self.data, |session, _| async move {
             let server = Server::of(session).await?;
             let root = nodes::resolve(&server, self.below.as_deref().unwrap_or_default(), &mut Default::default())

@@ -60,6 +60,11 @@ pub enum Credential {
         name: Arc<str>,
     },
     Jwt(Claims),
+    /// The administrator that another node of the site has created for itself. Only a session can have it.
+    AdminOfPeer {
+        name: Arc<str>,
+        token_hash: String,
+    },
     /// The session of a browser that has logged in with `of`.
     Cookie {
         number: u64,
@@ -77,7 +82,13 @@ impl LoginKind {
 impl Credential {
     /// Whether another node of the site can withdraw it.
     pub(super) fn depends_on_site(&self) -> bool {
-        matches!(self, Credential::Claimed { .. } | Credential::Certificate(_))
+        match self {
+            Credential::Cookie { of, .. } => of.depends_on_site(),
+            other => matches!(
+                other,
+                Credential::Claimed { .. } | Credential::Certificate(_) | Credential::AdminOfPeer { .. }
+            ),
+        }
     }
 }
 

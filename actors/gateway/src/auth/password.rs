@@ -39,7 +39,7 @@ pub fn hash_token(token: &str) -> String {
 }
 
 /// What a login is compared with.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum Verifier {
     /// A well-formed argon2id PHC string.
     Password(Arc<str>),

@@ -25,8 +25,12 @@ use super::{Auth, Credential, Login, Reason, password::Verifier};
 const KEY_FILE: &str = "session.key";
 /// How long a session lasts after its last renewal.
 pub const SESSION_LASTS: Span = Span::from_secs(30 * 24 * 3600);
+/// How long a page can take its session to another node.
+const PASS_LASTS: Span = Span::from_secs(15 * 60);
 /// The kind of the notes with the keys of the nodes.
 const COOKIE_KEYS: &str = "cookie-keys";
+/// The kind of the notes with the hash of a node's own administrator's token. Its peers accept that login only as a session.
+const OWN_ADMINS: &str = "own-admins";
 const KEY_CONTEXT: &str = "millpond 2026 session";
 
 #[derive(Debug, Default)]
@@ -68,14 +72,20 @@ impl Auth {
                 *last = least.max(*last + 1);
                 *last
             };
-            self.sign(login, &login.credential, number).await
+            self.sign(login, &login.credential, number, SESSION_LASTS).await
         })
     }
 
     /// The cookie of the same session with a later end. `None` when the login has no session.
     pub async fn renew_session(&self, login: &Login) -> Option<String> {
         let Credential::Cookie { number, of, .. } = &*login.credential else { return None };
-        self.sign(login, of, *number).await.ok()
+        self.sign(login, of, *number, SESSION_LASTS).await.ok()
+    }
+
+    /// The same with an early end, because a script gets it. A browser sends its cookie only to the node that has set it.
+    pub async fn pass_of_session(&self, login: &Login) -> Option<String> {
+        let Credential::Cookie { number, of, .. } = &*login.credential else { return None };
+        self.sign(login, of, *number, PASS_LASTS).await.ok()
     }
 
     /// Ends the session of a cookie, with all its copies and renewals, and returns its login.
@@ -96,11 +106,14 @@ impl Auth {
         })
     }
 
-    async fn sign(&self, login: &Login, of: &Credential, number: u64) -> Result<String, Reason> {
+    async fn sign(&self, login: &Login, of: &Credential, number: u64, lasts: Span) -> Result<String, Reason> {
         let (directory, name) = (self.directory(), &*login.name);
         let (verifier, rest) = match of {
             Credential::User { name, verifier } => {
-                (Some(&directory.verified(name, *verifier).ok_or(Reason::Wrong)?.verifier), number.to_string())
+                (Some(directory.verified(name, *verifier).ok_or(Reason::Wrong)?.verifier.clone()), number.to_string())
+            }
+            Credential::AdminOfPeer { token_hash, .. } => {
+                (Some(Verifier::of_token(token_hash).map_err(|_| Reason::Wrong)?), number.to_string())
             }
             Credential::Jwt(claims) => {
                 let claims = serde_json::to_vec(claims).map_err(|_| Reason::Wrong)?;
@@ -108,13 +121,42 @@ impl Auth {
             }
             _ => return Err(Reason::Wrong),
         };
-        let until_ms = self.env.wall().saturating_add(SESSION_LASTS).as_millis();
+        let until_ms = self.env.wall().saturating_add(lasts).as_millis();
         let key = self.sessions.key(&self.env).await;
-        if let Err(error) = self.note(COOKIE_KEYS, "", hex::encode(key)).await {
+        let shared = async {
+            self.note(COOKIE_KEYS, "", hex::encode(key)).await?;
+            match self.own_admin() {
+                Some(hash) if Verifier::of_token(hash).ok() == verifier => self.note(OWN_ADMINS, "", hash.into()).await,
+                _ => Ok(()),
+            }
+        };
+        if let Err(error) = shared.await {
             tracing::warn!(%error, "cannot share the key of browser sessions: other nodes will ask for a login");
         }
-        let mark = mark(key, name, until_ms, verifier, &rest);
+        let mark = mark(key, name, until_ms, verifier.as_ref(), &rest);
         Ok(format!("{}~{until_ms}~{}~{rest}", Base64UrlUnpadded::encode_string(name.as_bytes()), mark.to_hex()))
+    }
+
+    /// Ends the sessions of this node's own administrator at its peers, if the token has changed.
+    ///
+    /// # Errors
+    /// When that could not be saved.
+    pub async fn share_own_admin(&self) -> Result<(), ApiError> {
+        match &self.notes {
+            Some(notes) if notes.has_noted(OWN_ADMINS, "") => {
+                notes.note(OWN_ADMINS, "", self.own_admin().unwrap_or_default().to_owned()).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn own_admin(&self) -> Option<&str> {
+        self.extra.first()?.token_hash.as_deref()
+    }
+
+    /// The hashes of the tokens of the peers' own administrators.
+    pub(super) fn admins_of_peers(&self) -> Vec<String> {
+        self.notes(OWN_ADMINS, "")
     }
 
     /// The login of a cookie.
@@ -135,16 +177,21 @@ impl Auth {
         let name: Arc<str> = String::from_utf8(Base64UrlUnpadded::decode_vec(name).ok()?).ok()?.into();
         let (rest, directory) = (parts.next().unwrap_or_default(), self.directory());
         let (number, claims) = rest.split_once('~').map_or((rest, None), |(number, claims)| (number, Some(claims)));
-        let verifier = if claims.is_some() { None } else { Some(&directory.user(&name)?.verifier) };
         let of_peers = self.notes(COOKIE_KEYS, "").into_iter().filter_map(|key| hex::FromHex::from_hex(key).ok());
-        let (own, given) = (*self.sessions.key(&self.env).await, blake3::Hash::from_hex(given).ok()?);
+        let keys: Vec<[u8; 32]> = of_peers.chain([*self.sessions.key(&self.env).await]).collect();
+        let given = blake3::Hash::from_hex(given).ok()?;
         // `Hash` compares in constant time.
-        if !of_peers.chain([own]).any(|key| mark(&key, &name, until_ms, verifier, rest) == given) {
-            return None;
-        }
-        let of = match claims {
-            Some(claims) => Credential::Jwt(serde_json::from_slice(&Base64UrlUnpadded::decode_vec(claims).ok()?).ok()?),
-            None => Credential::User { name, verifier: verifier?.fingerprint() },
+        let is_signed =
+            |verifier: Option<&Verifier>| keys.iter().any(|key| mark(key, &name, until_ms, verifier, rest) == given);
+        let of = if let Some(claims) = claims {
+            let claims = Base64UrlUnpadded::decode_vec(claims).ok().filter(|_| is_signed(None))?;
+            Credential::Jwt(serde_json::from_slice(&claims).ok()?)
+        } else if let Some(user) = directory.user(&name).filter(|user| is_signed(Some(&user.verifier))) {
+            Credential::User { name: name.clone(), verifier: user.verifier.fingerprint() }
+        } else {
+            let has_signed = |hash: &String| Verifier::of_token(hash).is_ok_and(|verifier| is_signed(Some(&verifier)));
+            let token_hash = self.admins_of_peers().into_iter().find(has_signed)?;
+            Credential::AdminOfPeer { name: name.clone(), token_hash }
         };
         let number = if rest.is_empty() { 0 } else { number.parse().ok()? };
         Some(Credential::Cookie { number, until_ms, of: Box::new(of) })

@@ -53,12 +53,19 @@ pub enum TlsError {
     Unusable(#[from] rustls::Error),
 }
 
+/// May put another certificate for the same key in place of the one in a listener's file.
+pub trait Reissuer: fmt::Debug + Send + Sync {
+    /// Gets and returns PEM. It is called whenever the files are read. Blocks.
+    fn reissue(&self, disk: &dyn Disk, path: &str, certificate: &[u8], key: &[u8]) -> Option<Vec<u8>>;
+}
+
 /// Encrypts the connections of a listener.
 #[derive(Debug)]
 pub struct Tls(Arc<Current>);
 
 struct Current {
     files: Files,
+    reissuer: Arc<dyn Reissuer>,
     config: RwLock<Config>,
 }
 
@@ -80,9 +87,9 @@ impl fmt::Debug for Current {
 impl Tls {
     /// # Errors
     /// When a file cannot be used.
-    pub async fn new(env: &Env, files: Files) -> Result<Tls, TlsError> {
-        let config = RwLock::new(read(env, files.clone()).await?);
-        let current = Arc::new(Current { files, config });
+    pub async fn new(env: &Env, files: Files, reissuer: Arc<dyn Reissuer>) -> Result<Tls, TlsError> {
+        let config = RwLock::new(read(env, files.clone(), reissuer.clone()).await?);
+        let current = Arc::new(Current { files, reissuer, config });
         env.spawn(keep_reading(env.clone(), Arc::downgrade(&current)));
         Ok(Tls(current))
     }
@@ -100,7 +107,7 @@ async fn keep_reading(env: Env, current: Weak<Current>) {
     loop {
         env.sleep(READ_AGAIN_AFTER).await;
         let Some(current) = current.upgrade() else { return };
-        match read(&env, current.files.clone()).await {
+        match read(&env, current.files.clone(), current.reissuer.clone()).await {
             Ok(mut new) => {
                 let mut config = current.config.write();
                 if config.hash != new.hash {
@@ -121,13 +128,13 @@ async fn keep_reading(env: Env, current: Weak<Current>) {
     }
 }
 
-async fn read(env: &Env, files: Files) -> Result<Config, TlsError> {
+async fn read(env: &Env, files: Files, reissuer: Arc<dyn Reissuer>) -> Result<Config, TlsError> {
     let (disk, now) = (env.disk.clone(), Arc::new(WallTime(env.clock.clone())));
-    let read = env.unblock(move || read_files(disk.as_ref(), &files, now)).await;
+    let read = env.unblock(move || read_files(disk.as_ref(), &files, &*reissuer, now)).await;
     read.unwrap_or_else(|| Err(rustls::Error::General("reading it failed".into()).into()))
 }
 
-fn read_files(disk: &dyn Disk, files: &Files, now: Arc<WallTime>) -> Result<Config, TlsError> {
+fn read_files(disk: &dyn Disk, files: &Files, reissuer: &dyn Reissuer, now: Arc<WallTime>) -> Result<Config, TlsError> {
     let mut hasher = blake3::Hasher::new();
     let mut read = |path: &String| match disk.read_configured(path) {
         Ok(Some(pem)) => {
@@ -138,8 +145,14 @@ fn read_files(disk: &dyn Disk, files: &Files, now: Arc<WallTime>) -> Result<Conf
         Err(source) => Err(TlsError::Unreadable { path: path.clone(), source }),
     };
     let Files { certificate, key, client_authorities } = files;
-    let chain = certificates(certificate, &read(certificate)?)?;
-    let private = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|_| TlsError::NoKey(key.clone()))?;
+    let of_file = read(certificate)?;
+    let mut chain = certificates(certificate, &of_file)?;
+    let private_pem = read(key)?;
+    let private = PrivateKeyDer::from_pem_slice(&private_pem).map_err(|_| TlsError::NoKey(key.clone()))?;
+    let reissued = reissuer.reissue(disk, certificate, &of_file, &private_pem);
+    if let Some(reissued) = &reissued {
+        chain = certificates(certificate, reissued)?;
+    }
     let provider = Arc::new(ring::default_provider());
     let builder = ServerConfig::builder_with_details(provider.clone(), now).with_safe_default_protocol_versions()?;
     let trusted =
@@ -163,7 +176,7 @@ fn read_files(disk: &dyn Disk, files: &Files, now: Arc<WallTime>) -> Result<Conf
     })?;
     Ok(Config {
         server: Arc::new(config),
-        hash: hasher.finalize(),
+        hash: hasher.update(reissued.as_deref().unwrap_or_default()).finalize(),
         authorities: trusted,
         distrusted: CancellationToken::new(),
     })

@@ -94,6 +94,14 @@ pub(super) fn routes() -> Vec<Route> {
         .changes_nothing(),
         endpoint_with_body(
             "post",
+            "/v1/setup/certificates",
+            Admin,
+            "Returns the site's certificate for OPC UA, and that of a server.",
+            |call, JsonBody(asked)| async move { Ok(call.node().setup.certificates(asked).await?) },
+        )
+        .changes_nothing(),
+        endpoint_with_body(
+            "post",
             "/v1/setup/registers",
             Admin,
             "Reads a manufacturer's list of Modbus registers, as CSV or xlsx.",

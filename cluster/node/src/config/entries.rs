@@ -3,7 +3,7 @@
 use millpond_api::configuration::SECRET;
 use millpond_core::definitions::{self, DefinitionKind};
 use millpond_gateway::mqtt::TopicSettings;
-use millpond_proto::shared::{QUARANTINE, ROLES, TRUST, USERS};
+use millpond_proto::shared::{QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
 use serde_json::{Value, json};
 
 pub const TOPICS: &str = "topics";
@@ -13,7 +13,7 @@ pub const RECEIVERS: &str = "receivers";
 pub const SETTINGS: &str = "settings";
 
 /// The lists of a configuration: the kind of their entries, the key `kind` that those have, and the place in a file.
-pub(crate) const LISTS: [(&str, &str, &str); 28] = [
+pub(crate) const LISTS: [(&str, &str, &str); 29] = [
     (ROLES, "", "auth.roles"),
     (USERS, "", "auth.users"),
     (TOPICS, "", "mqtt.topics"),
@@ -29,6 +29,7 @@ pub(crate) const LISTS: [(&str, &str, &str); 28] = [
     (SOURCES, "prometheus", "sources.prometheus"),
     (SOURCES, "http", "sources.http"),
     (SOURCES, "coap", "sources.coap"),
+    (TRUSTED_SERVERS, "", "trusted_servers"),
     (SINKS, "", "sinks"),
     ("models", "", "models"),
     (RECEIVERS, "webhook", "webhooks"),
@@ -44,7 +45,7 @@ pub(crate) const LISTS: [(&str, &str, &str); 28] = [
     (QUARANTINE, "", "quarantine"),
 ];
 /// The single values that a site shares.
-const VALUES: [&str; 2] = ["ingest.time_zone", "site.authorities"];
+const VALUES: [&str; 3] = ["ingest.time_zone", "site.address", "site.authorities"];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
@@ -125,6 +126,7 @@ fn name_keys(kind: &str) -> &'static [&'static str] {
     match kind {
         TOPICS => &["pattern", "preset"],
         TRUST => &["site"],
+        TRUSTED_SERVERS => &["fingerprint"],
         SETTINGS => &[],
         _ => &["name"],
     }
@@ -144,7 +146,7 @@ impl Entry {
             return VALUES
                 .into_iter()
                 .find(|name| *name == self.name)
-                .ok_or_else(|| format!("a site shares only {}", VALUES.join(" and ")));
+                .ok_or_else(|| format!("a site shares only {}", VALUES.join(", ")));
         }
         let lists = LISTS.iter().filter(|(kind, ..)| *kind == self.kind);
         let found = lists.clone().find(|(_, variant, _)| variant.is_empty() || self.value["kind"] == *variant);

@@ -1,7 +1,7 @@
 //! Checks that need the whole configuration: names that are used twice or not at all, numbers that contradict
 //! each other. Events, windows, rules and users are checked by the modules that use them.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use millpond_actors::settings::{Ack, ClassRetention};
 use millpond_cluster::settings::SiteSettings;
@@ -10,6 +10,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_gateway::auth::Auth;
+use millpond_proto::identity::is_reachable_address;
 
 use super::Config;
 
@@ -17,7 +18,7 @@ impl Config {
     /// All problems, each with its place. The same checks apply to a file and to the entries of a site.
     pub fn problems(&self) -> Vec<SpecProblem> {
         let mut found = Vec::new();
-        for check in [node, store, retention, webhooks, mails, site, cloud] {
+        for check in [node, trusted_servers, store, retention, webhooks, mails, site, cloud] {
             check(self, &mut found);
         }
         found.extend(millpond_connectors::problems(&self.connectors()));
@@ -56,6 +57,13 @@ fn node(config: &Config, found: &mut Vec<SpecProblem>) {
     if config.mqtt.listen == config.http.listen && config.http.listen.port() != 0 {
         let message = "MQTT and HTTP cannot share an address";
         found.push(SpecProblem::new("http.listen", message).hint("change the port of one of them"));
+    }
+}
+
+fn trusted_servers(config: &Config, found: &mut Vec<SpecProblem>) {
+    for (at, _) in config.trusted_servers.iter().enumerate().filter(|(_, server)| !server.is_well_formed()) {
+        let message = "must be 64 hexadecimal digits of SHA-256, or 40 of SHA-1";
+        found.push(SpecProblem::new(format!("trusted_servers[{at}].fingerprint"), message));
     }
 }
 
@@ -129,16 +137,16 @@ fn retention(config: &Config, found: &mut Vec<SpecProblem>) {
 
 fn site(config: &Config, found: &mut Vec<SpecProblem>) {
     let site = &config.site;
-    if let Some(advertise) = &site.advertise {
-        let reached =
-            advertise.parse::<SocketAddr>().ok().filter(|addr| !addr.ip().is_unspecified() && addr.port() != 0);
-        if reached.is_none() {
-            let message = format!("other nodes cannot reach this node at \"{advertise}\"");
-            found.push(
-                SpecProblem::new("site.advertise", message)
-                    .hint("an IP address and a port, for example \"10.0.0.5:7800\""),
-            );
-        }
+    if let Some(advertise) = site.advertise.as_ref().filter(|address| !is_reachable_address(address)) {
+        let message = format!("other nodes cannot reach this node at \"{advertise}\"");
+        let hint = "a host and a port, for example \"10.0.0.5:7800\" or \"cloud.example.com:7800\"";
+        found.push(SpecProblem::new("site.advertise", message).hint(hint));
+    }
+    let is_special = |ip: &Ipv4Addr| ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || ip.is_broadcast();
+    if let Some(address) = site.address.filter(is_special) {
+        let problem =
+            SpecProblem::new("site.address", format!("{address} is not the address of a machine in a network"));
+        found.push(problem.hint("a free address in the network of the nodes, outside the range of DHCP"));
     }
     for (at, seed) in site.seeds.iter().enumerate().filter(|(_, seed)| *seed != SiteSettings::MDNS) {
         let parts = seed.rsplit_once(':').filter(|(host, _)| !host.is_empty());

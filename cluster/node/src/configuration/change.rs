@@ -9,7 +9,7 @@ use millpond_proto::{
     definitions::{self, Texts},
     devices::check_name,
     identity::Trusted,
-    shared::{QUARANTINE, TRUST},
+    shared::{QUARANTINE, TRUST, TRUSTED_SERVERS},
 };
 use millpond_query::ApiError;
 use serde_json::{Value, json};
@@ -43,7 +43,13 @@ pub fn not_found<'a>(kind: &str, name: &str, entries: impl Iterator<Item = &'a E
 /// All problems that the changes cause.
 pub fn checked(file: &Config, before: &Site, Changes { changes, prune, .. }: Changes) -> Result<Site, ApiError> {
     let (of_file, mut problems, mut named) = (entries::of_tree(&json!(file)), Vec::new(), BTreeSet::new());
-    let (mut after, mut written) = (if prune { Site::new() } else { before.clone() }, Vec::new());
+    let mut after = before.clone();
+    let mut written = Vec::new();
+    if prune {
+        // Folders and the console trust servers too. A file that names none does not withdraw that.
+        let names_servers = changes.iter().any(|change| change.kind == TRUSTED_SERVERS);
+        after.retain(|(kind, _), _| kind == TRUSTED_SERVERS && !names_servers);
+    }
     for Change { kind, name, value } in changes {
         known_kind(&kind)?;
         let key = (kind.clone(), name.clone());

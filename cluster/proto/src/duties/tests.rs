@@ -98,6 +98,26 @@ fn each_node_tries_a_duty_once_and_the_last_one_keeps_it() {
 }
 
 #[test]
+fn a_duty_goes_to_the_node_that_can_do_it_also_when_that_has_failed_at_it_before() {
+    let duty = meter("m");
+    let mut site = Site::new([duty.clone()]);
+    for _ in 0..3 {
+        site.run(ALL);
+        let holder = site.holder(&duty);
+        site.nodes[holder].pass(site.now, &duty);
+    }
+    site.nodes.iter_mut().for_each(|node| node.set_unable([duty.clone()].into()));
+    site.run(ALL);
+    let last = site.holder(&duty);
+    for able in without(last) {
+        site.nodes[able].set_unable(BTreeSet::new());
+        site.run(ALL);
+        assert_eq!(site.holder(&duty), able);
+        site.nodes[able].set_unable([duty.clone()].into());
+    }
+}
+
+#[test]
 fn a_new_device_behind_a_gateway_goes_to_the_node_that_polls_the_others() {
     let behind = |name| Duty { group: 7, ..meter(name) };
     let mut site = Site::new([behind("a")]);

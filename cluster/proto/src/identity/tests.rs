@@ -123,8 +123,26 @@ fn a_token_that_was_not_copied_whole_is_told_from_a_wrong_one() {
     assert_eq!(Token { addrs: Vec::new(), ..token }.to_string().parse::<Token>(), Err(BadToken::NoAddress));
 }
 
+#[test]
+fn an_invitation_keeps_host_names_before_ip_addresses() {
+    let mut token = token(Vec::new());
+    token.add_address("10.0.0.5:7800");
+    token.add_address("cloud.example:443");
+    assert_eq!(token.to_string().parse::<Token>().unwrap().addresses(), ["cloud.example:443", "10.0.0.5:7800"]);
+    for wrong in ["cloud.example", "10.0.0.256:7800", "0.0.0.0:7800", "a b:1", "cloud:0", ":1"] {
+        assert!(!is_reachable_address(wrong), "{wrong}");
+    }
+}
+
 fn token(addrs: Vec<core::net::SocketAddr>) -> Token {
-    Token { addrs, authority: [3; 32], secret: SECRET, expires_ms: 1_800_000_000_000, is_for_site: false }
+    Token {
+        addrs,
+        names: Vec::new(),
+        authority: [3; 32],
+        secret: SECRET,
+        expires_ms: 1_800_000_000_000,
+        is_for_site: false,
+    }
 }
 
 proptest! {

@@ -2,7 +2,7 @@
 //! and `_`.
 //!
 //! ```text
-//! mpj1-  base64url of:  MessagePack {addrs, authority, secret, expires_ms}, then 4 bytes of its SHA-256
+//! mpj1-  base64url of:  MessagePack {addrs, names, authority, secret, expires_ms}, then 4 bytes of its SHA-256
 //! ```
 //!
 //! The secret admits each of a number of nodes once, or one other site, until the invitation expires. The fingerprint of the authority lets that node
@@ -27,8 +27,11 @@ pub const USES_MAX: u8 = 64;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// The addresses of the inviting node.
+    /// The IP addresses of the inviting node.
     pub addrs: Vec<SocketAddr>,
+    /// Its addresses with a host name, as `host:port`. Versions up to 0.3 ignore them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
     /// SHA-256 of the certificate of the site's authority.
     pub authority: [u8; 32],
     pub secret: [u8; 16],
@@ -52,6 +55,30 @@ impl Token {
     pub fn expires(&self) -> Timestamp {
         Timestamp::from_millis(self.expires_ms)
     }
+
+    /// All addresses of the inviting node, as `host:port`.
+    pub fn addresses(&self) -> Vec<String> {
+        self.names.iter().cloned().chain(self.addrs.iter().map(SocketAddr::to_string)).collect()
+    }
+
+    /// `address` has the form `host:port`.
+    pub fn add_address(&mut self, address: &str) {
+        match address.parse() {
+            Ok(addr) => self.addrs.push(addr),
+            Err(_) => self.names.push(address.to_owned()),
+        }
+    }
+}
+
+/// Whether this is an IP address of a machine or a host name, with a port.
+pub fn is_reachable_address(text: &str) -> bool {
+    if let Ok(addr) = text.parse::<SocketAddr>() {
+        return !addr.ip().is_unspecified() && addr.port() != 0;
+    }
+    let Some((host, port)) = text.rsplit_once(':') else { return false };
+    let is_name = host.len() <= 253 && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    // Digits alone are a mistyped IP address.
+    is_name && host.contains(|c: char| c.is_ascii_alphabetic()) && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
 /// The hash of a secret, which is stored instead of the secret.
@@ -93,9 +120,9 @@ impl FromStr for Token {
             return Err(BadToken::Damaged);
         }
         let token: Token = record::decode(body).map_err(|_| BadToken::Damaged)?;
-        match token.addrs.len() {
+        match token.addrs.len() + token.names.len() {
             0 => Err(BadToken::NoAddress),
-            1..=ADDRESSES_MAX => Ok(token),
+            1..=ADDRESSES_MAX if token.names.iter().all(|name| is_reachable_address(name)) => Ok(token),
             _ => Err(BadToken::Damaged),
         }
     }
@@ -105,7 +132,7 @@ impl FromStr for Token {
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Token")
-            .field("addrs", &self.addrs)
+            .field("addresses", &self.addresses())
             .field("expires_ms", &self.expires_ms)
             .finish_non_exhaustive()
     }

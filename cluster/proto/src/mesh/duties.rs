@@ -1,9 +1,7 @@
 //! The duties of this node, among them the records of lost nodes that its sinks forward.
 
-use std::collections::BTreeSet;
-
 use millpond_core::{
-    duty::Duty,
+    duty::{Duty, Offers},
     ids::{Origin, Seq},
     planted::{self, Bug},
     record::Class,
@@ -67,15 +65,9 @@ impl<R: RngExt> MeshCore<R> {
             || knows_members && self.forwarding.is_verified() && self.listed().all(|member| has_reported(member.origin))
     }
 
-    /// Decides which duties this node holds. Expected with every tick. `offered` are those of the other parts of the node,
-    /// and `passed` those of them that it cannot do.
-    pub fn review_duties(
-        &mut self,
-        time: Time,
-        mut offered: BTreeSet<Duty>,
-        passed: &[Duty],
-        effects: &mut Vec<Effect>,
-    ) {
+    /// Decides which duties this node holds. Expected with every tick. The `offers` are those of the other parts of the node.
+    pub fn review_duties(&mut self, time: Time, offers: Offers, effects: &mut Vec<Effect>) {
+        let Offers { mut offered, passed, unable } = offers;
         if !self.forwarding.is_verified() {
             self.forwarding.verify(&self.replication.compared_peers());
         }
@@ -96,6 +88,7 @@ impl<R: RngExt> MeshCore<R> {
             }
         }
         passed.iter().for_each(|duty| self.duties.pass(time.now, duty));
+        self.duties.set_unable(unable);
         let live = self.has_heard_peers().then(|| self.live_peers());
         if self.duties.review(time.now, &offered, live.as_deref()) {
             self.duties

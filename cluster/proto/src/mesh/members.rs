@@ -28,7 +28,7 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     /// The members of the roster that are not revoked.
-    pub(super) fn listed(&self) -> impl Iterator<Item = &Member> {
+    pub fn listed(&self) -> impl Iterator<Item = &Member> {
         self.roster.iter().filter(|member| !self.links.is_revoked(member.origin))
     }
 

@@ -4,13 +4,14 @@
 //! |---|---|
 //! | user, role | a removal; the lower role; of one role, the topics and routes that both versions permit |
 //! | trust | a removal; the classes and devices that both share, with the masks and addresses of both |
+//! | trusted server | a removal |
 //! | quarantine | the quarantine |
 //! | all others | the later edit |
 
 use millpond_core::budget::BudgetSpec;
 use serde_json::{Value as Json, json};
 
-use super::{QUARANTINE, ROLES, TRUST, USERS};
+use super::{QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
 use crate::identity::Trusted;
 
 /// From the lowest. An own role ranks by what it can be at most.
@@ -34,6 +35,7 @@ pub fn of(kind: &str, name: &str, later: Option<String>, earlier: Option<String>
                 .and_then(|later| Ok(trust(later, Trusted::from_json(name, &earlier)?)));
             Some(merged.map_or(later, |merged| merged.to_json()))
         }
+        TRUSTED_SERVERS => earlier.and(later),
         QUARANTINE => later.or(earlier),
         _ => later,
     }

@@ -1,4 +1,4 @@
-//! The node's certificate for OPC UA. Each controller must be made to trust it, so it changes as rarely as possible.
+//! The site's certificate for OPC UA. Each controller must be made to trust it, so it changes as rarely as possible.
 #![expect(clippy::disallowed_methods, reason = "these files belong to the library, which does not use `Env`")]
 
 use std::{fs, path::Path};
@@ -11,8 +11,9 @@ use rcgen::{
 };
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
+use super::folder::{CERTIFICATE as FILE, KEY};
+
 pub const NAME: &str = "Millpond";
-const FILE: &str = "own/cert.der";
 /// Controllers without a battery begin in this year, and so may the node's clock.
 const FIRST_YEAR: i32 = 1990;
 const LAST_YEAR_MIN: i32 = 2049;
@@ -22,10 +23,15 @@ pub fn exists(folder: &Path) -> bool {
     fs::metadata(folder.join(FILE)).is_ok()
 }
 
+pub fn read(folder: &Path) -> Result<Vec<u8>> {
+    let path = folder.join(FILE);
+    fs::read(&path).with_context(|| format!("cannot read {}", path.display()))
+}
+
 /// Replaces the library's certificate of one year if it `is_new`, and one of the node's that has expired. Returns its end.
 pub fn prolong(folder: &Path, is_new: bool, now: Timestamp) -> Result<Timestamp> {
     let (path, fresh) = (folder.join(FILE), folder.join("own/cert.new"));
-    let der = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let der = read(folder)?;
     let (_, old) =
         x509_parser::parse_x509_certificate(&der).with_context(|| format!("{} is no certificate", path.display()))?;
     let end = Timestamp(old.validity().not_after.timestamp().saturating_mul(1_000_000_000));
@@ -38,7 +44,7 @@ pub fn prolong(folder: &Path, is_new: bool, now: Timestamp) -> Result<Timestamp>
         fs::write(folder.join("own/expired.der"), &der)?;
         tracing::warn!(path = %path.display(), "the certificate for OPC UA was renewed; servers must trust the new one");
     }
-    let pem = fs::read_to_string(folder.join("private/private.pem"))?;
+    let pem = fs::read_to_string(folder.join(KEY))?;
     let key = Base64::decode_vec(&String::from_iter(pem.split(['\r', '\n']).filter(|line| !line.starts_with('-'))));
     let key = KeyPair::try_from(key.ok().context("the key for OPC UA is not PEM")?)?;
     fs::write(&fresh, like(&old, now).self_signed(&key)?.der())?;

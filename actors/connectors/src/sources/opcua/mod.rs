@@ -6,6 +6,7 @@ mod certificate;
 mod commands;
 #[cfg(feature = "opcua")]
 mod discovery;
+pub mod folder;
 #[cfg(feature = "opcua")]
 mod history;
 #[cfg(feature = "opcua")]
@@ -18,6 +19,8 @@ pub mod session;
 pub mod subscriber;
 #[cfg(feature = "opcua")]
 mod subscriptions;
+#[cfg(feature = "opcua")]
+mod trust;
 #[cfg(feature = "opcua")]
 pub mod values;
 
@@ -72,6 +75,28 @@ pub struct Settings {
     /// The metrics that the command `write` may change. Default: empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub writable: Vec<String>,
+}
+
+/// An OPC UA server whose certificate is trusted.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TrustedServer {
+    /// SHA-256 of the certificate, or its thumbprint (SHA-1), in hexadecimal digits.
+    pub fingerprint: String,
+    /// Which server it is. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+}
+
+impl TrustedServer {
+    /// The fingerprint in lower case, without the colons and spaces that tools put in.
+    pub fn digits(&self) -> String {
+        self.fingerprint.replace([':', ' '], "").to_ascii_lowercase()
+    }
+
+    pub fn is_well_formed(&self) -> bool {
+        hex::decode(self.digits()).is_ok_and(|bytes| [20, 32].contains(&bytes.len()))
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
