@@ -92,8 +92,17 @@ for values in values values-three-regions; do
   helm template check "$chart" --values "deploy/helm/millpond/$values.yaml" >"$work/$values.yaml"
   kubernetes-validate --quiet --strict "$work/$values.yaml"
 done
-helm template check "$chart" --set site.nodes=2,site.invitation=mpj1-x | grep -q 'args: \[node, join' || fail "a second node does not join"
-! helm template check "$chart" --set site.nodes=2 >/dev/null 2>&1 || fail "a second node needs no invitation"
+chart_with_all() {
+  helm template check "$chart" --set site.nodes=2,site.invitation=mpj1-x,cloud.enabled=true --set 'imagePullSecrets[0].name=registry' \
+    --set 'site.env[0].name=TZ,site.env[0].value=UTC,site.volumes[0].name=tls,site.volumes[0].secret.secretName=tls' \
+    --set 'site.volumeMounts[0].name=tls,site.volumeMounts[0].mountPath=/tls'
+}
+chart_with_all >"$work/all.yaml"
+kubernetes-validate --quiet --strict "$work/all.yaml"
+chart_with_all | cmp -s - "$work/all.yaml" || fail "the chart gives another result each time"
+for part in 'name: registry' 'name: TZ' 'secretName: tls' 'mountPath: /tls' 'invitation: "mpj1-x"' 'create: ""'; do
+  grep -qF "$part" "$work/all.yaml" || fail "the chart lacks $part"
+done
 ok "the Helm chart makes valid resources"
 
 # --- Debian package ------------------------------------------------------------------------------------------------------------

@@ -2,6 +2,13 @@
 {{- define "millpond.nodes" -}}
 {{- $labels := printf "app.kubernetes.io/name: millpond\napp.kubernetes.io/instance: %s\napp.kubernetes.io/component: %s" .root.Release.Name .name -}}
 {{- $config := printf "%s\n%s" (.root.Files.Get "files/node.toml") .of.config -}}
+{{- /* Earlier charts have drawn a token, which an upgrade keeps. Without one, each node draws its own. */ -}}
+{{- $token := .of.adminToken | default (dig "data" "admin.token" "" (lookup "v1" "Secret" .root.Release.Namespace .name) | b64dec) -}}
+{{- $port := .of.service.site | default 7800 -}}
+{{- $advertise := printf "$(POD_NAME).%s-nodes.%s.svc:7800" .name .root.Release.Namespace -}}
+{{- if eq .role "cloud" }}
+{{- $advertise = .of.address | default (printf "%s.%s.svc:%d" .name .root.Release.Namespace (int $port)) -}}
+{{- end -}}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -9,9 +16,14 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 stringData:
   node.toml: {{ $config | toJson }}
-  # An upgrade keeps the token.
-  {{- $kept := dig "data" "admin.token" "" (lookup "v1" "Secret" .root.Release.Namespace .name) }}
-  admin.token: {{ if $kept }}{{ b64dec $kept | quote }}{{ else }}{{ randAlphaNum 43 | quote }}{{ end }}
+  {{- with $token }}
+  admin.token: {{ quote . }}
+  {{- end }}
+  {{- if eq .role "edge" }}
+  # For a pod without an identity. Only a site of one node is created, so that a pod with a new volume never splits a site.
+  create: {{ eq .nodes 1 | ternary .of.name "" | quote }}
+  invitation: {{ quote .of.invitation }}
+  {{- end }}
 ---
 # The addresses of the nodes, for each other.
 apiVersion: v1
@@ -38,7 +50,8 @@ spec:
     - { name: http, port: {{ .of.service.http }}, targetPort: http }
     - { name: mqtt, port: {{ .of.service.mqtt }}, targetPort: mqtt }
     {{- if eq .role "cloud" }}
-    - { name: site, port: 7800, targetPort: site, protocol: UDP }
+    - { name: site, port: {{ $port }}, targetPort: site, protocol: UDP }
+    - { name: tunnel, port: {{ $port }}, targetPort: tunnel }
     {{- end }}
 ---
 apiVersion: policy/v1
@@ -71,13 +84,38 @@ spec:
     spec:
       {{- include "millpond.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 30
+      {{- if eq .role "edge" }}
+      # Kubernetes repeats it until it succeeds, each time with the present invitation.
+      initContainers:
+        - name: identity
+          {{- include "millpond.container" . | nindent 10 }}
+          args:
+            - node
+            - prepare
+            - --name=$(POD_NAME)
+            - --data=/var/lib/millpond
+            - --create=$(CREATE)
+            - --invitation=$(INVITATION)
+            - --hint=then run `helm upgrade {{ .root.Release.Name }} CHART --reuse-values --set site.invitation=INVITATION`
+          env:
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: CREATE
+              valueFrom: { secretKeyRef: { name: {{ .name }}, key: create } }
+            - name: INVITATION
+              valueFrom: { secretKeyRef: { name: {{ .name }}, key: invitation } }
+          resources: {{- toYaml .of.resources | nindent 12 }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/millpond }
+      {{- end }}
       containers:
-        - {{ include "millpond.container" . | indent 10 | trim }}
+        - name: millpond
+          {{- include "millpond.container" . | nindent 10 }}
           args:
             - {{ .role }}
             - --config=/etc/millpond/node.toml
             - --set=node.name=$(POD_NAME)
-            - --set=site.advertise=$(POD_IP):7800
+            - --set=site.advertise={{ $advertise }}
             - --set=site.seeds=["{{ .name }}-nodes:7800"]
             {{- if eq .role "cloud" }}
             - --name={{ .name }}
@@ -88,12 +126,19 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: POD_IP
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            {{- with .of.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with .of.envFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
             - { name: mqtt, containerPort: 1883 }
             - { name: site, containerPort: 7800, protocol: UDP }
+            {{- if eq .role "cloud" }}
+            - { name: tunnel, containerPort: 7800 }
+            {{- end }}
           # After a crash, the node reads its journal before it responds. Readiness can also depend on peers.
           startupProbe:
             httpGet: { path: /healthz, port: http }
@@ -109,10 +154,18 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/millpond }
             - { name: config, mountPath: /etc/millpond/node.toml, subPath: node.toml, readOnly: true }
+            {{- if $token }}
             - { name: config, mountPath: /var/lib/millpond/admin.token, subPath: admin.token, readOnly: true }
+            {{- end }}
+            {{- with .of.volumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
           secret: { secretName: {{ .name }}, defaultMode: 0440 }
+        {{- with .of.volumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -121,6 +174,9 @@ spec:
 
 {{- define "millpond.pod" -}}
 automountServiceAccountToken: false
+{{- with .root.Values.imagePullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -143,7 +199,6 @@ affinity:
 {{- end }}
 
 {{- define "millpond.container" -}}
-name: millpond
 image: {{ .root.Values.image.repository }}:{{ .root.Values.image.tag | default .root.Chart.AppVersion }}
 imagePullPolicy: {{ .root.Values.image.pullPolicy }}
 securityContext:
