@@ -84,15 +84,16 @@ impl Certificates {
     /// Exchanges what has changed in the folder and at the site.
     pub async fn compare(&self) -> Result<(), ApiError> {
         let _alone = self.comparing.lock().await;
-        // Otherwise a new node would replace the site's identity by its own.
-        if !self.mesh.is_in_step().await? {
-            return Ok(());
-        }
+        let is_in_step = self.mesh.is_in_step().await?;
         let entries = self.mesh.entries();
         let site = self.site(&entries)?;
         let disk = self.plane.env.disk.clone();
         let compared = self.plane.env.unblock(move || folder::compare(&*disk, &site)).await;
-        let changes = compared.ok_or(ApiError::Unavailable)?.map_err(|error| ApiError::Failed(error.to_string()))?;
+        let mut changes = compared.ok_or(ApiError::Unavailable)?.map_err(|error| ApiError::Failed(error.to_string()))?;
+        // A new node must not replace an identity that it has not got yet.
+        if !is_in_step {
+            changes.identity = None;
+        }
         self.share(changes, &entries).await
     }
 
