@@ -354,7 +354,12 @@ impl Broker {
     fn replay(&mut self, local: &mut Local) -> bool {
         let Some(replay) = local.replays.front().filter(|_| !local.is_searching) else { return false };
         let session = self.tables.session_of(local.client());
-        let subscriptions = session.and_then(|session| session.subscriptions.get(&replay.filter));
+        // The replay of a single topic belongs to any subscription that matches it.
+        let subscriptions = session.and_then(|session| {
+            let is_topic = !replay.filter.contains(['+', '#']);
+            let matching = || session.subscriptions.iter().find(|(filter, _)| topic::matches(filter, &replay.filter));
+            session.subscriptions.get(&replay.filter).or_else(|| Some(is_topic.then(matching)??.1))
+        });
         let options = subscriptions.and_then(|all| all.values().last()).map(|subscription| subscription.options);
         let retained = &self.tables.retained;
         let is_earlier = |name: &str| match (retained.local(name), retained.winner(name)) {
@@ -502,10 +507,26 @@ impl Broker {
                 let reserved = (self.add_delivery(local, own), own);
                 local.reserved.insert(item, reserved);
                 self.retract([stamp]);
+                if let Some(topic) = self.overtaken_topic(local, item) {
+                    self.plan_replay(local, topic);
+                    local.progress += 1;
+                }
             } else {
                 self.send_pubrel(local, stamp, received);
             }
         }
+    }
+
+    /// The topic of a retained message of QoS 2 that is resent after an earlier one of QoS 1. A client that has both
+    /// already takes only the earlier one again, so it needs the retained message once more.
+    fn overtaken_topic(&self, local: &Local, resent: Stamp) -> Option<Arc<str>> {
+        let (_, later, _) = self.tables.resolve(local.client(), resent).filter(|(_, later, _)| later.retain)?;
+        let is_repeated = |item: Stamp| {
+            let Some((_, earlier, grant)) = self.tables.resolve(local.client(), item) else { return false };
+            earlier.topic == later.topic && earlier.qos.min(grant.qos) < 2
+        };
+        let waiting = self.tables.session_of(local.client())?.waiting.earliest(LOADED_MAX);
+        waiting.into_iter().take_while(|item| *item != resent).any(is_repeated).then(|| later.topic.clone())
     }
 
     fn can_resend(&self, local: &Local, delivery: &Delivery, item: Stamp) -> bool {

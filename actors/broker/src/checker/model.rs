@@ -130,6 +130,7 @@ struct Session {
     has_reached_all: bool,
     /// When its last answered connection ended.
     left_at: Ms,
+    closed_at: Option<Ms>,
     is_open: bool,
     /// All since the session began.
     got: BTreeSet<usize>,
@@ -186,9 +187,15 @@ impl Model {
         same.for_each(|subscription| subscription.has_ended = true);
     }
 
+    /// The expiry of its session begins now, although a slow client notices that later.
+    pub fn closed_by_node(&mut self, client: usize, now: Ms) {
+        self.sessions[client].closed_at = Some(now);
+    }
+
     pub fn disconnected(&mut self, client: usize, now: Ms) {
+        let closed_at = self.sessions[client].closed_at.take();
         if std::mem::take(&mut self.sessions[client].is_open) {
-            self.sessions[client].left_at = now;
+            self.sessions[client].left_at = closed_at.unwrap_or(now);
         }
     }
 

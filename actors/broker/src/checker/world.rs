@@ -305,6 +305,9 @@ impl World {
                 self.trace(|_| format!("N{node} closes {connection:?} {why:?}"));
                 let client = self.is_current(connection).then(|| self.connections[connection.0 as usize]);
                 self.model.closed(why == Closing::TakenOver, client);
+                if let Some(client) = client {
+                    self.model.closed_by_node(client, self.now);
+                }
                 self.send_to_device(node, connection, None);
             }
             Effect::Sync(peer, sync) => {
