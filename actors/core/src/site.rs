@@ -45,7 +45,11 @@ impl SiteView {
 
     /// Whether this node does the work: its own, and if it is the first of the live nodes, that of those which are down.
     pub fn continues(&self, of: Option<Origin>) -> bool {
-        let is_first = || self.live.iter().flatten().all(|peer| *peer > self.me);
-        self.is_own(of) && self.is_current() || self.is_orphaned(of) && is_first()
+        self.is_own(of) && self.is_current() || self.is_orphaned(of) && self.is_first()
+    }
+
+    /// Whether this is the first of the live nodes.
+    pub fn is_first(&self) -> bool {
+        self.live.iter().flatten().all(|peer| *peer > self.me)
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct Reports {
     /// in here, so that it is not raised again.
     raised: Option<Raised>,
     is_busy: bool,
-    /// The site at the last look at the alerts. Those of a node that is down since are for the others to end.
+    /// The site at the last look at the alerts. Those of a node that is down since are for the first live node to end.
     site: Arc<SiteView>,
     rests_until: Mono,
 }
@@ -70,7 +70,7 @@ impl Mesh {
         let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
         let (node, before) = (self.context.node.clone(), raised.clone());
         self.context.env.spawn(async move {
-            let after = update(&node, &troubles, before.unwrap_or_default()).await;
+            let after = update(&node, &view, &troubles, before.unwrap_or_default()).await;
             let now = env.now();
             let _ = actor.cast(MeshMsg::Call(Box::new(move |mesh| {
                 mesh.reports.is_busy = false;
@@ -100,9 +100,17 @@ fn over(troubles: &[Trouble], raised: &Raised) -> Raised {
 }
 
 /// After an error, the same call can be repeated.
-async fn update(node: &dyn AlertApi, troubles: &[Trouble], mut raised: Raised) -> Result<Raised, ApiError> {
+async fn update(
+    node: &dyn AlertApi,
+    site: &SiteView,
+    troubles: &[Trouble],
+    mut raised: Raised,
+) -> Result<Raised, ApiError> {
     for (rule, _) in Kind::ALL.iter().filter_map(|kind| kind.alert()) {
-        raised.extend(built_in_alerts::firing(node, rule).await?.into_iter().map(|alert| (rule, alert.key)));
+        let mut firing = built_in_alerts::firing(node, rule).await?;
+        // Only one node ends those of a node that is down, so that their ends are notified once.
+        firing.retain(|alert| site.is_first() || alert.node.as_ref().is_none_or(|raiser| *raiser == site.name));
+        raised.extend(firing.into_iter().map(|alert| (rule, alert.key)));
     }
     for ((rule, name), message) in due(troubles, &raised) {
         built_in_alerts::raise(node, rule, &name, message).await?;
