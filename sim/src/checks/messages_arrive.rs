@@ -221,13 +221,19 @@ impl<'a> Group<'a> {
             let begun = subscriber.logins.iter().rfind(|login| login.at <= time && !login.has_session);
             begun.is_some_and(|login| chat.messages[message].sent < login.subscribed)
         };
+        // QoS 2 holds within a session. A clean one is new, and any broker gives it what the publisher resends.
+        let is_resent_to_new_session = |message: usize, time: Instant| {
+            let login = subscriber.logins.iter().rfind(|login| login.at <= time);
+            let was_unacknowledged = login.is_some_and(|login| chat.messages[message].acked > login.at);
+            self.spec.subscription == Subscription::Clean && is_from_before(message, time) && was_unacknowledged
+        };
         let mut arrived = BTreeSet::new();
         for (time, message) in &subscriber.received {
             let in_gap =
                 || mixed.iter().find(|gap| gap.overlaps(chat.messages[*message].sent, *time)).map(|gap| gap.excused);
             let example = || self.example(*message, format!("{message} at {} at {}", self.name(number), at(*time)));
             if !arrived.insert(*message) {
-                if self.spec.qos == 2 {
+                if self.spec.qos == 2 && !is_resent_to_new_session(*message, *time) {
                     found.twice.add_unless(in_gap().filter(|_| may_be_excused), example);
                 }
             } else if arrived.last() != Some(message) && !is_shared && !is_from_before(*message, *time) {

@@ -184,10 +184,14 @@ node = [
 ]
 fault = [{ at = "1ms", kind = "kill", node = "above", down = "100s" }]
 "#;
-    let evidence = run(text, 1).evidence;
-    let [north, south] = [0, 1].map(|at| {
-        let is_connected = |sample: &&Sample| metric(sample, "millpond_uplink_connected") > 0.0;
-        evidence.nodes[at].samples.iter().find(is_connected).expect("it connects").at.0
+    let apart_ns = [1, 2, 3, 4].map(|seed| {
+        let evidence = run(text, seed).evidence;
+        let [north, south] = [0, 1].map(|at| {
+            let is_connected = |sample: &&Sample| metric(sample, "millpond_uplink_connected") > 0.0;
+            evidence.nodes[at].samples.iter().find(is_connected).expect("it connects").at.0
+        });
+        north.abs_diff(south)
     });
-    assert!(north.abs_diff(south) > 1_000_000_000, "connected at {north} and {south} ns");
+    // An attempt lasts for seconds, so two may meet by chance. Without jitter they would always meet.
+    assert!(apart_ns.iter().filter(|ns| **ns > 1_000_000_000).count() >= 2, "{apart_ns:?}");
 }
