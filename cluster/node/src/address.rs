@@ -15,6 +15,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub use self::certificates::Certificates;
 use crate::config::Config;
 
+const CODE: &str = "MP0503";
 const RETRY: Span = Span::from_secs(1);
 
 pub struct SiteAddress {
@@ -146,7 +147,7 @@ impl Task {
 
     fn report(&self, why: Option<String>) {
         let problem =
-            why.map(|why| format!("this node cannot hold the site's address {} (MP0503): {why}", self.address));
+            why.map(|why| format!("this node cannot hold the site's address {} ({CODE}): {why}", self.address));
         let earlier = std::mem::replace(&mut *self.problem.lock(), problem.clone());
         if let Some(problem) = problem.filter(|problem| earlier.as_ref() != Some(problem)) {
             tracing::error!("{problem}");

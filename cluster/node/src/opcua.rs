@@ -89,7 +89,8 @@ impl Certificates {
         let site = self.site(&entries)?;
         let disk = self.plane.env.disk.clone();
         let compared = self.plane.env.unblock(move || folder::compare(&*disk, &site)).await;
-        let mut changes = compared.ok_or(ApiError::Unavailable)?.map_err(|error| ApiError::Failed(error.to_string()))?;
+        let mut changes =
+            compared.ok_or(ApiError::Unavailable)?.map_err(|error| ApiError::Failed(error.to_string()))?;
         // A new node must not replace an identity that it has not got yet.
         if !is_in_step {
             changes.identity = None;

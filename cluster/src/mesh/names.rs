@@ -8,7 +8,7 @@ use millpond_core::ids::Origin;
 use millpond_proto::uplink::nodes::CloudNodes;
 use millpond_query::ApiError;
 
-use super::{Mesh, MeshApi, links::advertised};
+use super::{Mesh, MeshApi};
 use crate::settings::SiteSettings;
 
 const NAMES: &str = "advertised-names";
@@ -37,12 +37,11 @@ impl Mesh {
         self.core.members_of_site().filter_map(|peer| self.advertised_name_of(peer)).collect()
     }
 
-    /// Where other sites may reach each member.
+    /// Where other sites may reach each member. A site that asks has a way to this node, which its operator has chosen.
+    /// So it gets only this node's name, which outlasts an IP address.
     pub(crate) fn addresses_of_members(&self) -> CloudNodes {
         let complete = |addr: SocketAddr| (!addr.ip().is_unspecified() && addr.port() != 0).then(|| addr.to_string());
-        let config = &self.context.config;
-        let own = advertised(config, self.context.transport.local_addr());
-        let own = config.advertised_name().map(str::to_owned).or_else(|| complete(own));
+        let own = self.context.config.advertised_name().map(str::to_owned);
         let mut nodes = CloudNodes([(self.context.me.origin.to_string(), own)].into());
         for peer in self.core.listed() {
             let address = self.advertised_name_of(peer.origin).or_else(|| complete(peer.addr));

@@ -8,6 +8,8 @@ use millpond_env::Disk;
 use millpond_gateway::listeners::Reissuer;
 use parking_lot::Mutex;
 
+use super::CODE;
+
 #[derive(Debug, Default)]
 pub struct Certificates(Mutex<State>);
 
@@ -57,7 +59,7 @@ impl Reissuer for Certificates {
             }
             Err(why) => {
                 let problem = format!(
-                    "the certificate {path} does not cover the site's address {address} (MP0503), and cannot be issued \
+                    "the certificate {path} does not cover the site's address {address} ({CODE}), and cannot be issued \
                      again here: {why}; get one that has the address"
                 );
                 state.problems.insert(path.to_owned(), problem);

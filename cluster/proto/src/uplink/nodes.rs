@@ -15,7 +15,7 @@ use crate::{identity::is_address, membership::MEMBERS_MAX, placement};
 pub const KIND: &str = "cloud-nodes";
 const ADDRESS_BYTES_MAX: usize = 260;
 
-/// By origin. `None` for a node that listens on all addresses of its machine, and is the one that responds.
+/// By origin. `None` for the node that responds, unless it has a host name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CloudNodes(pub BTreeMap<String, Option<String>>);
 
