@@ -108,11 +108,11 @@ impl Work for UplinkActor {
             let Some(address) = addresses.get(uplink) else { return };
             let outcome = tokio::select! {
                 biased;
-                outcome = deliver_to(&env, self, address, &session) => outcome,
-                () = choice::earlier_is_up(sites, trusted, &addresses[..uplink]) => Ok(()),
+                outcome = deliver_to(&env, self, address, &session) => outcome.map(|()| uplink),
+                earlier = choice::earlier_is_up(sites, trusted, &addresses[..uplink]) => Ok(earlier),
             };
             session.cancel();
-            let next = if outcome.is_ok() { 0 } else { uplink + 1 };
+            let next = *outcome.as_ref().unwrap_or(&(uplink + 1));
             self.show_disconnected();
             if let Err(why) = outcome {
                 tracing::debug!(cloud = trusted.site, address, why, "the cloud cannot be reached; retrying");

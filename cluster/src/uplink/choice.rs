@@ -66,14 +66,14 @@ async fn connect_over_udp(sites: &Inner, trusted: &Trusted, address: &str) -> Re
     sites.transport.call(&trusted.site, &addrs).await.inspect_err(|_| sites.called_in_vain(trusted))
 }
 
-/// Returns when one of the `earlier` addresses accepts deliveries, so that all nodes of a site use the same one.
-pub(super) async fn earlier_is_up(sites: &Inner, trusted: &Trusted, earlier: &[String]) {
-    for address in earlier.iter().cycle() {
+/// Returns the index of one of the `earlier` addresses when it accepts deliveries, so that all nodes of a site use the same one.
+pub(super) async fn earlier_is_up(sites: &Inner, trusted: &Trusted, earlier: &[String]) -> usize {
+    for (index, address) in earlier.iter().enumerate().cycle() {
         sites.env.sleep(pause(trusted)).await;
         if let Ok(link) = connect(sites, trusted, address).await
             && ask(sites, &link, None).await.is_ok()
         {
-            return;
+            return index;
         }
     }
     std::future::pending().await
