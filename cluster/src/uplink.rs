@@ -98,6 +98,7 @@ impl Work for UplinkActor {
         env.spawn(watch(sites.clone(), trusted.clone()));
         let retry = Backoff { max: bandwidth::unhurried(trusted, RETRY.max), ..RETRY };
         let mut jitter = env.rng(&format!("uplink/{}", trusted.site));
+        let failed = sites.metrics.failures.with_label_values(&[&trusted.site]);
         let (mut uplink, mut failures) = (0, 0);
         loop {
             let (begun, session) = (env.now(), CancellationToken::new());
@@ -116,6 +117,7 @@ impl Work for UplinkActor {
             self.show_disconnected();
             if let Err(why) = outcome {
                 tracing::debug!(cloud = trusted.site, address, why, "the cloud cannot be reached; retrying");
+                failed.inc();
                 sites.show_upward(&trusted.site, |upward| upward.why = why);
             }
             uplink = next;

@@ -15,6 +15,7 @@ pub(crate) struct Metrics {
     pub given: IntCounterVec,
     pub refused: IntCounterVec,
     pub connected: IntGaugeVec,
+    pub failures: IntCounterVec,
     pub undelivered: IntGaugeVec,
     pub delivered_bytes: IntCounterVec,
     pub endurance: GaugeVec,
@@ -72,6 +73,11 @@ impl Metrics {
             connected: registry.gauges(
                 "millpond_uplink_connected",
                 "1 while this node is connected to the cloud",
+                &["cloud"],
+            )?,
+            failures: registry.counters(
+                "millpond_uplink_failures_total",
+                "Attempts to connect to the cloud that failed, and connections that broke",
                 &["cloud"],
             )?,
             undelivered: registry.gauges(

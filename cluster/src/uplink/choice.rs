@@ -1,11 +1,14 @@
 //! Which node of the cloud gets the deliveries, and by which way. A site tries the addresses of its trust file, and then
 //! those that the cloud has told it, each over UDP and then over TCP.
 
+use std::pin::pin;
+
 use millpond_core::time::Span;
 use millpond_proto::{
     mesh::DefinitionEdits,
     uplink::nodes::{CloudNodes, KIND},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{Inner, ask, bandwidth};
 use crate::{
@@ -16,6 +19,7 @@ use crate::{
 const PROBE_EVERY: Span = Span::from_secs(20);
 /// A handshake has about as many bytes as this number of periodic messages.
 const PROBE_COST: i64 = 12;
+const UDP_HEAD_START: Span = Span::from_secs(2);
 /// UDP is tried again after so many times the pause between probes.
 const UDP_PAUSES: i64 = 15;
 
@@ -52,12 +56,30 @@ fn own_site(sites: &Inner) -> String {
     sites.settings.now().membership.as_ref().map(|membership| membership.site.clone()).unwrap_or_default()
 }
 
+/// UDP is preferred. TCP is tried meanwhile, so that a node that is down costs little more than one timeout.
 pub(super) async fn connect(sites: &Inner, trusted: &Trusted, address: &str) -> Result<SiteLink, String> {
-    let of_udp = match connect_over_udp(sites, trusted, address).await {
-        Ok(link) => return Ok(link),
-        Err(why) => why,
+    let has_failed = CancellationToken::new();
+    let mut over_udp = pin!(connect_over_udp(sites, trusted, address));
+    let mut over_tcp = pin!(async {
+        has_failed.run_until_cancelled(sites.env.sleep(UDP_HEAD_START)).await;
+        sites.transport.call_over_tcp(&trusted.site, address).await
+    });
+    let mut tunneled = None;
+    let of_udp = loop {
+        tokio::select! {
+            biased;
+            outcome = &mut over_udp => match outcome {
+                Ok(link) => return Ok(link),
+                Err(why) => break why,
+            },
+            outcome = &mut over_tcp, if tunneled.is_none() => tunneled = Some(outcome),
+        }
     };
-    let tunneled = sites.transport.call_over_tcp(&trusted.site, address).await;
+    has_failed.cancel();
+    let tunneled = match tunneled {
+        Some(outcome) => outcome,
+        None => over_tcp.await,
+    };
     tunneled.map_err(|of_tcp| format!("{of_udp}; over TCP: {of_tcp}"))
 }
 

@@ -182,16 +182,13 @@ node = [
     { name = "south", site = "dock", trusts = [{ site = "cloud", classes = ["raw"], uplink = true }] },
     { name = "above", site = "cloud", cloud = true, trusts = [{ site = "mill", classes = [] }, { site = "dock", classes = [] }] },
 ]
-fault = [{ at = "1ms", kind = "kill", node = "above", down = "100s" }]
+fault = [{ at = "1ms", kind = "kill", node = "above", down = "140s" }]
 "#;
-    let apart_ns = [1, 2, 3, 4].map(|seed| {
-        let evidence = run(text, seed).evidence;
-        let [north, south] = [0, 1].map(|at| {
-            let is_connected = |sample: &&Sample| metric(sample, "millpond_uplink_connected") > 0.0;
-            evidence.nodes[at].samples.iter().find(is_connected).expect("it connects").at.0
-        });
-        north.abs_diff(south)
-    });
-    // An attempt lasts for seconds, so two may meet by chance. Without jitter they would always meet.
-    assert!(apart_ns.iter().filter(|ns| **ns > 1_000_000_000).count() >= 2, "{apart_ns:?}");
+    let evidence = run(text, 1).evidence;
+    let failed_at = |node: usize, attempt: u32| {
+        let has_failed = |sample: &&Sample| metric(sample, "millpond_uplink_failures_total") >= f64::from(attempt);
+        evidence.nodes[node].samples.iter().find(has_failed).expect("it tries again").at.0
+    };
+    let apart_ns = Vec::from_iter((1..=7).map(|attempt| failed_at(0, attempt).abs_diff(failed_at(1, attempt))));
+    assert!(apart_ns.iter().any(|ns| *ns > 1_000_000_000), "{apart_ns:?}");
 }
