@@ -15,6 +15,8 @@ use crate::{
     world::core::Instant,
 };
 
+/// A fault that begins so soon after a probe can meet it on its way.
+const ON_ITS_WAY_NS: u64 = 10_000_000;
 /// Readings are acknowledged within this, when nothing is wrong.
 const ACKED_WITHIN_NS: u64 = 60_000_000_000;
 
@@ -32,7 +34,9 @@ fn answers(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
         let calm = troubled.at(probe.at).is_none();
         said.compared(u64::from(calm || refusing.is_some_and(either_refuses)));
         match &probe.answer {
-            Answer::Silent if calm => silent.add(|| at(probe.at)),
+            Answer::Silent if calm && troubled.at(probe.at.after(ON_ITS_WAY_NS)).is_none() => {
+                silent.add(|| at(probe.at))
+            }
             Answer::Said { status: 200, .. } => {
                 if let Some((before, after)) =
                     refusing.filter(|(before, after)| is_refusing(before) && is_refusing(after))

@@ -34,6 +34,7 @@ use crate::{
 
 /// How far the copy of a session may be behind with `ack = "local"`.
 const LAST_MOMENTS_NS: u64 = 2_000_000_000;
+const STOPS_WITHIN_NS: u64 = 2_000_000_000;
 /// A connected client has a message within this time, when nothing is wrong.
 const DELIVERED_NS: u64 = 2_000_000_000;
 
@@ -85,6 +86,12 @@ impl Gap {
 /// The logins at another node than the one before.
 fn moves(logins: &[Login]) -> impl Iterator<Item = &Login> {
     logins.windows(2).filter(|pair| pair[0].node != pair[1].node).map(|pair| &pair[1])
+}
+
+/// Whether a fault has ended the process of a node. Most panics only restart an actor.
+fn has_stopped(evidence: &Evidence, node: &str, injection: &Injection) -> bool {
+    let soon = Instant(injection.at_ns)..Instant(injection.at_ns).after(STOPS_WITHIN_NS);
+    evidence.node(node).is_some_and(|node| node.up.iter().any(|(_, end)| soon.contains(end)))
 }
 
 /// Whether a node that can acknowledge always reaches one that has each acknowledged message.
@@ -171,6 +178,7 @@ impl<'a> Group<'a> {
                 | Fault::Damage { node, .. }
                 | Fault::Wipe { node, .. }
                 | Fault::Destroy { node, .. } => down.push((node, injection)),
+                Fault::Panic { node, .. } if has_stopped(evidence, node, injection) => down.push((node, injection)),
                 _ => {}
             }
         }
