@@ -51,6 +51,8 @@ pub struct Forwarding {
     inherited: Seq,
     /// The last record of this node's events that a sink has, according to any peer.
     forwarded_by_peers: Seq,
+    /// The last events of other journals that were given to a sink, which may have them before its cursor says so.
+    begun: BTreeMap<JournalId, Seq>,
     pub sinks: BTreeMap<String, Sink>,
     cursors: BTreeMap<(String, JournalId), [Seq; 2]>,
     /// Cursors of this node's journal, by the peer that has reported them.
@@ -69,6 +71,7 @@ impl Forwarding {
             me,
             inherited,
             forwarded_by_peers: Seq(0),
+            begun: BTreeMap::new(),
             sinks: BTreeMap::new(),
             cursors: saved.into_iter().map(|cursor| ((cursor.sink, cursor.journal_id), cursor.done)).collect(),
             unverified: BTreeMap::new(),
@@ -97,6 +100,23 @@ impl Forwarding {
             if self.unverified.len() < CURSORS_MAX {
                 self.unverified.insert((from, cursor.sink), cursor.done.map(|done| done.min(self.inherited)));
             }
+        }
+    }
+
+    /// A sink of this node begins with a backlog.
+    pub fn begin(&mut self, journal_id: JournalId, backlog: Backlog) {
+        let begun = self.begun.entry(journal_id).or_default();
+        *begun = backlog.ends[Track::Raw as usize].max(*begun);
+    }
+
+    pub fn begun(&self, journal_id: JournalId) -> Option<Seq> {
+        self.begun.get(&journal_id).copied()
+    }
+
+    /// A peer reports what it has [begun](Self::begun) with.
+    pub fn heard_of_begin(&mut self, journal_id: JournalId, through: Seq) {
+        if journal_id == self.me {
+            self.forwarded_by_peers = self.forwarded_by_peers.max(through);
         }
     }
 
@@ -258,6 +278,16 @@ mod tests {
     fn a_node_learns_how_far_peers_have_forwarded_its_events() {
         let mut forwarding = Forwarding::new(ME, Seq(0), Vec::new());
         forwarding.heard(LOST.origin, [cursor(ME, 50), cursor(LOST, 70)].concat());
+        assert_eq!(forwarding.forwarded_by_peers(), Seq(50));
+    }
+
+    #[test]
+    fn events_count_as_forwarded_before_the_sink_of_a_peer_has_confirmed_them() {
+        let mut peer = Forwarding::new(LOST, Seq(0), Vec::new());
+        peer.begin(ME, Backlog { done: [Seq(0), Seq(10)], ends: [Seq(0), Seq(50)] });
+        let mut forwarding = Forwarding::new(ME, Seq(0), Vec::new());
+        forwarding.heard(LOST.origin, peer.all());
+        forwarding.heard_of_begin(ME, peer.begun(ME).expect("it has begun"));
         assert_eq!(forwarding.forwarded_by_peers(), Seq(50));
     }
 

@@ -95,6 +95,12 @@ pub enum Message {
     Cursors(Vec<forwarding::Cursor>),
     /// What the sender knows of journals besides their records. Only for peers with [`Hello::keeps_history`].
     Journals(Vec<Described>),
+    /// The sender has given its sinks the events of the receiver up to this record, while it took the receiver for down.
+    /// Only for peers with [`Hello::keeps_history`].
+    Forwarded {
+        incarnation: Incarnation,
+        through: Seq,
+    },
     /// The sender shuts down.
     Bye,
 }

@@ -99,12 +99,15 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     /// The records of other nodes that a sink of this node has to forward now.
-    pub fn backlogs_to_forward(&self, sink: &str) -> Vec<(JournalId, Backlog)> {
+    pub fn backlogs_to_forward(&mut self, sink: &str) -> Vec<(JournalId, Backlog)> {
         let mut all: Vec<_> = self.backlogs(sink).collect();
         all.retain(|(journal_id, backlog)| self.forwarding.has_rested(sink, *journal_id, *backlog));
         if !all.is_empty() {
             let held = self.duties.held();
             all.retain(|(journal_id, _)| held.contains_key(&Self::duty_of(sink, *journal_id)));
+        }
+        for (journal_id, backlog) in &all {
+            self.forwarding.begin(*journal_id, *backlog);
         }
         all
     }
@@ -138,6 +141,15 @@ impl<R: RngExt> MeshCore<R> {
             return self.duties.forget(to);
         }
         effects.push(Effect::SendKnown { to });
+        if let Some(incarnation) = self.incarnation_of(to).filter(|_| self.keeps_history(to))
+            && let Some(through) = self.forwarding.begun(JournalId { origin: to, incarnation })
+        {
+            effects.push(Effect::Send {
+                to,
+                class: Class::State,
+                message: Message::Forwarded { incarnation, through },
+            });
+        }
         let linked = self.links.peers().map(|(peer, _)| peer).filter(|peer| *peer != to);
         let reports = linked.chain([self.me.origin]).filter_map(|node| self.duties.report(node)).map(Message::Duties);
         let messages = std::iter::once(Message::Cursors(self.forwarding.all())).chain(reports);

@@ -130,6 +130,9 @@ impl<R: RngExt> MeshCore<R> {
             Message::Authority(key) => effects.push(Effect::TakeAuthority(key)),
             Message::Duties(report) => self.duties_reported(from, report, effects),
             Message::Cursors(cursors) => self.forwarding.heard(from, cursors),
+            Message::Forwarded { incarnation, through } => {
+                self.forwarding.heard_of_begin(JournalId { origin: self.me.origin, incarnation }, through);
+            }
             Message::Journals(all) => {
                 if let Some(incarnation) = self.incarnation_of(from) {
                     let by = JournalId { origin: from, incarnation };
