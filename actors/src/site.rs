@@ -12,7 +12,7 @@ use millpond_core::{
     ids::device_hash,
     map::FixedSet,
     site::SiteView,
-    time::{Mono, Span},
+    time::{Mono, Span, Timestamp},
     window::Pane,
 };
 use millpond_env::Env;
@@ -37,6 +37,8 @@ pub struct Site {
     away: RwLock<FixedSet<u64>>,
     /// The replicas of peers' journals; `None` until they are open.
     replicas: Mutex<Option<Vec<Replica>>>,
+    /// Before this time, the replica of an absent node lacks events.
+    kept_since: Mutex<Option<Timestamp>>,
     /// Panes that peers need, but that are not journaled.
     open_panes: Mutex<Vec<Pane>>,
     /// The mesh, which has a reference to the data plane.
@@ -53,6 +55,7 @@ impl Site {
             is_cloud: AtomicBool::new(false),
             away: RwLock::default(),
             replicas: Mutex::default(),
+            kept_since: Mutex::default(),
             open_panes: Mutex::default(),
             homes: OnceLock::new(),
             rows: SharedRows::open(env, reader)?,
@@ -108,6 +111,14 @@ impl Site {
 
     pub fn replicas(&self) -> Option<Vec<Replica>> {
         self.replicas.lock().clone()
+    }
+
+    pub fn set_kept_since(&self, time: Option<Timestamp>) {
+        *self.kept_since.lock() = time;
+    }
+
+    pub(crate) fn kept_since(&self) -> Option<Timestamp> {
+        *self.kept_since.lock()
     }
 
     pub(crate) fn offer_open_pane(&self, pane: Pane) {

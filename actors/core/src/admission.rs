@@ -19,7 +19,7 @@
 //!    - Neither: never a duplicate.
 //!
 //!    Of the events that the device has timed, the gate remembers the last 64, or 16 ranges of numbers. Earlier ones are
-//!    looked up by the caller (`stored.rs`).
+//!    looked up by the caller (`stored.rs`). So are those that the site may have lost with a node.
 //!
 //! # Invariants
 //! 1. A rejected event or a duplicate changes nothing that a later decision depends on. In particular, a time in the

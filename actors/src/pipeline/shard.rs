@@ -341,6 +341,7 @@ impl State {
         stored: &mut Stored,
     ) -> Result<Option<(Part, Vec<Admitted>)>, ActorProcessingErr> {
         self.args.core.gate.set_dates(self.args.ages.dates());
+        stored.set_kept_since(self.args.site.kept_since());
         let mut admissions = Vec::with_capacity(part.batches.len());
         let mut doubted = Vec::new();
         for at in 0..part.batches.len() {

@@ -7,7 +7,7 @@ use millpond_actors::retention_of;
 use millpond_core::{
     disk::DiskSpace,
     ids::Seq,
-    record::Class,
+    record::{Class, DropReason},
     time::{Mono, Span, Timestamp},
 };
 use millpond_proto::{
@@ -38,6 +38,8 @@ pub(super) struct History {
     reclaimed: BTreeMap<JournalId, Mono>,
     /// For each shortage: its last record, and when the next one was written.
     copied_since: BTreeMap<JournalId, (Seq, Timestamp)>,
+    /// The replicas that have deleted events for space, and when their oldest record was written.
+    kept_since: BTreeMap<JournalId, Timestamp>,
 }
 
 /// A journal or a replica.
@@ -64,6 +66,11 @@ impl File {
     fn of(reader: &Reader) -> Result<File, ReadError> {
         let reader = reader.snapshot()?;
         Ok(File { usage: reader.stats()?, sealed: reader.sealed()? })
+    }
+
+    fn kept_since(&self) -> Option<Timestamp> {
+        let raw = self.usage.class(Class::Raw);
+        (raw.dropped_for(DropReason::Quota).records > 0).then(|| Timestamp::from_millis(raw.oldest_ms))
     }
 
     fn raw_bytes(&self) -> u64 {
@@ -101,6 +108,8 @@ impl File {
 impl Mesh {
     /// Expected with every tick.
     pub(super) fn review_history(&mut self) {
+        let of_absent = self.history.kept_since.iter().filter(|(journal_id, _)| self.core.is_abandoned(**journal_id));
+        self.context.node.site.set_kept_since(of_absent.map(|(_, since)| *since).max());
         let now = self.context.env.now();
         if self.history.is_measuring || now < self.history.next_at {
             return;
@@ -145,6 +154,7 @@ impl Mesh {
 
     fn divide_disk(&mut self, Measured { own, replicas, space, copied_since }: Measured) {
         self.history.copied_since = copied_since;
+        self.history.kept_since = replicas.iter().filter_map(|(id, file)| Some((*id, file.kept_since()?))).collect();
         let settings = self.context.node.settings.now();
         let retention = retention_of(&settings.retention);
         let free = space.free.saturating_sub(2 * space.reserve(settings.store.min_free_bytes));

@@ -28,9 +28,10 @@ impl MeshApi {
             Vec::from_iter(mesh.reachable().into_iter().filter(|link| mesh.core.keeps_history(link.peer())))
         };
         let links = self.read(able).await.unwrap_or_default();
-        let there = concurrently(&self.env, links, |link| calls::ask(&self.env, &link, STORED, doubts));
+        let there = concurrently(&self.env, links, |link| calls::ask(&self.env, &link, STORED, doubts)).await;
+        // Last, because records arrive while the node waits for a peer.
         let mut found = self.find_here(None, doubts.clone()).await;
-        found.extend(there.await.into_iter().flatten().flatten());
+        found.extend(there.into_iter().flatten().flatten());
         found
     }
 

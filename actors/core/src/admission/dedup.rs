@@ -52,6 +52,11 @@ impl Earlier<'_> {
         is_stored == Some(true)
     }
 
+    /// Whether an event that the gate remembers is nowhere in the site, so that its resend must be stored.
+    fn is_lost(&mut self, time: Timestamp, seq: Option<u64>, content: u64) -> bool {
+        self.stored.may_be_lost(time) && !self.has(time, seq, content) && time <= self.newest
+    }
+
     /// Whether a search has found an event that no node has reported to the gate.
     fn is_found(&self, time: Timestamp, seq: Option<u64>, content: u64) -> bool {
         self.stored.is_unverified(self.device) && self.stored.has(self.device, time, seq, content) == Some(true)
@@ -154,8 +159,14 @@ fn judge_rows(
         if !out.is_accepted(row) {
             counts.rejected += 1;
         } else if dedup && is_duplicate(slot, earlier, hashes[row], batch, row, out) {
-            counts.duplicates += 1;
-            out.set(batch, row, RowVerdict::Duplicate);
+            if out.said_otherwise(batch, row).is_none()
+                && earlier.is_lost(batch.times[row], batch.seq(row), hashes[row])
+            {
+                counts.accepted += 1;
+            } else {
+                counts.duplicates += 1;
+                out.set(batch, row, RowVerdict::Duplicate);
+            }
         } else if dedup && earlier.is_found(batch.times[row], batch.seq(row), hashes[row]) {
             // The gate has just remembered it, so it needs no search when it comes again.
             counts.duplicates += 1;

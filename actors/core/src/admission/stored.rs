@@ -28,6 +28,8 @@ pub struct Stored {
     identities: BTreeSet<u64>,
     /// Devices whose former home node has not reported their events. Any of them may be stored, also a new one.
     unverified: BTreeSet<String>,
+    /// The site may have lost earlier events, although the gate remembers them.
+    kept_since: Option<Timestamp>,
 }
 
 impl Doubts {
@@ -69,6 +71,14 @@ impl Stored {
 
     pub fn with_unverified(self, unverified: BTreeSet<String>) -> Stored {
         Stored { unverified, ..self }
+    }
+
+    pub fn set_kept_since(&mut self, time: Option<Timestamp>) {
+        self.kept_since = time;
+    }
+
+    pub(super) fn may_be_lost(&self, time: Timestamp) -> bool {
+        self.kept_since.is_some_and(|since| time < since)
     }
 
     pub(super) fn is_unverified(&self, device: &str) -> bool {

@@ -411,6 +411,33 @@ fn a_stored_event_has_the_identity_that_the_gate_gives_its_resend() {
 }
 
 #[test]
+fn the_resend_of_an_event_that_the_site_has_lost_is_accepted() {
+    for is_numbered in [true, false] {
+        let events = [1, 2, 3].map(|number| event("p", number - 9, is_numbered.then_some(number as u64), 0.0));
+        let mut gate = gate(Policy::default());
+        assert_eq!(admit(&mut gate, &events), "aaa");
+
+        let mut resent = batch(&events);
+        let mut admitted = Admitted::default();
+        let mut stored = Stored::default();
+        stored.set_kept_since(Some(resent.times[2]));
+        gate.admit_from((None, &stored), NOW, &mut resent, &mut admitted);
+        assert_eq!(admitted.doubted, [0]);
+        gate.take_back(&mut resent, &admitted);
+
+        let mut doubts = Doubts::default();
+        doubts.add(&resent, |_| true);
+        stored = Stored::new(doubts);
+        stored.set_kept_since(Some(resent.times[2]));
+        let mut second = batch(&events[1..2]);
+        self::gate(Policy::default()).admit(NOW, &mut second, &mut admitted);
+        stored.add_admitted(&second, &admitted);
+        gate.admit_from((None, &stored), NOW, &mut resent, &mut admitted);
+        assert_eq!(letters(&admitted, 3), "add");
+    }
+}
+
+#[test]
 fn a_gate_that_was_not_told_of_a_device_takes_what_a_search_finds_for_duplicates() {
     for is_numbered in [true, false] {
         let events = [1, 2, 3].map(|number| event("p", number - 9, is_numbered.then_some(number as u64), 0.0));
