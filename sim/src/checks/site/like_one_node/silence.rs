@@ -1,7 +1,7 @@
 //! A device that kept sending raises no silence. One that stopped raises one alert, also if its node died with it.
 //!
 //! A node hears a reading between its measurement and its acknowledgement. Nodes cannot tell a peer that is cut off
-//! for the whole of `after` from one that has died, so they may raise silence for its devices.
+//! from one that has died, so they may raise silence for devices that it has heard only since then.
 
 use std::collections::BTreeSet;
 
@@ -42,8 +42,11 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
                 endless.add(|| name(alert));
             }
             said.compared(1);
-            let excused = cut_off(site, subject, (from, since)).map(|fault| Excuse::SilentBehindPartition.by(fault));
-            if let Some((_, acked)) = heard.iter().find(|(sent, acked)| from < *sent && acked.after(SLACK_NS) < since) {
+            let first_heard = heard.iter().find(|(sent, acked)| from < *sent && acked.after(SLACK_NS) < since);
+            let unreported = (first_heard.map_or(from, |(_, acked)| *acked), since);
+            let cut = cut_off(site, subject, (from, since)).or_else(|| cut_off(site, subject, unreported));
+            let excused = cut.map(|fault| Excuse::SilentBehindPartition.by(fault));
+            if let Some((_, acked)) = first_heard {
                 // The other nodes know only of the readings that have reached them.
                 let node = site.evidence.witness.node_at(subject.device, *acked);
                 let excused = excused.or_else(|| faults::lost_with_disk(site.evidence, node, *acked));
