@@ -180,6 +180,10 @@ impl Cli {
     }
 
     pub async fn run(self) -> anyhow::Result<ExitCode> {
+        // A simulation takes the same course on every system.
+        if !matches!(self.command, Command::Sim(_)) {
+            millpond_core::zone::prefer_system(crate::world::zones::read);
+        }
         match self.command {
             Command::Demo(args) => commands::demo::run(args).await,
             Command::Setup(args) => commands::setup::run(args).await,

@@ -13,6 +13,7 @@ pub mod onnx;
 pub mod os;
 mod tasks;
 mod udp;
+pub mod zones;
 
 use std::{io, path::Path, sync::Arc};
 

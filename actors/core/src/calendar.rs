@@ -3,12 +3,11 @@
 use jiff::{
     Timestamp, ToSpan,
     civil::{Date, Time, Weekday},
-    tz::{TimeZone, TimeZoneDatabase},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::time::Span;
+use crate::{time::Span, zone::Zone};
 
 const DAY: Span = Span::from_secs(86_400);
 const WEEK: Span = Span::from_secs(7 * 86_400);
@@ -26,7 +25,7 @@ pub enum Period {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calendar {
     period: Period,
-    zone: TimeZone,
+    zone: Zone,
 }
 
 impl Period {
@@ -41,15 +40,14 @@ impl Period {
 }
 
 impl Calendar {
-    /// `zone` is a name in the IANA database, by default UTC. `None` when the time zone is unknown.
+    /// `zone` is a name or an offset, by default UTC. `None` when the time zone is unknown.
     pub fn new(period: Period, zone: Option<&str>) -> Option<Calendar> {
-        let zone = zone.map_or(Ok(TimeZone::UTC), |name| TimeZoneDatabase::bundled().get(name)).ok()?;
-        Some(Calendar { period, zone })
+        Some(Calendar { period, zone: Zone::named_or_utc(zone)? })
     }
 
     /// Start and end of the period that contains a time, in ns since 1970.
     pub fn period(&self, at: i64) -> (i64, i64) {
-        let date = self.zone.to_datetime(Timestamp::from_nanosecond(at.into()).unwrap_or_default()).date();
+        let date = self.zone.rules().to_datetime(Timestamp::from_nanosecond(at.into()).unwrap_or_default()).date();
         let (first, length) = match self.period {
             Period::Day => (date, 1.day()),
             Period::Week => (date.saturating_sub(i64::from(date.weekday().since(Weekday::Monday)).days()), 1.week()),
@@ -60,7 +58,7 @@ impl Calendar {
 
     /// The first moment of a day, which need not be midnight.
     fn begin(&self, date: Date) -> i64 {
-        let begin = self.zone.to_ambiguous_timestamp(date.to_datetime(Time::midnight())).compatible();
+        let begin = self.zone.rules().to_ambiguous_timestamp(date.to_datetime(Time::midnight())).compatible();
         begin.map_or(0, |begin| begin.as_nanosecond() as i64)
     }
 }
@@ -83,6 +81,7 @@ mod tests {
         check("Africa/Cairo", Period::Day, "2024-04-26T10:00:00Z", "2024-04-25T22:00", "2024-04-26T21:00");
         check("Europe/Berlin", Period::Week, "2024-03-31T12:00:00Z", "2024-03-24T23:00", "2024-03-31T22:00");
         check("Asia/Kolkata", Period::Month, "2024-02-29T18:29:59Z", "2024-01-31T18:30", "2024-02-29T18:30");
+        check("+08:00", Period::Day, "2024-03-31T12:00:00Z", "2024-03-30T16:00", "2024-03-31T16:00");
         check("UTC", Period::Week, "1969-12-31T12:00:00Z", "1969-12-29T00:00", "1970-01-05T00:00");
     }
 }

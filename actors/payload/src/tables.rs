@@ -23,9 +23,10 @@ mod unpack;
 use std::{collections::VecDeque, io::Read};
 
 pub use csv::Separator;
+pub use millpond_core::zone::Zone;
 pub use number::{Decimal, Number, Numbers};
 pub use text::{NotUtf8, utf8};
-pub use time::{DateOrder, Looks, Small, Times, Zone};
+pub use time::{DateOrder, Looks, Small, Times};
 
 /// Where a table comes from.
 pub type Input = Box<dyn Read + Send>;

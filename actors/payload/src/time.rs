@@ -5,11 +5,10 @@
 
 pub(super) mod looks;
 mod written;
-mod zone;
 
 use millpond_core::time::Timestamp;
+pub use millpond_core::zone::Zone;
 pub(super) use written::{Moment, parse, readings};
-pub use zone::Zone;
 
 use crate::{row::Field, tape::View};
 

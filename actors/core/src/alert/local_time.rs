@@ -1,26 +1,23 @@
 //! Times as people write them.
 
-use jiff::{
-    ZonedDateTime,
-    tz::{TimeZone, TimeZoneDatabase},
-};
+use jiff::{ZonedDateTime, tz::TimeZone};
 
-use crate::time::Timestamp;
+use crate::{time::Timestamp, zone::Zone};
 
 /// Writes times in a time zone.
 #[derive(Clone, Debug, PartialEq)]
-pub struct LocalTime(TimeZone);
+pub struct LocalTime(Zone);
 
 impl Default for LocalTime {
     fn default() -> LocalTime {
-        LocalTime(TimeZone::UTC)
+        LocalTime(Zone::UTC)
     }
 }
 
 impl LocalTime {
-    /// `zone` is a name in the IANA database, by default UTC. `None` when the time zone is unknown.
+    /// `zone` is a name or an offset, by default UTC. `None` when the time zone is unknown.
     pub fn new(zone: Option<&str>) -> Option<LocalTime> {
-        zone.map_or(Ok(TimeZone::UTC), |name| TimeZoneDatabase::bundled().get(name)).ok().map(LocalTime)
+        Zone::named_or_utc(zone).map(LocalTime)
     }
 
     /// RFC 3339 with the offset of the time zone: `2026-12-24T03:12:00+01:00`.
@@ -34,11 +31,11 @@ impl LocalTime {
     }
 
     pub(super) fn at(&self, at: Timestamp) -> ZonedDateTime {
-        jiff::Timestamp::from_nanosecond(at.0.into()).unwrap_or_default().to_zoned_datetime(self.0.clone())
+        jiff::Timestamp::from_nanosecond(at.0.into()).unwrap_or_default().to_zoned_datetime(self.zone().clone())
     }
 
     pub(super) fn zone(&self) -> &TimeZone {
-        &self.0
+        self.0.rules()
     }
 }
 
@@ -53,6 +50,7 @@ mod tests {
         assert_eq!(berlin.stamp(at), "2026-12-24T03:12:00+01:00");
         assert_eq!(berlin.words(at), "03:12 on Thursday, 24 December 2026 (CET)");
         assert_eq!(LocalTime::new(None).expect("UTC").stamp(at), "2026-12-24T02:12:00+00:00");
+        assert_eq!(LocalTime::new(Some("+08:00")).expect("an offset").stamp(at), "2026-12-24T10:12:00+08:00");
         assert_eq!(LocalTime::new(Some("Mars/Olympus")), None);
     }
 }

@@ -11,7 +11,7 @@ use jiff::{
 use super::{Every, HolidaySpec, PlantSpec, ShiftSpec, check::Check};
 use crate::{
     time::{Span, Timestamp},
-    zone,
+    zone::Zone,
 };
 
 const DAY: i64 = 86_400;
@@ -22,7 +22,7 @@ pub struct Shifts {
     /// In the order of their starts.
     plans: Vec<Plan>,
     holidays: Vec<RangeInclusive<Date>>,
-    zone: Option<TimeZone>,
+    zone: Option<Zone>,
 }
 
 /// Times are seconds on the clock since the midnight before the start.
@@ -116,7 +116,7 @@ impl Shifts {
         if plans.is_empty() {
             plans.push(Plan { label: String::new(), days: (0..7).collect(), hours: (0, DAY), breaks: Vec::new() });
         }
-        Shifts { plans, holidays: spec.holidays.iter().filter_map(days_of).collect(), zone: zone.and_then(zone::named) }
+        Shifts { plans, holidays: spec.holidays.iter().filter_map(days_of).collect(), zone: zone.and_then(Zone::named) }
     }
 
     /// What clocks in the plant show.
@@ -125,7 +125,7 @@ impl Shifts {
     }
 
     fn zone(&self) -> TimeZone {
-        self.zone.clone().unwrap_or(TimeZone::UTC)
+        self.zone.as_ref().map_or(TimeZone::UTC, |zone| zone.rules().clone())
     }
 
     /// The whole shifts that overlap a range, in order.

@@ -3,14 +3,12 @@
 use std::str::FromStr;
 
 use hyper::Uri;
-use jiff::{
-    civil::Time,
-    tz::{TimeZone, TimeZoneDatabase},
-};
+use jiff::{civil::Time, tz::TimeZone};
 use millpond_core::{
     calendar::Period,
     limits::{QUERY_POINTS_DEFAULT, QUERY_POINTS_MAX},
     time::{Span, Timestamp},
+    zone::Zone,
 };
 use millpond_query::{
     NEWEST_VALUES, Query, WHOLE_EVENTS,
@@ -199,7 +197,10 @@ impl Parameters {
 
     pub fn zone(&self) -> Result<TimeZone, Problem> {
         let Some(name) = self.tz.as_deref() else { return Ok(TimeZone::UTC) };
-        TimeZoneDatabase::bundled().get(name).map_err(|_| bad("`tz` must be a name such as Europe/Berlin"))
+        // A plus sign that is not escaped arrives as a space.
+        let zone = Zone::named(&name.replacen(' ', "+", 1));
+        let zone = zone.ok_or_else(|| bad("`tz` must be a name such as Europe/Berlin, or an offset such as +01:00"))?;
+        Ok(zone.rules().clone())
     }
 
     fn range(&self, now: Timestamp) -> (Timestamp, Timestamp) {

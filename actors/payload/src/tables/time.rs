@@ -1,54 +1,23 @@
 //! Parses the times in a table.
 //!
 //! [`written`] splits a cell into its parts. [`Times`] infers from the whole file whether the day or the month comes
-//! first, and the unit of numeric times. Local times become instants in a time zone of the bundled database.
+//! first, and the unit of numeric times. Local times become instants in a time zone.
 
 mod order;
 mod written;
 
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::collections::BTreeMap;
 
 use jiff::{
     civil::{Date, DateTime, Time},
-    tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase},
+    tz::{AmbiguousOffset, Offset},
 };
-use millpond_core::time::Timestamp;
+use millpond_core::{time::Timestamp, zone::Zone};
 
 use super::{Cell, Form, Problem};
 pub use order::DateOrder;
 use order::Orders;
 use written::{Clock, Written};
-
-/// A time zone, by its name in the IANA database or its offset.
-#[derive(Clone, Debug)]
-pub struct Zone(TimeZone);
-
-impl Zone {
-    pub const UTC: Zone = Zone(TimeZone::UTC);
-}
-
-impl FromStr for Zone {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Zone, &'static str> {
-        let offset = Written::of(&format!("00:00{text}")).filter(|_| text.starts_with(['+', '-']));
-        if let Some(offset) = offset.and_then(|written| Offset::from_seconds(written.offset?).ok()) {
-            return Ok(Zone(TimeZone::fixed(offset)));
-        }
-        let zone = TimeZoneDatabase::bundled().get(text).map(Zone);
-        zone.map_err(|_| "a name such as Europe/Berlin, an offset such as +01:00, or UTC")
-    }
-}
-
-impl fmt::Display for Zone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.0.iana_name(), self.0.to_fixed_offset()) {
-            (Some(name), _) => f.write_str(name),
-            (None, Ok(offset)) => write!(f, "{offset}"),
-            (None, Err(_)) => f.write_str("another time zone"),
-        }
-    }
-}
 
 /// What a cell looks like, for a caller that searches the column with the times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,14 +207,14 @@ impl Times {
     }
 
     fn instant(&mut self, series: &str, local: DateTime, cell: &Cell) -> Result<Timestamp, Problem> {
-        let Some(Zone(zone)) = &self.zone else {
+        let Some(zone) = &self.zone else {
             let hint = "name the time zone that the file was written in: --time-zone Europe/Berlin, or --time-zone UTC";
             return Err(Problem::undecided(format!("`{cell}` has no time zone"), hint));
         };
-        let offset = match zone.to_ambiguous_timestamp(local).offset() {
+        let offset = match zone.rules().to_ambiguous_timestamp(local).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,
             AmbiguousOffset::Gap { before, .. } => {
-                let message = format!("`{cell}` did not exist in {}: clocks went forward", Zone(zone.clone()));
+                let message = format!("`{cell}` did not exist in {zone}: clocks went forward");
                 let hint = format!(
                     "if this clock never changes to daylight saving time, set its offset: --time-zone={before}"
                 );
