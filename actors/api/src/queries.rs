@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use millpond_core::time::Timestamp;
 use millpond_query::{
-    ApiError, MetricUnits, Query, QueryAnswer,
+    ApiError, MetricUnits,
+    read::Pages,
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -12,9 +13,7 @@ use crate::rules::Preview;
 
 /// Queries over the events of the node, its site and, on a cloud node, the sites.
 #[async_trait]
-pub trait QueryApi: Send + Sync {
-    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError>;
-
+pub trait QueryApi: Pages {
     /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
 

@@ -44,6 +44,7 @@ use millpond_core::{
 use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     budget::Meter,
+    read::Pages,
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -135,11 +136,14 @@ impl SetupApi for Unavailable {
 }
 
 #[async_trait]
-impl QueryApi for Unavailable {
+impl Pages for Unavailable {
     async fn query(&self, _: Query) -> Result<QueryAnswer, ApiError> {
         Err(ApiError::Unavailable)
     }
+}
 
+#[async_trait]
+impl QueryApi for Unavailable {
     async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         Err(ApiError::Unavailable)
     }

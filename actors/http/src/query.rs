@@ -1,31 +1,29 @@
 //! `GET /v1/query`: a range of some metrics, of one device or of many.
 //!
-//! `request` checks the parameters. Each series becomes a `cursor` over single `values`, over `steps`, or over the
-//! points of a `chart`. `json` and `csv` write the cursors.
+//! `request` checks the parameters, and makes a plan of them that [`millpond_query::read`] carries out. `json` and `csv`
+//! write its cursors.
 
 use std::sync::Arc;
 
 use axum::{Extension, extract::State, response::Response};
 use hyper::{HeaderMap, Uri};
-use millpond_query::{WHOLE_EVENTS, warnings::Warnings};
+use millpond_query::{
+    WHOLE_EVENTS,
+    read::{Devices, SERIES_MAX, too_many_series},
+    warnings::Warnings,
+};
 
 mod bookmark;
-mod chart;
 pub(super) mod csv;
-mod cursor;
-mod folds;
 mod json;
 pub(super) mod many;
-mod parts;
 mod request;
-mod steps;
-mod values;
+pub(super) mod source;
 
 use self::{
     bookmark::Bookmark,
     csv::{Format, Table},
-    many::Devices,
-    request::{Parameters, Plan, bad},
+    request::{Parameters, bad},
 };
 use crate::{Server, login::Who, params::Params, problem::Problem};
 
@@ -39,21 +37,17 @@ pub(super) async fn query(
     asked.tenant = who.tenant_here(asked.tenant, asked.site.as_deref())?;
     let format = *asked.format.get_or_insert_with(|| Format::accepted(&headers));
     let (metrics, zone, meter) = (asked.metric_names()?, asked.zone()?, server.meter(&who)?);
-    let mut plan = Plan::of(&server, &asked, &uri, &zone, metrics.len(), meter.clone())?;
-    let devices = Devices::of(&server, &asked).await?.within(&server, &who, &asked)?;
+    let mut plan = request::plan(&server, &asked, &uri, &zone, metrics.len(), meter.clone())?;
+    let devices = many::within(many::named(&server, &asked).await?, &server, &who, &asked)?;
     let (mut series, mut warnings) = (Vec::new(), Warnings::default());
     for metric in &metrics {
         plan.query.metric.clone_from(metric);
-        let found = match &plan.steps {
-            Some(steps) => steps::read(&plan, steps, &devices).await?,
-            None => values::read(&plan, &devices).await?,
-        };
-        for mut one in found.noting(&mut warnings) {
+        for mut one in plan.read(&devices).await?.noting(&mut warnings) {
             one.metric.clone_from(metric);
             series.push(one);
         }
-        if series.len() > many::SERIES_MAX {
-            return Err(bad(many::too_many_series()));
+        if series.len() > SERIES_MAX {
+            return Err(bad(too_many_series()));
         }
     }
     let (title, metric) = (devices.title(), metrics.join(","));

@@ -12,6 +12,7 @@ pub mod historian;
 mod newest;
 mod points;
 pub mod promql;
+pub mod read;
 mod request;
 mod rows;
 pub mod series;

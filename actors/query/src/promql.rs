@@ -1,9 +1,10 @@
-//! PromQL over values that the caller reads.
+//! PromQL over the metrics of devices.
 //!
 //! | part | job |
 //! |---|---|
 //! | [`plan`] | parses an expression into a [`tree`] |
 //! | [`times`] | the times at which each of its selectors is needed |
+//! | [`read`] | the values that a selector needs |
 //! | [`window`] | functions over ranges |
 //! | [`eval`] | the rest: `functions`, `binary` operators and `aggregate`s |
 
@@ -12,6 +13,7 @@ mod binary;
 pub mod eval;
 mod functions;
 pub mod plan;
+pub mod read;
 mod regex;
 pub mod times;
 pub mod tree;

@@ -3,20 +3,17 @@
 use std::collections::BTreeMap;
 
 use millpond_api::alerts::{Alert, AlertOrder, AlertQuery};
-use millpond_core::{
-    limits::LIST_LINES_MAX,
-    time::{Span, Timestamp},
-};
+use millpond_core::{limits::LIST_LINES_MAX, time::Span};
 use millpond_query::{
-    Query, QueryAggregate,
+    Query,
     budget::Meter,
     promql::{
         eval::{LabelSet, TimeSeries},
+        read::{Points, VALUES_MAX, Window},
         times::Times,
         tree::{ALERT_NAME, ALERT_STATE, ALERTS, Leaf, NAME, Plan, SEVERITY, Selector},
         window::{ABSENT, Function},
     },
-    series::{By, Selection, SeriesQuery},
 };
 use serde_json::json;
 
@@ -24,21 +21,14 @@ use super::{
     Asking, Refused, bad,
     devices::{Chosen, Devices, Sought},
 };
+use crate::query::source::NodeSource;
 
-/// Maximum number of parts of one series in one response of the node.
-const PARTS_MAX: i64 = 100_000;
-/// How many values are read at once for many devices, and the maximum.
+/// How many values are read at once for many devices.
 pub const VALUES: usize = 1 << 18;
-pub const VALUES_MAX: usize = 4 << 20;
 /// Number of times in the first part of a query over many devices, whose number is not known yet.
 pub const FIRST: usize = 10;
 /// The memory of a series without its values: its labels.
 pub const LINE_BYTES: usize = 640;
-const LOOKBACK: Span = Span::from_secs(300);
-/// Times of single values are this exact.
-const INSTANT: Span = Span(1000);
-
-const TICK: Span = Span(1);
 
 /// How many times are evaluated first.
 pub fn first_count(plan: &Plan, sought: &[Sought], all: usize) -> usize {
@@ -52,9 +42,6 @@ pub fn first_count(plan: &Plan, sought: &[Sought], all: usize) -> usize {
 pub fn next_count(values: usize, before: usize) -> usize {
     (VALUES / values.max(1)).clamp(FIRST, before.saturating_mul(4).max(FIRST))
 }
-
-/// Times in ns, with their values.
-type Points = Vec<(i64, f64)>;
 
 /// The values of a selector.
 #[derive(Default)]
@@ -162,8 +149,8 @@ pub async fn values(
     meter: &Meter,
 ) -> Result<Values, Refused> {
     let (window, mut charged) = (Window::of(leaf, all, part), 0);
-    let are_results = leaf.function == Function::Avg && window.part.is_none_or(|part| part == window.range);
-    let mut values = Values { range: window.range, are_results, part, ..Values::default() };
+    let source = NodeSource::new(asking.server, None);
+    let mut values = Values { range: window.range, are_results: window.has_results(), part, ..Values::default() };
     for metric in sought.metrics.iter().filter(|_| part.count > 0) {
         if let Chosen::Combined(lines) = &sought.devices {
             let before = part.first.since(all.first).0 / all.step.0.max(1);
@@ -179,18 +166,16 @@ pub async fn values(
             let asked = AlertQuery { tenant, order, limit: LIST_LINES_MAX, ..AlertQuery::default() };
             values.alerts = asking.server.node.alerts.alerts(asked).await?;
         } else {
-            let (first, mut is_first) = (values.devices.len(), true);
-            for aggregate in if are_results { &[QueryAggregate::Mean] } else { leaf.function.parts() } {
-                let query = window.query(asking, metric, *aggregate);
-                for (device, points) in window.points(asking, &sought.devices, query, values_max).await? {
-                    if is_first {
-                        values.devices.push((metric.clone(), device, vec![points]));
-                    } else if let Ok(at) = values.devices[first..].binary_search_by(|known| known.1.cmp(&device)) {
-                        values.devices[first + at].2.push(points);
-                    }
-                }
-                is_first = false;
-            }
+            let names = match &sought.devices {
+                Chosen::Few(names) if names.is_empty() => continue,
+                Chosen::Few(names) | Chosen::Many(names) => &names[..],
+                Chosen::All | Chosen::Combined(_) => &[],
+            };
+            let tenant = Some(asking.tenant.to_owned());
+            let like = Query { tenant, metric: metric.clone(), meter: asking.meter.clone(), ..Query::default() };
+            let found = window.read(&source, &like, names, values_max).await?;
+            asking.warn(found.warnings);
+            values.devices.extend(found.items.into_iter().map(|(device, parts)| (metric.clone(), device, parts)));
         }
         let bytes = values.bytes();
         meter.add(bytes - std::mem::replace(&mut charged, bytes))?;
@@ -198,133 +183,15 @@ pub async fn values(
     Ok(values)
 }
 
-/// The node is queried for parts of the range before each time, which are combined afterwards.
-struct Window {
-    first: Timestamp,
-    last: Timestamp,
-    range: Span,
-    /// A common divisor of the times, the step and the range, or [`INSTANT`] for single values. `None`: one part that
-    /// covers the range.
-    part: Option<Span>,
-}
-
-impl Window {
-    fn of(leaf: &Leaf, all: Times, part: Times) -> Window {
-        let (function, is_single) = (leaf.function, all.step == Span::ZERO);
-        let range = leaf.range.unwrap_or(if leaf.is_in_subquery { LOOKBACK } else { LOOKBACK.max(all.step) });
-        let divisor = common(common(range, all.step), Span(all.first.0.rem_euclid(all.step.0.max(1))));
-        let is_long = all.at(all.count).since(all.first).0.saturating_add(range.0) / divisor.0 <= PARTS_MAX;
-        let length = match is_single {
-            _ if function.needs_values() => Some(INSTANT),
-            true => None,
-            false if is_long => Some(divisor),
-            false => Some(INSTANT),
-        };
-        Window { first: part.first, last: part.last(), range, part: length }
-    }
-
-    fn query(&self, asking: &Asking<'_>, metric: &str, aggregate: QueryAggregate) -> Query {
-        Query {
-            tenant: Some(asking.tenant.to_owned()),
-
-            metric: metric.to_owned(),
-            start: self.first.saturating_sub(self.range).saturating_add(TICK),
-            end: self.last.saturating_add(TICK),
-            aggregate: Some(aggregate),
-            step: self.part,
-            limit: VALUES_MAX,
-            includes_end: true,
-            meter: asking.meter.part(),
-            ..Query::default()
-        }
-    }
-
-    /// The points of each device that has any, by name.
-    async fn points(
-        &self,
-        asking: &Asking<'_>,
-        chosen: &Chosen,
-        query: Query,
-        values_max: usize,
-    ) -> Result<Vec<(String, Points)>, Refused> {
-        let names = match chosen {
-            Chosen::Few(names) if names.is_empty() => return Ok(Vec::new()),
-            Chosen::Few(names) | Chosen::Many(names) => &names[..],
-            Chosen::All | Chosen::Combined(_) => &[],
-        };
-        // A star in a name also selects other devices.
-        let has_stars = names.iter().any(|name| name.contains('*'));
-        let selection = Selection { devices: names.to_vec(), device_type: None, by: By::Device };
-        let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max };
-        let mut found = Vec::new();
-        let all = asking.server.node.queries.series(asked).await?;
-        asking.warn(all.warnings);
-        for mut series in all.items.into_iter().filter(|series| !has_stars || names.contains(&series.name)) {
-            if series.truncated {
-                return Err(self.too_many());
-            }
-            // Only the first part can begin later than a multiple of its length.
-            let length = self.part.map_or(0, |part| part.0);
-            for (number, (at, _)) in series.points.iter_mut().enumerate() {
-                *at = if number == 0 { self.end_of(*at) } else { at.saturating_add(length).min(self.last.0) };
-            }
-            found.push((series.name, series.points));
-        }
-        Ok(found)
-    }
-
-    /// The end of the part that begins at a time.
-    fn end_of(&self, at: i64) -> i64 {
-        self.part.map_or(self.last.0, |part| (at.div_euclid(part.0) + 1).saturating_mul(part.0).min(self.last.0))
-    }
-
-    fn too_many(&self) -> Refused {
-        let range = self.range;
-        bad(format!("there are too many single values: choose fewer devices, or a shorter range than {range}"))
-    }
-}
-
-/// The greatest common divisor.
-fn common(a: Span, b: Span) -> Span {
-    let (mut a, mut b) = (a.0, b.0);
-    while b != 0 {
-        (a, b) = (b, a % b);
-    }
-    Span(a.max(1))
-}
-
 #[cfg(test)]
 mod tests {
+    use millpond_core::time::Timestamp;
     use millpond_query::{
         promql::{plan, tree::DEVICE},
         series::DeviceTypes,
     };
 
     use super::*;
-
-    fn window(text: &str, first: i64, step: i64, count: usize) -> Window {
-        let plan = plan::parse(text).expect("an expression");
-        let all = Times { first: Timestamp::from_millis(first), step: Span::from_millis(step), count };
-        let times = plan.times(all, all).expect("no subquery")[0];
-        Window::of(&plan.leaves[0], times, times)
-    }
-
-    #[test]
-    fn the_node_is_queried_for_parts_that_divide_all_times() {
-        let check = |text: &str, (first, step, count), start: i64, end: i64, part: Option<i64>| {
-            let window = window(text, first, step, count);
-            let found = (window.first.saturating_sub(window.range).as_millis(), window.last.as_millis());
-            assert_eq!((found, window.part), ((start, end), part.map(Span::from_millis)), "{text}");
-        };
-        check("avg_over_time(t[2m])", (600_000, 60_000, 3), 480_000, 720_000, Some(60_000));
-        check("avg_over_time(t[90s])", (600_000, 60_000, 3), 510_000, 720_000, Some(30_000));
-        check("avg_over_time(t[2m])", (600_500, 60_000, 2), 480_500, 660_500, Some(500));
-        check("t", (600_000, 60_000, 3), 300_000, 720_000, Some(60_000));
-        check("t", (600_000, 420_000, 1), 180_000, 600_000, Some(60_000));
-        check("t offset 1m", (600_000, 60_000, 1), 240_000, 540_000, Some(60_000));
-        check("t", (600_000, 0, 1), 300_000, 600_000, None);
-        assert_eq!(window("rate(t[2m])", 600_000, 60_000, 3).part, Some(INSTANT));
-    }
 
     #[test]
     fn alerts_are_series_while_they_last() {

@@ -7,6 +7,7 @@ use millpond_query::{
     ApiError,
     promql::{
         eval::{LabelSet, TimeSeries},
+        read::VALUES_MAX,
         times::Times,
         tree::{ALERTS, Across, Labels, Leaf, Node, Plan, TYPE},
         window::{ABSENT, is_absent},
@@ -16,7 +17,7 @@ use millpond_query::{
 use super::{
     Asking, Refused, bad,
     devices::{Chosen, Devices, Sought},
-    read::{self, FIRST, LINE_BYTES, VALUES, VALUES_MAX},
+    read::{self, FIRST, LINE_BYTES, VALUES},
 };
 
 /// The values of some devices at one time.

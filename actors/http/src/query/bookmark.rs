@@ -9,27 +9,18 @@
 use base64ct::{Base64UrlUnpadded, Encoding};
 use hyper::Uri;
 use millpond_core::time::Timestamp;
-use millpond_query::historian::time_of;
-
-type Word = [u8; 8];
-
-/// A place in a series: after `count` points of a time.
-#[derive(Clone, Copy)]
-pub struct Position {
-    pub ms: f64,
-    pub count: u64,
-}
+use millpond_query::read::positions::{Position, Positions, Word, hash};
 
 pub struct Bookmark {
     request: Uri,
     /// A range that ends now does not move between responses.
     range: (Timestamp, Timestamp),
-    unfinished: Vec<(Word, Position)>,
+    pub unfinished: Positions,
 }
 
 impl Bookmark {
     pub fn new(request: Uri, start: Timestamp, end: Timestamp) -> Bookmark {
-        Bookmark { request, range: (start, end), unfinished: Vec::new() }
+        Bookmark { request, range: (start, end), unfinished: Positions::default() }
     }
 
     pub fn read(request: Uri, text: &str) -> Result<Bookmark, &'static str> {
@@ -40,15 +31,16 @@ impl Bookmark {
             (series, Position { ms: f64::from_le_bytes(ms), count: u64::from_le_bytes(count) })
         };
         let range = [start, end].map(|time| Timestamp(i64::from_le_bytes(*time))).into();
-        let bookmark = Bookmark { request, range, unfinished: series.as_chunks().0.iter().map(position).collect() };
+        let bookmark =
+            Bookmark { request, range, unfinished: Positions(series.as_chunks().0.iter().map(position).collect()) };
         if bookmark.text().as_deref() == Some(text) { Ok(bookmark) } else { Err(INVALID) }
     }
 
     /// `None` when all series are finished.
     pub fn text(&self) -> Option<String> {
-        self.unfinished.first()?;
+        self.unfinished.0.first()?;
         let mut words = vec![self.range.0.0.to_le_bytes(), self.range.1.0.to_le_bytes()];
-        for (series, Position { ms, count }) in &self.unfinished {
+        for (series, Position { ms, count }) in &self.unfinished.0 {
             words.extend([*series, ms.to_le_bytes(), count.to_le_bytes()]);
         }
         let mut pairs: Vec<(String, String)> = serde_urlencoded::from_str(self.request.query()?).ok()?;
@@ -61,24 +53,4 @@ impl Bookmark {
     pub fn range(&self) -> (Timestamp, Timestamp) {
         self.range
     }
-
-    pub fn add(&mut self, series: &str, metric: &str, position: Position) {
-        self.unfinished.push((hash(series.as_bytes(), metric), position));
-    }
-
-    pub fn position(&self, series: &str, metric: &str) -> Option<Position> {
-        let wanted = hash(series.as_bytes(), metric);
-        self.unfinished.iter().find(|(series, _)| *series == wanted).map(|(_, position)| *position)
-    }
-
-    /// The time of the last point of each unfinished series.
-    pub fn times(&self) -> impl Iterator<Item = Timestamp> {
-        self.unfinished.iter().map(|(_, position)| time_of(position.ms))
-    }
-}
-
-fn hash(bytes: &[u8], text: &str) -> Word {
-    let mut hasher = blake3::Hasher::new();
-    let hash = hasher.update(&(bytes.len() as u64).to_le_bytes()).update(bytes).update(text.as_bytes()).finalize();
-    std::array::from_fn(|at| hash.as_bytes()[at])
 }

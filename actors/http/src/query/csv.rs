@@ -24,12 +24,12 @@ use millpond_query::{
     ApiError,
     budget::Meter,
     historian::{STATES_MAX, unmark},
+    read::Cursor,
     warnings::Warnings,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::cursor::Cursor;
 use crate::pieces::{self, PIECE_BYTES};
 
 /// The formats of a response.

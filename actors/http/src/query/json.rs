@@ -10,11 +10,12 @@ use millpond_query::{
     ApiError,
     budget::{Gauge, Meter},
     historian::unmark,
+    read::Cursor,
     warnings::Warnings,
 };
 use serde_json::Value;
 
-use super::{bookmark::Bookmark, cursor::Cursor};
+use super::bookmark::Bookmark;
 use crate::pieces::{self, PIECE_BYTES, put_json};
 
 /// The memory of the index of a point that is not good, in its list and as text.
@@ -146,7 +147,7 @@ impl Document {
         (self.written, self.truncated) = (None, self.truncated || series.truncated);
         self.warnings.add(series.warnings);
         if let Some(position) = series.position.filter(|_| series.truncated) {
-            self.bookmark.add(&series.name, &series.metric, position);
+            self.bookmark.unfinished.add(&series.name, &series.metric, position);
         }
         let text = &mut self.text;
         text.push(b']');

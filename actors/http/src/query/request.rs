@@ -1,6 +1,6 @@
 //! The parameters of a query, and what they mean together.
 
-use std::str::FromStr;
+use std::{str::FromStr, sync::Arc};
 
 use hyper::Uri;
 use jiff::{civil::Time, tz::TimeZone};
@@ -11,20 +11,15 @@ use millpond_core::{
     zone::Zone,
 };
 use millpond_query::{
-    NEWEST_VALUES, Query, WHOLE_EVENTS,
+    Query, WHOLE_EVENTS,
     budget::Meter,
     historian::{Fill, Grid, Interpolation, Length, Origin, Statistic, Steps},
+    read::{Chart, Downsample, PAGE_BYTES, Plan, SERIES_MAX, is_of_events},
     series::By,
 };
 use serde::{Deserialize, Deserializer, de::Error};
 
-use super::{
-    bookmark::{Bookmark, Position},
-    chart::{Chart, Downsample},
-    csv::Format,
-    cursor::{PAGE_BYTES, Source},
-    many::SERIES_MAX,
-};
+use super::{bookmark::Bookmark, csv::Format, source::NodeSource};
 use crate::{
     Server,
     params::At,
@@ -87,92 +82,50 @@ enum Order {
     Desc,
 }
 
-/// What to read of each metric.
-pub struct Plan<'a> {
-    pub server: &'a Server,
-    pub source: Source,
-    /// For single values in ascending order, without a device. Its limit is the share of one metric.
-    pub query: Query,
-    /// The share of one metric in the memory for pages.
-    pub page_bytes: usize,
-    pub newest_first: bool,
-    /// Single values begin with the last one before the range.
-    pub with_previous: bool,
-    pub gap_max: Option<Span>,
-    pub steps: Option<Steps>,
-    pub fill: Option<Fill>,
-    pub chart: Option<Chart>,
-    /// Where an earlier response has ended.
-    pub resumed: Option<Bookmark>,
-}
-
-impl<'a> Plan<'a> {
-    pub fn of(
-        server: &'a Server,
-        asked: &Parameters,
-        uri: &Uri,
-        zone: &TimeZone,
-        metrics: usize,
-        meter: Meter,
-    ) -> Result<Plan<'a>, Problem> {
-        if let Some(error) = asked.contradiction() {
-            return Err(bad(error));
-        }
-        let resumed = asked.cursor.as_ref().map(|text| Bookmark::read(uri.clone(), text)).transpose().map_err(bad)?;
-        let now = server.env.wall();
-        let (start, end) = resumed.as_ref().map_or_else(|| asked.range(now), Bookmark::range);
-        if start > end {
-            return Err(bad("`start` is after `end`"));
-        }
-        let steps = asked.aggregate.zip(asked.step).map(|(statistic, length)| Steps {
-            grid: asked.grid(length, zone, start),
-            start,
-            end,
-            statistic,
-            interpolation: asked.interpolation.unwrap_or_default(),
-            gap_max: asked.max_gap,
-            now,
-        });
-        let chart = asked.points.map(|count| Chart {
-            count,
-            how: asked.downsample.unwrap_or_default(),
-            may_aggregate: asked.limit.is_none(),
-        });
-        let limit = (asked.limit.unwrap_or(QUERY_POINTS_DEFAULT).min(QUERY_POINTS_MAX) / metrics).max(1);
-        Ok(Plan {
-            server,
-            source: Source { env: server.env.clone(), node: server.node.clone(), site: asked.site.clone() },
-            query: Query { tenant: asked.tenant.clone(), start, end, limit, meter, ..Query::default() },
-            page_bytes: PAGE_BYTES / metrics,
-            newest_first: asked.order == Some(Order::Desc),
-            with_previous: asked.previous,
-            gap_max: asked.max_gap,
-            steps,
-            fill: asked.fill,
-            chart,
-            resumed,
-        })
+pub fn plan(
+    server: &Server,
+    asked: &Parameters,
+    uri: &Uri,
+    zone: &TimeZone,
+    metrics: usize,
+    meter: Meter,
+) -> Result<Plan, Problem> {
+    if let Some(error) = asked.contradiction() {
+        return Err(bad(error));
     }
-
-    /// The query for the single values of a device, with their quality.
-    pub fn values_of(&self, device: &str) -> Query {
-        let marks_quality = !is_of_events(&self.query.metric);
-        Query { device_id: device.to_owned(), marks_quality, ..self.query.clone() }
+    let resumed = asked.cursor.as_ref().map(|text| Bookmark::read(uri.clone(), text)).transpose().map_err(bad)?;
+    let now = server.env.wall();
+    let (start, end) = resumed.as_ref().map_or_else(|| asked.range(now), Bookmark::range);
+    if start > end {
+        return Err(bad("`start` is after `end`"));
     }
-
-    /// The last point of a series in earlier responses.
-    pub fn position(&self, series: &str) -> Option<Position> {
-        self.resumed.as_ref()?.position(series, &self.query.metric)
-    }
-
-    /// Whether earlier responses had all points of a series.
-    pub fn is_finished(&self, series: &str) -> bool {
-        self.resumed.is_some() && self.position(series).is_none()
-    }
-
-    pub fn has_states(&self) -> bool {
-        self.steps.as_ref().is_some_and(|steps| steps.statistic == Statistic::TimeInState)
-    }
+    let steps = asked.aggregate.zip(asked.step).map(|(statistic, length)| Steps {
+        grid: asked.grid(length, zone, start),
+        start,
+        end,
+        statistic,
+        interpolation: asked.interpolation.unwrap_or_default(),
+        gap_max: asked.max_gap,
+        now,
+    });
+    let chart = asked.points.map(|count| Chart {
+        count,
+        how: asked.downsample.unwrap_or_default(),
+        may_aggregate: asked.limit.is_none(),
+    });
+    let limit = (asked.limit.unwrap_or(QUERY_POINTS_DEFAULT).min(QUERY_POINTS_MAX) / metrics).max(1);
+    Ok(Plan {
+        source: Arc::new(NodeSource::new(server, asked.site.clone())),
+        query: Query { tenant: asked.tenant.clone(), start, end, limit, meter, ..Query::default() },
+        page_bytes: PAGE_BYTES / metrics,
+        newest_first: asked.order == Some(Order::Desc),
+        with_previous: asked.previous,
+        gap_max: asked.max_gap,
+        steps,
+        fill: asked.fill,
+        chart,
+        resumed: resumed.map(|bookmark| bookmark.unfinished),
+    })
 }
 
 impl Parameters {
@@ -283,10 +236,6 @@ impl Parameters {
 
 pub fn bad(error: impl AsRef<str>) -> Problem {
     Problem::new(Code::BadParameter).because(error.as_ref())
-}
-
-fn is_of_events(metric: &str) -> bool {
-    [WHOLE_EVENTS, NEWEST_VALUES].contains(&metric)
 }
 
 fn parsed<'de, D: Deserializer<'de>, T: FromStr<Err = &'static str>>(deserializer: D) -> Result<Option<T>, D::Error> {

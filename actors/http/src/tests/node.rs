@@ -22,6 +22,7 @@ use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
 use millpond_payload::Conventions;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
+    read::Pages,
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -187,7 +188,7 @@ impl IngestApi for MemoryBackend {
 }
 
 #[async_trait]
-impl QueryApi for MemoryBackend {
+impl Pages for MemoryBackend {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
         let truncated = query.limit < 2;
@@ -240,7 +241,10 @@ impl QueryApi for MemoryBackend {
             }
         }
     }
+}
 
+#[async_trait]
+impl QueryApi for MemoryBackend {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let mut all = Vec::new();
         for name in asked.selection.devices.into_iter().filter(|name| name != "nobody") {

@@ -10,6 +10,7 @@ use millpond_api::{queries::QueryApi, rules::Preview};
 use millpond_core::time::Timestamp;
 use millpond_query::{
     self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer,
+    read::Pages,
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -18,12 +19,15 @@ use super::is_of_another;
 use crate::services::Combined;
 
 #[async_trait]
-impl QueryApi for Combined {
+impl Pages for Combined {
     async fn query(&self, question: Query) -> Result<QueryAnswer, ApiError> {
         let (found, warnings) = self.search(&question).await?;
         Ok(QueryAnswer { warnings, ..query::answer(&question, found) })
     }
+}
 
+#[async_trait]
+impl QueryApi for Combined {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let question = query::series::question(&asked, self.device_types());
         let (PartialResult::Rows(rows), warnings) = self.search(&question).await? else {

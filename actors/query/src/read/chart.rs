@@ -2,23 +2,23 @@
 //!
 //! Where there are many values, or only summaries, it selects from the minimum and the maximum of round steps.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
+use crate::{
+    ApiError, Query, QueryAggregate,
+    budget::{Meter, bytes_of},
+    historian::{Grid, ms_of, round_step, time_of, unmark},
+};
 use millpond_core::{
     downsample,
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
     value::{EXACT_MAX, Quality},
 };
-use millpond_query::{
-    ApiError, Query, QueryAggregate,
-    budget::{Meter, bytes_of},
-    historian::{Grid, ms_of, round_step, time_of, unmark},
-};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::cursor::{Cursor, Source};
+use super::{Source, cursor::Cursor};
 
 /// The memory of a point while the points are selected, and what a value that is not a plain number takes in addition.
 const POINT_BYTES: usize = 20;
@@ -53,7 +53,7 @@ enum Kind {
 
 impl Chart {
     /// The chart shows the time from `start` on. The query begins earlier when it includes the previous value.
-    pub async fn read(&self, source: &Source, query: Query, start: Timestamp) -> Result<Cursor, ApiError> {
+    pub async fn read(&self, source: &Arc<dyn Source>, query: Query, start: Timestamp) -> Result<Cursor, ApiError> {
         let mut series = match self.may_aggregate {
             true => self.of_whole_range(source, &query, start).await?,
             false => Cursor::open(source, query.clone()).await?,
@@ -65,7 +65,12 @@ impl Chart {
         Ok(series)
     }
 
-    async fn of_whole_range(&self, source: &Source, query: &Query, start: Timestamp) -> Result<Cursor, ApiError> {
+    async fn of_whole_range(
+        &self,
+        source: &Arc<dyn Source>,
+        query: &Query,
+        start: Timestamp,
+    ) -> Result<Cursor, ApiError> {
         let Some((from, to)) = crowded_part(source, Query { start, ..query.clone() }).await? else {
             // Text and bad readings were not counted.
             return Cursor::open(source, Query { limit: QUERY_POINTS_MAX, ..query.clone() }).await;
@@ -98,7 +103,7 @@ impl Chart {
 }
 
 /// Roughly the part of the range that has values; `None` when they are few, and none is from a summary.
-async fn crowded_part(source: &Source, mut query: Query) -> Result<Option<(Timestamp, Timestamp)>, ApiError> {
+async fn crowded_part(source: &Arc<dyn Source>, mut query: Query) -> Result<Option<(Timestamp, Timestamp)>, ApiError> {
     loop {
         let (step, mut notes) = (round_step(query.start, query.end, SURVEY_STEPS), Cursor::default());
         let counts = aggregated(source, &query, QueryAggregate::Count, step, &mut notes).await?;
@@ -119,7 +124,7 @@ async fn crowded_part(source: &Source, mut query: Query) -> Result<Option<(Times
 
 /// The value of each step. `notes` gets what they lack.
 async fn aggregated(
-    source: &Source,
+    source: &Arc<dyn Source>,
     query: &Query,
     aggregate: QueryAggregate,
     step: Span,

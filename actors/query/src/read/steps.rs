@@ -2,26 +2,25 @@
 
 use std::collections::BTreeSet;
 
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp};
-use millpond_query::{
+use crate::{
     ApiError, Query,
     budget::bytes_of,
     historian::{Fill, Point, Statistic, Steps, ms_of, number_of, time_of},
     series::{By, Selection},
     warnings::{Listed, Warnings},
 };
+use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp};
 use serde_json::{Value, json};
 
 use super::{
+    Plan,
     cursor::Cursor,
-    folds,
-    many::{self, Devices, SERIES_MAX, too_many_series, unless_unknown},
-    parts,
-    request::Plan,
+    devices::{Devices, SERIES_MAX, too_many_series, unless_unknown},
+    folds, parts,
     values::{Side, nearest},
 };
 
-pub async fn read(plan: &Plan<'_>, steps: &Steps, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
+pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
     if steps.statistic == Statistic::AtStart && devices.by() != By::Device {
         return Err(ApiError::Invalid("aggregate=at_start needs a single device, or by=device".into()));
     }
@@ -55,7 +54,7 @@ pub async fn read(plan: &Plan<'_>, steps: &Steps, devices: &Devices) -> Result<L
 }
 
 /// The steps that earlier responses did not have. Filling needs the others too.
-fn remaining(plan: &Plan<'_>, steps: &Steps) -> Steps {
+fn remaining(plan: &Plan, steps: &Steps) -> Steps {
     let Some(resumed) = plan.resumed.as_ref().filter(|_| plan.fill.is_none()) else { return steps.clone() };
     let Steps { mut start, mut end, .. } = *steps;
     match plan.newest_first {
@@ -67,7 +66,7 @@ fn remaining(plan: &Plan<'_>, steps: &Steps) -> Steps {
 
 /// The first `limit` steps of each series. With `shares_limit`, each needs only its share of them.
 async fn computed(
-    plan: &Plan<'_>,
+    plan: &Plan,
     steps: &Steps,
     devices: &Devices,
     limit: usize,
@@ -94,14 +93,14 @@ async fn computed(
 }
 
 async fn of_many(
-    plan: &Plan<'_>,
+    plan: &Plan,
     devices: &Devices,
     selection: &Selection,
     query: Query,
     shares_limit: bool,
 ) -> Result<Listed<Cursor>, ApiError> {
     let Listed { items, warnings } =
-        many::series(plan, selection, &Query { meter: query.meter.part(), ..query.clone() }).await?;
+        plan.series(selection, &Query { meter: query.meter.part(), ..query.clone() }).await?;
     let of_each = if shares_limit { share(query.limit, items.len()) } else { query.limit };
     let bytes = |count: usize| count * size_of::<(i64, f64)>() + count.min(of_each) * size_of::<(f64, Value)>();
     query.meter.add(items.iter().map(|series| bytes(series.points.len())).sum())?;
@@ -115,7 +114,7 @@ async fn of_many(
 }
 
 async fn fill_all(
-    plan: &Plan<'_>,
+    plan: &Plan,
     steps: &Steps,
     devices: &Devices,
     fill: Fill,
@@ -153,7 +152,7 @@ async fn fill_all(
 
 /// Adds the readings next to the range to the steps of a device.
 async fn add_neighbors(
-    plan: &Plan<'_>,
+    plan: &Plan,
     steps: &Steps,
     fill: Fill,
     series: &mut Cursor,

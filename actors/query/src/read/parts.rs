@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp};
-use millpond_query::{
+use crate::{
     ApiError, Query, QueryAggregate,
     budget::Gauge,
     historian::{POINT_BYTES, Steps, Total, time_of},
     warnings::Listed,
 };
+use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp};
 use serde_json::json;
 
 use super::{
+    Plan,
     cursor::Cursor,
-    many::{self, Devices, SERIES_MAX},
-    request::Plan,
+    devices::{Devices, SERIES_MAX},
 };
 
 /// Number of parts of all series that are read at once.
@@ -35,7 +35,7 @@ struct Joined<'a> {
 }
 
 /// The first `query.limit` steps of each series.
-pub async fn read(plan: &Plan<'_>, steps: &Steps, devices: &Devices, query: Query) -> Result<Listed<Cursor>, ApiError> {
+pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, query: Query) -> Result<Listed<Cursor>, ApiError> {
     let (mut notes, mut items) = (Cursor::default(), Vec::new());
     let (aggregate, counts) = match query.aggregate.unwrap_or(QueryAggregate::Count) {
         QueryAggregate::Mean => {
@@ -64,7 +64,7 @@ pub async fn read(plan: &Plan<'_>, steps: &Steps, devices: &Devices, query: Quer
 
 /// One aggregate of all series. `notes` gets what they lack.
 async fn joined<'a>(
-    plan: &Plan<'_>,
+    plan: &Plan,
     steps: &'a Steps,
     devices: &Devices,
     query: &Query,
@@ -90,7 +90,7 @@ async fn joined<'a>(
     let (mut all, mut next, mut count) = (BTreeMap::new(), Some(steps.start), SERIES_MAX);
     while let Some(start) = next.take() {
         let page = Query { start, limit: PAGE_PARTS / count, meter: query.meter.part(), ..parts.clone() };
-        for series in many::series(plan, selection, &page).await?.noting(&mut notes.warnings) {
+        for series in plan.series(selection, &page).await?.noting(&mut notes.warnings) {
             let joined = all.entry(series.name).or_insert_with(|| Joined::new(steps, aggregate, query));
             for (time, value) in series.points {
                 // The next page begins where the series with the most parts has ended, and repeats parts of the others.

@@ -1,20 +1,19 @@
 //! Single values and whole events, in a range and next to it.
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use millpond_core::time::{Span, Timestamp};
-use millpond_query::{
+use crate::{
     ApiError, Query, WHOLE_EVENTS,
     historian::{Point, Statistic, time_of},
     series::By,
     warnings::{Listed, Warnings},
 };
+use futures_util::{StreamExt, TryStreamExt, stream};
+use millpond_core::time::{Span, Timestamp};
 
 use super::{
+    Plan,
     cursor::{Cursor, ROUNDING},
-    many::{Devices, SERIES_MAX, unless_unknown},
-    request::{Plan, bad},
+    devices::{Devices, SERIES_MAX, unless_unknown},
 };
-use crate::problem::Problem;
 
 /// Number of devices that are queried concurrently.
 const QUERIES: usize = 4;
@@ -26,23 +25,25 @@ pub enum Side {
 }
 
 /// A series for each device.
-pub async fn read(plan: &Plan<'_>, devices: &Devices) -> Result<Listed<Cursor>, Problem> {
+pub async fn read(plan: &Plan, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
     match devices {
         Devices::One(device) => return Ok(Listed::complete(vec![of_device(plan, device.clone(), 1).await?])),
-        _ if plan.chart.is_some() => return Err(bad("`points` needs a single device: use `aggregate`")),
+        _ if plan.chart.is_some() => return Err(invalid("`points` needs a single device: use `aggregate`")),
         _ if devices.by() != By::Device => {
-            return Err(bad(
+            return Err(invalid(
                 "a query over many devices needs `aggregate` and `step` (aggregate=mean&step=1m), or `device_id` with \
                  a list of devices",
             ));
         }
-        _ if plan.query.metric == WHOLE_EVENTS => return Err(bad("`metric=*` needs a single device in `device_id`")),
+        _ if plan.query.metric == WHOLE_EVENTS => {
+            return Err(invalid("`metric=*` needs a single device in `device_id`"));
+        }
         Devices::Many(_) => {}
     }
     let Listed { items: names, mut warnings } = devices.names(plan).await?;
     let count = names.len();
     if count > SERIES_MAX {
-        return Err(bad(format!(
+        return Err(invalid(format!(
             "{count} devices match, more than {SERIES_MAX}: combine them with by=type or by=none and an `aggregate`, \
              or select fewer"
         )));
@@ -54,8 +55,12 @@ pub async fn read(plan: &Plan<'_>, devices: &Devices) -> Result<Listed<Cursor>, 
     Ok(Listed { items, warnings })
 }
 
+fn invalid(why: impl Into<String>) -> ApiError {
+    ApiError::Invalid(why.into())
+}
+
 /// The values of one of `count` devices.
-async fn of_device(plan: &Plan<'_>, device: String, count: usize) -> Result<Cursor, ApiError> {
+async fn of_device(plan: &Plan, device: String, count: usize) -> Result<Cursor, ApiError> {
     if plan.is_finished(&device) {
         return Ok(Cursor::of(device, Vec::new()));
     }
@@ -81,7 +86,7 @@ async fn of_device(plan: &Plan<'_>, device: String, count: usize) -> Result<Curs
 /// The nearest reading on one side of a time, within the longest gap. With `usable_for`, it skips readings that do not
 /// count for that aggregate.
 pub async fn nearest(
-    plan: &Plan<'_>,
+    plan: &Plan,
     device: &str,
     side: Side,
     usable_for: Option<Statistic>,

@@ -5,21 +5,19 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use millpond_api::{Services, other_sites::Question};
-use millpond_core::{
-    limits::QUERY_POINTS_MAX,
-    time::{Span, Timestamp},
-};
-use millpond_env::Env;
-use millpond_query::{
-    ApiError, Query, QueryAnswer, Summarized,
+use crate::{
+    ApiError, Query, Summarized,
     budget::Meter,
     historian::{POINT_BYTES, Point, ms_of, time_of},
     warnings::Warnings,
 };
+use millpond_core::{
+    limits::QUERY_POINTS_MAX,
+    time::{Span, Timestamp},
+};
 use serde_json::Value;
 
-use super::bookmark::Position;
+use super::{Source, positions::Position};
 
 /// The memory for the pages of all series of a response, from each journal.
 pub const PAGE_BYTES: usize = 4 << 20;
@@ -30,15 +28,6 @@ pub const ROUNDING: Span = Span(999);
 /// How often a later page asks for memory.
 const TRIES: usize = 20;
 const AGAIN_AFTER: Span = Span::from_millis(500);
-
-/// Where pages come from.
-#[derive(Clone)]
-pub struct Source {
-    pub env: Env,
-    pub node: Arc<Services>,
-    /// Another site.
-    pub site: Option<String>,
-}
 
 #[derive(Default)]
 pub struct Cursor {
@@ -59,7 +48,7 @@ pub struct Cursor {
     /// About the whole range.
     pub summarized: Vec<Summarized>,
     /// The query for the later pages.
-    rest: Option<(Source, Query)>,
+    rest: Option<(Arc<dyn Source>, Query)>,
     /// Is charged for the present page.
     page: Meter,
     extent: Extent,
@@ -86,18 +75,18 @@ impl Cursor {
     }
 
     /// Reads the first page.
-    pub async fn open(source: &Source, query: Query) -> Result<Cursor, ApiError> {
+    pub async fn open(source: &Arc<dyn Source>, query: Query) -> Result<Cursor, ApiError> {
         Cursor::default().begin(source, query).await
     }
 
     /// The same for any number of points.
-    pub async fn all(source: &Source, query: Query) -> Result<Cursor, ApiError> {
+    pub async fn all(source: &Arc<dyn Source>, query: Query) -> Result<Cursor, ApiError> {
         let query = Query { limit: QUERY_POINTS_MAX, page_bytes: Some(PAGE_BYTES / 2), ..query };
         Cursor { extent: Extent::All, ..Cursor::default() }.begin(source, query).await
     }
 
     /// The same for the single values after a position.
-    pub async fn resume(source: &Source, mut query: Query, position: Position) -> Result<Cursor, ApiError> {
+    pub async fn resume(source: &Arc<dyn Source>, mut query: Query, position: Position) -> Result<Cursor, ApiError> {
         let time = time_of(position.ms);
         match query.newest_first {
             true => query.end = time.saturating_add(ROUNDING).clamp(query.start, query.end),
@@ -174,7 +163,7 @@ impl Cursor {
     pub async fn refill(&mut self) -> Result<(), ApiError> {
         for _ in 1..TRIES {
             match (self.fill().await, &self.rest) {
-                (Err(ApiError::Busy(_)), Some((source, _))) => source.env.sleep(AGAIN_AFTER).await,
+                (Err(ApiError::Busy(_)), Some((source, _))) => source.sleep(AGAIN_AFTER).await,
                 (filled, _) => return filled,
             }
         }
@@ -212,7 +201,7 @@ impl Cursor {
         Ok(())
     }
 
-    async fn begin(mut self, source: &Source, query: Query) -> Result<Cursor, ApiError> {
+    async fn begin(mut self, source: &Arc<dyn Source>, query: Query) -> Result<Cursor, ApiError> {
         (self.newest_first, self.is_marked) = (query.newest_first, query.marks_quality);
         self.read(source, &query).await?;
         self.name = query.device_id;
@@ -220,7 +209,7 @@ impl Cursor {
         Ok(self)
     }
 
-    async fn read(&mut self, source: &Source, query: &Query) -> Result<(), ApiError> {
+    async fn read(&mut self, source: &Arc<dyn Source>, query: &Query) -> Result<(), ApiError> {
         let page = query.meter.part();
         let answer = source.query(Query { meter: page.clone(), ..query.clone() }).await?;
         let limit = match self.extent {
@@ -271,24 +260,4 @@ fn not_in_pages() -> ApiError {
     ApiError::TooLarge(format!(
         "more than {QUERY_POINTS_MAX} values have the same time, or are on a node of an earlier version"
     ))
-}
-
-impl Source {
-    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
-        let Some(site) = &self.site else { return self.node.queries.query(query).await };
-        let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
-        let mut found = self.node.site.query_other_site(site, Question::Query { query }).await?;
-        meter.add(millpond_query::budget::bytes_of(&found))?;
-        let points = found.get_mut("points").and_then(Value::as_array_mut).into_iter().flatten();
-        let points = points.filter_map(|point| Some((point[0].as_f64()?, point.get_mut(1)?.take()))).collect();
-        Ok(QueryAnswer {
-            device_id,
-            metric,
-            points,
-            truncated: found["truncated"] == true,
-            next: found["next_ns"].as_i64().map(Timestamp),
-            summarized: Vec::new(),
-            warnings: Warnings::default(),
-        })
-    }
 }

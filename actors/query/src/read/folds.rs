@@ -1,6 +1,6 @@
 //! Steps that are computed from single values.
 
-use millpond_query::{
+use crate::{
     ApiError, Query,
     budget::bytes_of,
     historian::{Fold, Interpolation, POINT_BYTES, Statistic, Steps, time_of},
@@ -8,9 +8,9 @@ use millpond_query::{
 };
 
 use super::{
+    Plan,
     cursor::Cursor,
-    many::{Devices, SERIES_MAX, too_many_series, unless_unknown},
-    request::Plan,
+    devices::{Devices, SERIES_MAX, too_many_series, unless_unknown},
     values::{Side, nearest},
 };
 
@@ -20,7 +20,7 @@ const DEVICE_STEPS_MAX: u64 = 20_000_000;
 const TEXT_DEVICES_MAX: usize = 1000;
 
 /// The first `limit` steps of each series.
-pub async fn read(plan: &Plan<'_>, steps: &Steps, devices: &Devices, limit: usize) -> Result<Listed<Cursor>, ApiError> {
+pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -> Result<Listed<Cursor>, ApiError> {
     let Listed { items: names, mut warnings } = devices.names(plan).await?;
     if matches!(steps.statistic, Statistic::Plain(_)) && names.len() > TEXT_DEVICES_MAX {
         return Ok(Listed::complete(Vec::new()));
@@ -56,7 +56,7 @@ pub async fn read(plan: &Plan<'_>, steps: &Steps, devices: &Devices, limit: usiz
 
 /// Gives the fold the readings of a device that matter for the range. `series` gets what they lack.
 async fn feed(
-    plan: &Plan<'_>,
+    plan: &Plan,
     steps: &Steps,
     device: &str,
     fold: &mut Fold<'_>,

@@ -1,0 +1,71 @@
+//! The node as the source of a query's pages.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use millpond_api::{Services, other_sites::Question};
+use millpond_core::time::{Span, Timestamp};
+use millpond_env::Env;
+use millpond_query::{
+    ApiError, Query, QueryAnswer,
+    read::{Pages, Source},
+    series::{Series, SeriesQuery, TypePatterns},
+    warnings::{Listed, Warnings},
+};
+use serde_json::Value;
+
+use super::many;
+use crate::Server;
+
+pub struct NodeSource {
+    env: Env,
+    node: Arc<Services>,
+    /// Another site.
+    site: Option<String>,
+}
+
+impl NodeSource {
+    pub fn new(server: &Server, site: Option<String>) -> NodeSource {
+        NodeSource { env: server.env.clone(), node: server.node.clone(), site }
+    }
+}
+
+#[async_trait]
+impl Pages for NodeSource {
+    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
+        let Some(site) = &self.site else { return self.node.queries.query(query).await };
+        let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
+        let mut found = self.node.site.query_other_site(site, Question::Query { query }).await?;
+        meter.add(millpond_query::budget::bytes_of(&found))?;
+        let points = found.get_mut("points").and_then(Value::as_array_mut).into_iter().flatten();
+        let points = points.filter_map(|point| Some((point[0].as_f64()?, point.get_mut(1)?.take()))).collect();
+        Ok(QueryAnswer {
+            device_id,
+            metric,
+            points,
+            truncated: found["truncated"] == true,
+            next: found["next_ns"].as_i64().map(Timestamp),
+            summarized: Vec::new(),
+            warnings: Warnings::default(),
+        })
+    }
+}
+
+#[async_trait]
+impl Source for NodeSource {
+    async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError> {
+        self.node.queries.series(query).await
+    }
+
+    async fn devices(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
+        many::all_devices(&self.node, tenant).await
+    }
+
+    fn device_types(&self) -> Vec<TypePatterns> {
+        self.node.queries.device_types()
+    }
+
+    async fn sleep(&self, pause: Span) {
+        self.env.sleep(pause).await;
+    }
+}

@@ -1,0 +1,175 @@
+//! Reads the values that a selector needs.
+
+use millpond_core::time::{Span, Timestamp};
+
+use super::{times::Times, tree::Leaf, window::Function};
+use crate::{
+    ApiError, Query, QueryAggregate,
+    read::Source,
+    series::{By, Selection, SeriesQuery},
+    warnings::Listed,
+};
+
+/// Maximum number of values that are read at once.
+pub const VALUES_MAX: usize = 4 << 20;
+/// Maximum number of parts of one series in one response of the node.
+const PARTS_MAX: i64 = 100_000;
+const LOOKBACK: Span = Span::from_secs(300);
+/// Times of single values are this exact.
+const INSTANT: Span = Span(1000);
+const TICK: Span = Span(1);
+
+/// Times in ns, with their values.
+pub type Points = Vec<(i64, f64)>;
+
+/// The node is queried for parts of the range before each time, which are combined afterwards.
+pub struct Window {
+    function: Function,
+    first: Timestamp,
+    last: Timestamp,
+    pub range: Span,
+    /// A common divisor of the times, the step and the range, or [`INSTANT`] for single values. `None`: one part that
+    /// covers the range.
+    part: Option<Span>,
+}
+
+impl Window {
+    /// For a `part` of the times `all`.
+    pub fn of(leaf: &Leaf, all: Times, part: Times) -> Window {
+        let (function, is_single) = (leaf.function, all.step == Span::ZERO);
+        let range = leaf.range.unwrap_or(if leaf.is_in_subquery { LOOKBACK } else { LOOKBACK.max(all.step) });
+        let divisor = common(common(range, all.step), Span(all.first.0.rem_euclid(all.step.0.max(1))));
+        let is_long = all.at(all.count).since(all.first).0.saturating_add(range.0) / divisor.0 <= PARTS_MAX;
+        let length = match is_single {
+            _ if function.needs_values() => Some(INSTANT),
+            true => None,
+            false if is_long => Some(divisor),
+            false => Some(INSTANT),
+        };
+        Window { function, first: part.first, last: part.last(), range, part: length }
+    }
+
+    /// Whether each point is the result for the range before it.
+    pub fn has_results(&self) -> bool {
+        self.function == Function::Avg && self.part.is_none_or(|part| part == self.range)
+    }
+
+    /// For each device that has values, by name: its points of each aggregate that the function needs. No `devices` stand
+    /// for all. `like` has the tenant, the metric and the meter.
+    ///
+    /// # Errors
+    /// When a query fails, or there are more values than `values_max`.
+    pub async fn read(
+        &self,
+        source: &dyn Source,
+        like: &Query,
+        devices: &[String],
+        values_max: usize,
+    ) -> Result<Listed<(String, Vec<Points>)>, ApiError> {
+        let mut all = Listed::<(String, Vec<Points>)>::complete(Vec::new());
+        let aggregates = if self.has_results() { &[QueryAggregate::Mean] } else { self.function.parts() };
+        for (number, aggregate) in aggregates.iter().enumerate() {
+            let found = self.points(source, self.query(like, *aggregate), devices, values_max).await?;
+            for (device, points) in found.noting(&mut all.warnings) {
+                if number == 0 {
+                    all.items.push((device, vec![points]));
+                } else if let Ok(at) = all.items.binary_search_by(|(known, _)| known.cmp(&device)) {
+                    all.items[at].1.push(points);
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    fn query(&self, like: &Query, aggregate: QueryAggregate) -> Query {
+        Query {
+            start: self.first.saturating_sub(self.range).saturating_add(TICK),
+            end: self.last.saturating_add(TICK),
+            aggregate: Some(aggregate),
+            step: self.part,
+            limit: VALUES_MAX,
+            includes_end: true,
+            meter: like.meter.part(),
+            ..like.clone()
+        }
+    }
+
+    /// The points of each device that has any, by name.
+    async fn points(
+        &self,
+        source: &dyn Source,
+        query: Query,
+        names: &[String],
+        values_max: usize,
+    ) -> Result<Listed<(String, Points)>, ApiError> {
+        // A star in a name also selects other devices.
+        let has_stars = names.iter().any(|name| name.contains('*'));
+        let selection = Selection { devices: names.to_vec(), device_type: None, by: By::Device };
+        let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max };
+        let mut found = Vec::new();
+        let all = source.series(asked).await?;
+        for mut series in all.items.into_iter().filter(|series| !has_stars || names.contains(&series.name)) {
+            if series.truncated {
+                return Err(self.too_many());
+            }
+            // Only the first part can begin later than a multiple of its length.
+            let length = self.part.map_or(0, |part| part.0);
+            for (number, (at, _)) in series.points.iter_mut().enumerate() {
+                *at = if number == 0 { self.end_of(*at) } else { at.saturating_add(length).min(self.last.0) };
+            }
+            found.push((series.name, series.points));
+        }
+        Ok(Listed { items: found, warnings: all.warnings })
+    }
+
+    /// The end of the part that begins at a time.
+    fn end_of(&self, at: i64) -> i64 {
+        self.part.map_or(self.last.0, |part| (at.div_euclid(part.0) + 1).saturating_mul(part.0).min(self.last.0))
+    }
+
+    fn too_many(&self) -> ApiError {
+        let range = self.range;
+        ApiError::Invalid(format!(
+            "there are too many single values: choose fewer devices, or a shorter range than {range}"
+        ))
+    }
+}
+
+/// The greatest common divisor.
+fn common(a: Span, b: Span) -> Span {
+    let (mut a, mut b) = (a.0, b.0);
+    while b != 0 {
+        (a, b) = (b, a % b);
+    }
+    Span(a.max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::promql::plan;
+
+    fn window(text: &str, first: i64, step: i64, count: usize) -> Window {
+        let plan = plan::parse(text).expect("an expression");
+        let all = Times { first: Timestamp::from_millis(first), step: Span::from_millis(step), count };
+        let times = plan.times(all, all).expect("no subquery")[0];
+        Window::of(&plan.leaves[0], times, times)
+    }
+
+    #[test]
+    fn the_node_is_queried_for_parts_that_divide_all_times() {
+        let check = |text: &str, (first, step, count), start: i64, end: i64, part: Option<i64>| {
+            let window = window(text, first, step, count);
+            let found = (window.first.saturating_sub(window.range).as_millis(), window.last.as_millis());
+            assert_eq!((found, window.part), ((start, end), part.map(Span::from_millis)), "{text}");
+        };
+        check("avg_over_time(t[2m])", (600_000, 60_000, 3), 480_000, 720_000, Some(60_000));
+        check("avg_over_time(t[90s])", (600_000, 60_000, 3), 510_000, 720_000, Some(30_000));
+        check("avg_over_time(t[2m])", (600_500, 60_000, 2), 480_500, 660_500, Some(500));
+        check("t", (600_000, 60_000, 3), 300_000, 720_000, Some(60_000));
+        check("t", (600_000, 420_000, 1), 180_000, 600_000, Some(60_000));
+        check("t offset 1m", (600_000, 60_000, 1), 240_000, 540_000, Some(60_000));
+        check("t", (600_000, 0, 1), 300_000, 600_000, None);
+        assert_eq!(window("rate(t[2m])", 600_000, 60_000, 3).part, Some(INSTANT));
+    }
+}

@@ -1,0 +1,111 @@
+//! Reads series from a node, a site or a cloud, page by page.
+//!
+//! A [`Plan`] says what to read of a metric. Each of its series becomes a [`Cursor`] over single `values`, over `steps`, or
+//! over the points of a `chart`. Steps come from the journals, are joined from their `parts`, or are computed by `folds`.
+
+mod chart;
+mod cursor;
+mod devices;
+mod folds;
+mod parts;
+pub mod positions;
+mod steps;
+mod values;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use millpond_core::{limits::QUERY_POINTS_MAX, time::Span};
+
+use self::positions::{Position, Positions};
+pub use self::{
+    chart::{Chart, Downsample},
+    cursor::{Cursor, PAGE_BYTES},
+    devices::{Devices, SERIES_MAX, too_many_series},
+};
+use crate::{
+    ApiError, NEWEST_VALUES, Query, QueryAnswer, WHOLE_EVENTS,
+    historian::{Fill, Statistic, Steps},
+    series::{Selection, Series, SeriesQuery, TypePatterns},
+    warnings::Listed,
+};
+
+/// Answers the queries for one metric of one device.
+#[async_trait]
+pub trait Pages: Send + Sync {
+    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError>;
+}
+
+/// Where the series of a plan come from.
+#[async_trait]
+pub trait Source: Pages {
+    async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
+
+    /// The names of all devices (of a tenant).
+    async fn devices(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError>;
+
+    fn device_types(&self) -> Vec<TypePatterns>;
+
+    async fn sleep(&self, pause: Span);
+}
+
+/// What to read of each metric.
+pub struct Plan {
+    pub source: Arc<dyn Source>,
+    /// For single values in ascending order, without a device. Its limit is the share of one metric.
+    pub query: Query,
+    /// The share of one metric in the memory for pages.
+    pub page_bytes: usize,
+    pub newest_first: bool,
+    /// Single values begin with the last one before the range.
+    pub with_previous: bool,
+    pub gap_max: Option<Span>,
+    pub steps: Option<Steps>,
+    pub fill: Option<Fill>,
+    pub chart: Option<Chart>,
+    /// Where an earlier response has ended.
+    pub resumed: Option<Positions>,
+}
+
+impl Plan {
+    /// The series of the metric of its query.
+    pub async fn read(&self, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
+        match &self.steps {
+            Some(steps) => steps::read(self, steps, devices).await,
+            None => values::read(self, devices).await,
+        }
+    }
+
+    /// The steps of each series, from the journals.
+    async fn series(&self, selection: &Selection, query: &Query) -> Result<Listed<Series>, ApiError> {
+        let selection = selection.clone();
+        let asked =
+            SeriesQuery { selection, query: query.clone(), series_max: SERIES_MAX, values_max: QUERY_POINTS_MAX };
+        self.source.series(asked).await
+    }
+
+    /// The query for the single values of a device, with their quality.
+    fn values_of(&self, device: &str) -> Query {
+        let marks_quality = !is_of_events(&self.query.metric);
+        Query { device_id: device.to_owned(), marks_quality, ..self.query.clone() }
+    }
+
+    /// The last point of a series in earlier responses.
+    fn position(&self, series: &str) -> Option<Position> {
+        self.resumed.as_ref()?.of(series, &self.query.metric)
+    }
+
+    /// Whether earlier responses had all points of a series.
+    fn is_finished(&self, series: &str) -> bool {
+        self.resumed.is_some() && self.position(series).is_none()
+    }
+
+    pub fn has_states(&self) -> bool {
+        self.steps.as_ref().is_some_and(|steps| steps.statistic == Statistic::TimeInState)
+    }
+}
+
+/// Whether a name stands for all metrics of a device.
+pub fn is_of_events(metric: &str) -> bool {
+    [WHOLE_EVENTS, NEWEST_VALUES].contains(&metric)
+}
