@@ -8,7 +8,8 @@ use millpond_actors::journal::feed::{Cursors, Feed, Ready, SiteFeeds};
 use millpond_api::duties::{self as api, DutyApi};
 use millpond_core::{
     duty::Duty,
-    ids::Origin,
+    ids::{Origin, Seq},
+    record::Track,
     time::{Mono, Span, Timestamp},
 };
 use millpond_proto::{
@@ -161,6 +162,11 @@ impl Feed for SinkFeed {
 
     fn saved(&self, cursors: &Cursors) {
         let (sink, mut cursors) = (self.sink.clone(), cursors.clone());
+        // A restart forgets how far events were final. Those that a sink has must stay so.
+        let opened = &self.mesh.node.opened;
+        if let Some(done) = cursors.get(&(opened.origin, opened.incarnation)) {
+            self.mesh.node.progress.settle(done[Track::Raw as usize].min(Seq(opened.next_seq.0 - 1)));
+        }
         self.mesh.cast(move |mesh| {
             // Peers learn from this that the node has the sink.
             cursors.entry((mesh.context.me.origin, mesh.context.me.incarnation)).or_default();
