@@ -44,7 +44,7 @@ fn the_promise_holds_in_500_schedules() {
 fn the_schedules_that_broke_the_promise_keep_it() {
     let seeds = [
         191, 2859, 11_327, 18_238, 19_555, 22_590, 100_539, 117_125, 126_963, 139_407, 166_890, 215_634, 308_306,
-        321_100, 327_833,
+        321_100, 327_833, 410_876, 449_181,
     ];
     for seed in seeds {
         check(seed..seed + 1);

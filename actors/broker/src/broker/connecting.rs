@@ -224,6 +224,13 @@ impl Broker {
             self.end(stamp, &connection, self.peers.is_running(connection.claim.log));
         }
 
+        // Otherwise their end, of which this node may not have heard, would end the session that the client has.
+        let superseded = self.tables.session(&client).superseded();
+        if !superseded.is_empty() {
+            self.retract(superseded);
+            self.sweep(&client);
+        }
+
         let session = self.tables.session(&client);
         let is_alive =
             !session.begun.is_empty() && !session.is_broken() && session.expired_for(self.time.now).is_none();

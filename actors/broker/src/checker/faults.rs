@@ -76,8 +76,9 @@ impl World {
     fn replace_disk(&mut self, node: usize, disk: Disk, until: Ms) {
         self.stop_until(node, until);
         self.nodes[node].disk = disk;
-        // In a site, a node need not know that.
-        self.nodes[node].disk.is_restored = self.plan.nodes == 1;
+        // A node with peers need not know that.
+        let has_peers = (0..self.plan.nodes).any(|peer| peer != node && !self.nodes[peer].is_removed);
+        self.nodes[node].disk.is_restored = !has_peers;
         self.model.disk_lost(self.now, node);
     }
 

@@ -119,6 +119,23 @@ impl Session {
         !planted::is(Bug::HideEndedSession) && self.current().any(|current| current.sessions.iter().any(has_ended))
     }
 
+    /// The sessions that the client has left for a new one, whose node knew of its connections but not yet of the session.
+    ///
+    /// The client has used the new one, so it knows that the earlier one has ended.
+    pub fn superseded(&self) -> Vec<Stamp> {
+        let claims = |session: Stamp| {
+            let users = self.connections.values().filter(move |connection| connection.sessions.contains(&session));
+            users.map(|connection| connection.claim)
+        };
+        let supersedes = |later: Stamp, begun: &Begun, earlier: Stamp| {
+            let is_later = claims(earlier).max().is_some_and(|last| Some(last) < claims(later).min());
+            is_later && claims(earlier).all(|claim| begun.seen.covers(claim)) && self.parts.get(&later).is_some()
+        };
+        let is_superseded =
+            |earlier: &Stamp| self.begun.iter().any(|(later, begun)| supersedes(*later, begun, *earlier));
+        self.begun.keys().copied().filter(is_superseded).collect()
+    }
+
     /// `None` while it has a connection.
     pub fn expires(&self) -> Option<Deadline> {
         let mut all = self.current().map(|connection| connection.expires());
