@@ -2,6 +2,13 @@
 
 use std::process::Command;
 
+use millpond_core::{
+    signal::{
+        Counter, Meaning, Share,
+        generator::{Dice, Dirt, Machine, Reading},
+    },
+    time::Timestamp,
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -70,7 +77,7 @@ fn check_presses(node: &Node) {
     check("press-2&metric=n&previous=true&max_gap=30m", json!([[]]));
     check("press-1&metric=n&aggregate=time_mean&step=1h&fill=null", json!([[40.0 / 3.0, null, 40.0, 40.0]]));
     check("press-1&metric=n&aggregate=integral&step=4h&max_gap=1m", json!([[3600.0]]));
-    check("press-1&metric=n&aggregate=increase&step=1h&fill=0", json!([[10.0, 0.0, 20.0, 0.0]]));
+    check("press-1&metric=n&aggregate=increase&step=1h&fill=0", json!([[10.0, 20.0, 0.0, 0.0]]));
     check("press-1&metric=n&aggregate=median&step=1mo", json!([[30.0]]));
     check("press-1&metric=n&aggregate=max&step=1h&fill=linear", json!([[20.0, 30.0, 40.0, null]]));
     check("press-1&metrics=state,n&aggregate=last&step=2h", json!([["fault", "running"], [20.0, 40.0]]));
@@ -113,6 +120,63 @@ fn a_site_with_a_dead_node_and_its_cloud_give_the_same_reports() {
             assert!(response["warnings"].to_string().contains("south"), "{more}: {response}");
         }
     }
+}
+
+/// The pure rules give these figures, and the tests beside them compare those with the truth.
+fn check_plant(node: &Node, device: usize, machine: &Machine, readings: &[Reading]) {
+    let mut counter = Counter::new(Meaning::default());
+    let mut steps = Vec::new();
+    readings.iter().for_each(|reading| counter.add(&reading.sample(), &mut steps));
+    counter.finish(&mut steps);
+    for period in machine.borders.windows(2) {
+        let mut expected = Share::default();
+        steps.iter().for_each(|step| expected.add(&step.share(period[0], period[1])));
+        let range = format!("start={}&end={}", period[0].as_millis(), period[1].as_millis());
+        let step = format!("step={}ms&origin=start&fill=0", period[1].since(period[0]).as_millis());
+        let found = query(node, &format!("device_id=machine-{device}&metric=made&aggregate=increase&{range}&{step}"));
+        let amount = found["points"][0][1].as_f64().expect("a number");
+        assert!((amount - expected.amount).abs() < 1e-6, "{expected:?}, but {found}");
+        assert_eq!(found["doubts"].is_null(), expected.doubts.is_empty(), "{expected:?}, but {found}");
+    }
+}
+
+#[test]
+fn dirty_counters_give_the_same_figures_in_a_site_and_its_cloud() {
+    let folder = folder();
+    let config = write(folder.path(), "edge.toml", "[site]\nreplicas = 1\nack = 'site'");
+    let (places, nodes) = three(&config, &[]);
+    let plants = Vec::from_iter((0..40).map(|seed| {
+        let mut dice = Dice(seed);
+        let machine = Machine::draw(&mut dice, Timestamp::from_millis(NEW_YEAR - 366 * 24 * HOUR));
+        let mut readings = machine.readings();
+        let at = Dirt::place(&mut dice, &readings, &machine.borders);
+        Dirt::draw(&mut dice).apply(&mut readings, at);
+        (machine, readings)
+    }));
+    for (device, (_, readings)) in plants.iter().enumerate() {
+        let event = |reading: &Reading| json!({ "device": format!("machine-{device}"), "ts": reading.time.as_millis(), "made": reading.value });
+        for (some, node) in readings.chunks(readings.len().div_ceil(3)).zip(&nodes) {
+            send(node, some.iter().map(event));
+        }
+    }
+    let check = |node: &Node| {
+        plants
+            .iter()
+            .enumerate()
+            .for_each(|(device, (machine, readings))| check_plant(node, device, machine, readings));
+    };
+    check(&nodes[0]);
+
+    let data = folder.path().join("cloud");
+    let above = cloud(&data, &write(folder.path(), "cloud.toml", ""), &["site.listen=127.0.0.1:0"]);
+    connect(&places, &above, &data);
+    let count = "metric=made&device_id=*&by=device&start=0&aggregate=count&step=1y";
+    above.wait_for("all events", |above| (values(above, count) == values(&nodes[0], count)).then_some(()));
+    check(&above);
+
+    let [north, south, _west] = nodes;
+    south.kill();
+    check(&north);
 }
 
 #[test]

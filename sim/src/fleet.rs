@@ -11,6 +11,7 @@
 //! 4. `a_fault_shows_and_is_repaired`: a planned fault moves the metrics that [`FaultKind`] names, and the repair brings them back.
 
 mod body;
+mod dirt;
 mod kind;
 mod machine;
 mod mischief;
@@ -23,6 +24,7 @@ mod tests;
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
+pub use dirt::{COUNTERS, DirtyCounters};
 pub use kind::{METRICS_MAX, MachineKind, MetricInfo, Reading, Sample};
 pub use machine::Condition;
 use machine::Machine;

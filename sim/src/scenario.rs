@@ -238,6 +238,9 @@ pub struct FleetSpec {
     pub keep: u32,
     #[serde(default)]
     pub mischief: MischiefSettings,
+    /// The probability that a counter glitches at a reading, or continues at another level. Default: 0.
+    #[serde(default)]
+    pub dirt: f64,
     /// Machines that break and are repaired.
     #[serde(rename = "breaks", default)]
     pub breaks: Vec<Break>,

@@ -239,6 +239,15 @@ pub struct Queried {
 pub struct ValueCounts {
     pub listed: u64,
     pub aggregated: u64,
+    /// Of a device with a counter.
+    pub increase: Option<Increase>,
+}
+
+/// What a counter has counted according to the listed values, and according to an aggregate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Increase {
+    pub listed: i64,
+    pub aggregated: i64,
 }
 
 impl Queried {

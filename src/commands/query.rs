@@ -162,9 +162,22 @@ fn lines(series: &Value) -> String {
     let names: String = names.flat_map(|name| [name, "  "]).collect();
     let line = |(index, point): (usize, &Value)| {
         let mark = quality_of(series, index).map(|quality| format!("  ({})", quality.name())).unwrap_or_default();
-        format!("{}  {names}{}{mark}\n", time(&point[0]), shown(&point[1]))
+        format!("{}  {names}{}{mark}{}\n", time(&point[0]), shown(&point[1]), uncertainty(series, index))
     };
     series["points"].as_array().into_iter().flatten().enumerate().map(line).collect()
+}
+
+/// What is doubted or not known of the point with an index, from one percent on.
+fn uncertainty(series: &Value, index: usize) -> String {
+    let doubts = series["doubts"].as_array().map_or(&[][..], Vec::as_slice);
+    let first = doubts.partition_point(|doubt| doubt["point"].as_u64() < Some(index as u64));
+    let own = doubts[first..].iter().take_while(|doubt| doubt["point"] == index);
+    let mut notes = Vec::from_iter(own.filter_map(|doubt| Some(format!("doubt: {}", doubt["reason"].as_str()?))));
+    notes.dedup();
+    if let Some(known) = series["known"][index].as_f64().filter(|known| *known <= 0.99) {
+        notes.push(format!("{:.0} % known", (known * 100.0).floor()));
+    }
+    if notes.is_empty() { String::new() } else { format!("  ({})", notes.join(", ")) }
 }
 
 fn shown(value: &Value) -> String {

@@ -288,6 +288,7 @@ export interface Preview {
   end: number;
   /** There were too many events or alerts: the rest is missing. */
   truncated?: boolean;
+  warnings?: { message: string }[];
 }
 
 export interface CloudSite {

@@ -4,6 +4,8 @@ import { computed, signal } from '@preact/signals';
 /** A chart repeats its request with other values of these parameters. */
 const MOVING = ['start', 'end', 'step', 'points', 'limit', 'downsample', 'aggregate', 'search', 'after', 'before'];
 
+type Warning = string | { message: string; doubt?: string };
+
 const byRequest = signal(new Map<string, string[]>());
 
 export const warnings = computed(() => [...new Set([...byRequest.value.values()].flat())].sort());
@@ -14,7 +16,9 @@ export function noteWarnings(url: string, answer: unknown): void {
   const params = new URLSearchParams(query);
   for (const name of MOVING) params.delete(name);
   const key = `${path}?${params}`;
-  const listed = (answer as { warnings?: ({ message: string } | string)[] } | null | undefined)?.warnings ?? [];
+  const all = (answer as { warnings?: Warning[] } | null | undefined)?.warnings ?? [];
+  // A report shows its doubts beside its figures.
+  const listed = all.filter((warning) => typeof warning === 'string' || !warning.doubt || path !== '/v1/plant/report');
   if (listed.length === 0 && !byRequest.peek().has(key)) return;
   const messages = listed.map((warning) => (typeof warning === 'string' ? warning : warning.message));
   byRequest.value = new Map(byRequest.peek()).set(key, messages);

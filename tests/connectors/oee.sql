@@ -19,11 +19,26 @@ WITH held AS (
     FROM held GROUP BY ALL
 ), steps AS (
     SELECT device, t, t - lag(t) OVER w AS waited, if(made < lag(made) OVER w, made, made - lag(made) OVER w) AS pieces,
-        if(bad < lag(bad) OVER w, bad, bad - lag(bad) OVER w) AS scrap
+        if(bad < lag(bad) OVER w, bad, bad - lag(bad) OVER w) AS scrap,
+        -- A counter that only rises may be sent on change, so its silence is no gap.
+        waited > 300 AND (lag(made) OVER w = lag(made, 2) OVER w OR made < lag(made) OVER w) AS is_gap
     FROM events WHERE quality = 'good' WINDOW w AS (PARTITION BY device ORDER BY t)
+), counted AS (
+    -- A reading at a border closes the shift before it.
+    SELECT steps.*, shift FROM steps JOIN seconds ON seconds.t = steps.t - 1
+), paced AS (
+    -- The share of a step's pieces that were not made while the state was unknown. Those after a gap were made at its end.
+    SELECT c.*, count_if(h.state IS NULL) AS unknown,
+        if(unknown = 0 OR c.is_gap, 1, 1 - unknown / count_if(h.state IS NULL OR h.state = 1)) AS share
+    FROM counted c JOIN held h ON h.device = c.device AND h.shift = c.shift AND h.t >= c.t - c.waited AND h.t < c.t
+    GROUP BY c.device, c.t, c.waited, c.is_gap, c.pieces, c.scrap, c.shift
+), rested AS (
+    -- A counter that rests or pauses across a whole shift has counted nothing in it.
+    SELECT DISTINCT shift, device, 0 AS pieces, 0 AS scrap, 1 AS share
+    FROM steps JOIN seconds ON seconds.t >= steps.t - waited AND seconds.t < steps.t WHERE waited > 300 AND (pieces = 0 OR NOT is_gap)
 ), counts AS (
-    SELECT shift, device, sum(pieces) AS pieces, sum(scrap) AS scrap, sum(pieces) FILTER (waited <= 300) * if(device = 'a', 2.5, 3) AS ideal_s
-    FROM steps JOIN seconds USING (t) GROUP BY shift, device
+    SELECT shift, device, sum(pieces) AS pieces, sum(scrap) AS scrap, sum(pieces * share) * if(device = 'a', 2.5, 3) AS ideal_s
+    FROM (FROM paced UNION ALL BY NAME FROM rested) GROUP BY shift, device
 ), sums AS (
     SELECT shift, device, sum(COLUMNS('_s$|pieces|scrap'))::DOUBLE FROM times LEFT JOIN counts USING (shift, device) GROUP BY CUBE (shift, device)
 )

@@ -8,6 +8,7 @@ use millpond_core::{
         ComputedSpec, Every, Plant, StateKind,
         figures::{Ratios, Totals},
     },
+    signal::Doubts,
     time::Timestamp,
 };
 use millpond_query::{ApiError, Json, Query, budget::Meter, warnings::Warnings};
@@ -41,6 +42,10 @@ pub struct Timeline {
     /// Start, end and index of the state. Time between them is without data.
     pub stays: Vec<(i64, i64, usize)>,
     pub no_data_s: f64,
+    /// The part of the stays in which no reading confirms the value.
+    pub assumed_s: f64,
+    #[serde(skip_serializing_if = "Doubts::is_empty")]
+    pub doubts: Doubts,
     /// There are more than 2,000 stays, so each part of the range has its longest state, or a fault. The seconds are exact.
     pub thinned: bool,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
@@ -99,6 +104,9 @@ pub struct Figures {
     pub totals: Totals,
     #[serde(flatten)]
     pub ratios: Ratios,
+    /// Why the figures may be wrong by one percent or more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approximate: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]

@@ -48,6 +48,9 @@ pub struct Pane {
 pub struct Aggregates {
     /// Number of finite values.
     pub count: u64,
+    /// Why `increase` and `rate` may be wrong.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub doubts: Vec<millpond_core::signal::Reason>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first: Option<Number>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,6 +129,7 @@ impl From<&window::PaneMetric> for Aggregates {
         };
         Aggregates {
             count: metric.count,
+            doubts: metric.doubts.clone(),
             first: number(Aggregate::First, metric.first),
             increase: number(Aggregate::Increase, metric.increase),
             last: number(Aggregate::Last, metric.last),

@@ -13,7 +13,10 @@ use millpond_payload::{Datum, Reading};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use self::{rows::Row, updates::Updates};
+use self::{
+    rows::{Row, RowMaker},
+    updates::Updates,
+};
 use crate::{
     Node,
     problems::Problems,
@@ -42,8 +45,8 @@ pub struct ModelSettings {
     pub name: String,
     /// The ONNX file. Its one input has a row of 32-bit floats for each event or pane.
     pub file: String,
-    /// The columns of a row: metrics, or with `window` aggregates such as `force.mean`. Events that lack one, or have
-    /// the quality `bad`, get no result.
+    /// The columns of a row: metrics, or with `window` aggregates such as `force.mean`. An input that an event
+    /// lacks has its last value, unless that was bad.
     pub inputs: Vec<String>,
     /// Runs on the closed panes of this window, also on their revisions. Default: on events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -79,6 +82,13 @@ impl ModelSettings {
         let is_in_range =
             self.timeout.is_none_or(|limit| (Span::from_millis(10)..=Span::from_secs(3600)).contains(&limit));
         check.that(is_in_range, "timeout", "it is not from 10ms to 1h", "");
+    }
+
+    /// The metrics that it reads.
+    pub fn metrics(&self) -> impl Iterator<Item = &str> {
+        self.inputs.iter().map(|input| {
+            input.rsplit_once('.').filter(|_| self.window.is_some()).map_or(&**input, |(metric, _)| metric)
+        })
     }
 
     /// The items that its rows are made of.
@@ -157,6 +167,7 @@ impl Connector for Model {
         let (mut updates, mut may_repeat) = (Updates::open(self).await?, true);
         updates.poll().await;
         let mut session = self.load(&updates.content().await?).await?;
+        let mut maker = RowMaker::default();
         status.up().await;
         loop {
             if updates.poll().await {
@@ -166,13 +177,14 @@ impl Connector for Model {
             let (journals, settings, is_full, mut rows, lost);
             (journals, settings) = (self.feed.journals().await, self.settings.clone());
             node.metrics.sink_waiting.with_label_values(&[name]).set(reader.waiting(&journals, &reader.cursors) as i64);
+            let plant = node.services.plant.model();
             let read = move || {
                 let is_full = reader.read(journals, LOAD_BYTES)?;
                 let load = reader.take();
-                let rows = Vec::from_iter(load.messages().filter_map(|message| Row::new(&settings, &message)));
-                Ok((reader, is_full, rows, load.lost))
+                let rows = Vec::from_iter(load.messages().filter_map(|message| maker.row(&settings, &plant, &message)));
+                Ok((reader, maker, is_full, rows, load.lost))
             };
-            (reader, is_full, rows, lost) = unblock(env, read).await?;
+            (reader, maker, is_full, rows, lost) = unblock(env, read).await?;
             if lost.records > 0 {
                 node.metrics.sink_lost.with_label_values(&[name]).inc_by(lost.records);
                 tracing::error!(name, records = lost.records, why = lost.why, "the model does not get some records");

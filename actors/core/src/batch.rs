@@ -15,6 +15,7 @@ use crate::{
 };
 
 mod builder;
+mod order;
 pub use builder::BatchBuilder;
 
 /// The time of an event without a time from its device, until the node replaces it by the time of receipt.

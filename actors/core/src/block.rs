@@ -143,6 +143,11 @@ pub fn read_series(
     read::series(block, device, metric, point)
 }
 
+/// The unit of a metric; empty when it has none, or the block has no such metric.
+pub fn unit<'a>(block: &'a [u8], metric: &str) -> Result<&'a str, BlockError> {
+    read::unit(block, metric)
+}
+
 /// Calls `device` with the name and the number of rows of each device.
 pub fn devices(block: &[u8], device: &mut dyn FnMut(&str, u32)) -> Result<(), BlockError> {
     read::devices(block, device)

@@ -36,6 +36,7 @@ pub mod rule;
 pub mod sampling;
 pub mod schema;
 pub mod secrets;
+pub mod signal;
 mod simd;
 pub mod site;
 pub mod summary;

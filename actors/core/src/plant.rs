@@ -4,6 +4,7 @@ mod check;
 pub mod computed;
 pub mod figures;
 pub mod shifts;
+mod spans;
 mod spec;
 pub mod states;
 #[cfg(test)]
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 pub use spec::*;
 
 use self::{computed::Formula, shifts::Shifts};
-use crate::problem::did_you_mean;
+use crate::{problem::did_you_mean, signal::Meaning};
 
 /// Also ends a walk through places that are within each other.
 const DEPTH_MAX: usize = 8;
@@ -45,6 +46,10 @@ impl Plant {
 
     pub fn machine(&self, device: &str) -> Option<&MachineSpec> {
         Some(&self.spec.machines[*self.machines.get(device)?])
+    }
+
+    pub fn meaning(&self, device: &str, metric: &str) -> Meaning {
+        self.machine(device).map(|machine| machine.meaning_of(metric)).unwrap_or_default()
     }
 
     pub fn place(&self, name: &str) -> Option<&PlaceSpec> {

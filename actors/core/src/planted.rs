@@ -6,6 +6,10 @@
 /// Mistakes that a careless change could make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
+    /// Takes the fall of a counter's glitch for a restart.
+    CountGlitches,
+    /// Doubts each step of a counter, so that no figure is wrong.
+    DoubtEveryStep,
     /// Acknowledges events when they are sent to the journal, not when they are on disk.
     AckBeforeCommit,
     /// Writes the cursor of a checkpoint in an earlier transaction than its parts.

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 pub use self::aggregate::{Aggregate, Part, add_exactly};
 use crate::{
+    signal::Sample,
     time::Timestamp,
     value::{Quality, Value},
 };
@@ -20,6 +21,12 @@ pub trait Sink {
     /// In order of time. Each belongs to the step that has the time in `first`.
     fn aggregates(&mut self, _device: &str, _: &[Aggregate]) {}
 
+    /// What remains of deleted readings. Those of one series and time are in order.
+    fn remains(&mut self, _device: &str, _: Sample) {}
+
+    /// Numbers in aggregates had a unit, from the first of these times to the last.
+    fn unit(&mut self, _device: &str, _unit: &str, _times: (i64, i64)) {}
+
     fn event(&mut self, _: &Event<'_>) {}
 }
 
@@ -28,7 +35,7 @@ pub trait Sink {
 pub struct Run<'a> {
     pub device: &'a str,
     pub metric: &'a str,
-    /// Only a search for the newest values can rely on it.
+    /// Empty when it is unknown.
     pub unit: &'a str,
     /// In ns and ascending. Equal ones are in order of arrival.
     pub times: &'a [i64],

@@ -3,7 +3,7 @@
 //! A shard samples after the gate and before the journal, so windows, queries and the cloud all see the same values.
 //!
 //! Invariants
-//! 1. No value of a critical metric is skipped, none that a rule reads, and none of a device with an open alert.
+//! 1. No value of a critical metric is skipped, none that a rule or the model of the plant reads, and none of a device with an open alert.
 //! 2. A value is skipped only in favor of a stored one of the same quality that is less than `at_least_every` older.
 //!    So a sampler that knows nothing, as after a restart, stores the next value.
 
@@ -15,9 +15,11 @@ use crate::{
     batch::Batch,
     expr::Expr,
     map::FixedMap,
+    plant::Plant,
     problem::SpecProblem,
     rule::{Condition, RuleSpec},
     schema::{DeviceTypeSpec, Importance, Importances, Pattern},
+    signal::Kind,
     time::{Span, Timestamp},
     value::{Quality, Value},
 };
@@ -113,7 +115,13 @@ impl Sampler {
 
     /// The accepted rows without skipped values, and without rows that have no other value. `has_alert` gets the name of
     /// a device or of its type.
-    pub fn sample(&mut self, batch: &Batch, admitted: &Admitted, has_alert: &dyn Fn(&str) -> bool) -> Sampled {
+    pub fn sample(
+        &mut self,
+        batch: &Batch,
+        admitted: &Admitted,
+        plant: &Plant,
+        has_alert: &dyn Fn(&str) -> bool,
+    ) -> Sampled {
         if self.stored.len() > REMEMBERED_MAX {
             self.forget();
         }
@@ -124,7 +132,9 @@ impl Sampler {
             let is_suspended = has_alert(batch.device(run)) || has_alert(&device_type.name);
             for (metric, column) in batch.shape.metrics().iter().zip(&mut masked.columns) {
                 let is_critical = self.importances.of(Some(at), &metric.name) == Importance::Critical;
-                let Some(spec) = device_type.entry(&metric.name).filter(|_| !is_critical) else { continue };
+                let kind = plant.meaning(batch.device(run), &metric.name).kind;
+                let is_spared = is_critical || kind.is_some_and(|kind| kind != Kind::Measurement);
+                let Some(spec) = device_type.entry(&metric.name).filter(|_| !is_spared) else { continue };
                 let key = (device.index, hash(metric.name.as_bytes()));
                 for row in run.rows().filter(|row| admitted.is_accepted(*row)) {
                     let Some(level) = column.value(row).map(Level::of) else { continue };
@@ -161,19 +171,13 @@ impl DeviceType {
     fn new(spec: &DeviceTypeSpec, rules: &[RuleSpec]) -> DeviceType {
         let (mut watched, mut gap_max) = (Vec::new(), Span(i64::MAX));
         for rule in rules.iter().filter(|rule| rule.device_types.is_empty() || rule.device_types.contains(&spec.name)) {
-            let mut expressions: Vec<&String> = rule.enrich.values().collect();
-            match &rule.when {
-                Condition::Threshold { metric, .. }
-                | Condition::Rate { metric, .. }
-                | Condition::Window { metric, .. }
-                | Condition::Zscore { metric, .. } => watched.push(metric.clone()),
-                Condition::Learned(learned) => watched.extend(learned.given.iter().chain([&learned.metric]).cloned()),
-                Condition::Expression { expr } => expressions.push(expr),
-                // A device whose values are all skipped would count as silent.
-                Condition::Silence { after } => gap_max = gap_max.min(Span(after.0 / 2)),
-            }
-            for expr in expressions.into_iter().filter_map(|source| Expr::compile(source).ok()) {
+            watched.extend(rule.when.metrics());
+            for expr in rule.enrich.values().filter_map(|source| Expr::compile(source).ok()) {
                 watched.extend(expr.metrics().map(str::to_owned));
+            }
+            // A device whose values are all skipped would count as silent.
+            if let Condition::Silence { after } = rule.when {
+                gap_max = gap_max.min(Span(after.0 / 2));
             }
         }
         let entry = |of: &SamplingSpec| {
@@ -235,6 +239,15 @@ mod tests {
 
     /// Sends a value per second, and returns the seconds of those that are stored.
     fn stored(device_type: serde_json::Value, when: Option<serde_json::Value>, values: &[f64]) -> Vec<i64> {
+        stored_in(&Plant::default(), device_type, when, values)
+    }
+
+    fn stored_in(
+        plant: &Plant,
+        device_type: serde_json::Value,
+        when: Option<serde_json::Value>,
+        values: &[f64],
+    ) -> Vec<i64> {
         const START_MS: i64 = 1_800_000_000_000;
         let mut spec = json!({ "name": "press", "devices": ["press-*"] });
         device_type.as_object().unwrap().iter().for_each(|(key, value)| spec[key] = value.clone());
@@ -252,7 +265,7 @@ mod tests {
             let (mut batch, mut admitted) = (builder.finish().remove(0), Admitted::default());
             gate.admit(time, &mut batch, &mut admitted);
             // Negative values stand for an open alert.
-            let sampled = sampler.sample(&batch, &admitted, &|name| *value < 0.0 && name == "press-1");
+            let sampled = sampler.sample(&batch, &admitted, plant, &|name| *value < 0.0 && name == "press-1");
             assert_eq!(sampled.batch.rows() as u64 + sampled.skipped_values, 1);
             seconds.extend(sampled.batch.times.iter().map(|_| second));
         }
@@ -271,6 +284,14 @@ mod tests {
             check(json!({ "metrics": ["*"], "one_in": 3 }), &[1.0, 1.0, -1.0, -1.0, 1.0, 1.0, 1.0]),
             [0, 2, 3, 6]
         );
+    }
+
+    #[test]
+    fn the_counter_of_a_machine_loses_no_value() {
+        let spec = json!({ "machines": [{ "name": "press-1", "pieces": "force" }] });
+        let plant = Plant::new(serde_json::from_value(spec).unwrap(), None);
+        let sampling = json!({ "sampling": [{ "metrics": ["*"], "one_in": 10 }] });
+        assert_eq!(stored_in(&plant, sampling, None, &[1.0, 2.0, 3.0]), [0, 1, 2]);
     }
 
     #[test]

@@ -65,7 +65,7 @@ pub(crate) use params::{At, Limited, limit};
 pub(crate) use problem::{Code, Problem};
 pub use query::csv::put_text as put_csv_text;
 pub use reference::{least_role, route_tables};
-pub use routes::plant::table::report_as_csv;
+pub use routes::plant::table::{ReportLayout, report_as_csv};
 pub(crate) use routes::{Answer, END, LIMIT, Param, Route, SITE, START, TENANT, param};
 pub use settings::HttpSettings;
 pub(crate) use telemetry::may_replay;

@@ -72,7 +72,9 @@ pub(super) async fn query(
             for one in series.iter_mut().filter(|_| is_one_device || names_metrics) {
                 one.name = if is_one_device { one.metric.clone() } else { format!("{} {}", one.name, one.metric) };
             }
-            let columns = if plan.has_states() { csv::by_state(series, &meter)? } else { series };
+            let certainties = if asked.certainty { csv::certainties(&series, &meter)? } else { Vec::new() };
+            let mut columns = if plan.has_states() { csv::by_state(series, &meter)? } else { series };
+            columns.extend(certainties);
             Table::of(vec![title, metric], columns, warnings, zone)
                 .await?
                 .respond(asked.decimal, asked.file, meter)

@@ -163,7 +163,21 @@ fn foldhash_of(parts: &[&str]) -> u64 {
 
 /// Whether a sensor writes this instead of a missing number.
 fn is_placeholder(text: &str) -> bool {
-    const WORDS: [&str; 9] = ["nan", "inf", "null", "none", "n/a", "na", "error", "err", "invalid"];
+    const WORDS: [&str; 13] = [
+        "nan",
+        "inf",
+        "null",
+        "none",
+        "n/a",
+        "na",
+        "error",
+        "err",
+        "invalid",
+        "unavailable",
+        "unknown",
+        "undefined",
+        "bad",
+    ];
     let text = text.trim();
     !text.bytes().any(|byte| byte.is_ascii_alphanumeric() || byte >= 0x80)
         || WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))

@@ -2,11 +2,14 @@
 
 use std::ops::Range;
 
-use millpond_core::readings::{Aggregate, Event, Run, Sink};
+use millpond_core::{
+    readings::{Aggregate, Event, Run, Sink},
+    signal::Sample,
+};
 
 use crate::{
-    ApiError, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, events, newest::Newest, points::FirstPoints, series,
-    steps::Steps,
+    ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, events, newest::Newest, points::FirstPoints,
+    series, steps::Steps,
 };
 
 /// Takes readings in any order, and ignores those of other devices and times. The query is charged for its memory.
@@ -18,7 +21,8 @@ pub struct Collector {
 }
 
 enum Form {
-    Points(FirstPoints),
+    Points(FirstPoints<Json>),
+    Samples(FirstPoints<Sample>),
     Newest(Newest),
     Steps(Box<Steps>),
 }
@@ -38,6 +42,7 @@ impl Collector {
             None if sought.is_some() => return invalid("several devices need an `aggregate`"),
             None if query.step.is_some() => return invalid("`step` needs an `aggregate`"),
             None if query.metric == NEWEST_VALUES => Form::Newest(Newest::new(query)),
+            None if query.purpose.is_some() && query.metric != WHOLE_EVENTS => Form::Samples(FirstPoints::new(query)),
             None => Form::Points(FirstPoints::new(query)),
         };
         Ok(Collector { devices, form, failure: None })
@@ -60,6 +65,7 @@ impl Collector {
         match &self.form {
             _ if self.failure.is_some() => 0..0,
             Form::Points(points) => points.range.clone(),
+            Form::Samples(samples) => samples.range.clone(),
             Form::Newest(newest) => newest.range.clone(),
             Form::Steps(steps) => steps.range.clone(),
         }
@@ -73,6 +79,7 @@ impl Collector {
         match &mut self.form {
             Form::Steps(steps) => steps.add(run),
             Form::Points(points) if is_wanted() => points.add_run(run),
+            Form::Samples(samples) if is_wanted() => samples.add_run(run),
             Form::Newest(newest) if is_wanted() => newest.add(run),
             _ => Ok(()),
         }
@@ -111,6 +118,7 @@ impl Collector {
     pub fn finish(self) -> PartialResult {
         match self.form {
             Form::Points(points) => points.finish(),
+            Form::Samples(samples) => samples.finish(),
             Form::Newest(newest) => newest.finish(),
             Form::Steps(steps) => PartialResult::Rows(steps.finish()),
         }
@@ -145,6 +153,19 @@ impl Sink for Collector {
         self.attempt(
             |this| if let Form::Steps(steps) = &mut this.form { steps.add_aggregates(device, some) } else { Ok(()) },
         );
+    }
+
+    fn remains(&mut self, device: &str, sample: Sample) {
+        self.attempt(|this| match (this.wants(device), &mut this.form) {
+            (true, Form::Samples(samples)) => samples.add(sample.time.0, 0, || sample),
+            _ => Ok(()),
+        });
+    }
+
+    fn unit(&mut self, device: &str, unit: &str, times: (i64, i64)) {
+        self.attempt(|this| {
+            if let Form::Steps(steps) = &mut this.form { steps.add_unit(device, unit, times) } else { Ok(()) }
+        });
     }
 
     fn event(&mut self, event: &Event<'_>) {

@@ -14,6 +14,7 @@ mod total;
 use std::str::FromStr;
 
 use millpond_core::{
+    signal::{Datum, Doubts},
     time::{Span, Timestamp},
     value::Quality,
 };
@@ -21,7 +22,7 @@ use millpond_core::{
 pub use self::{
     cell::STATES_MAX,
     fill::Fill,
-    fold::Fold,
+    fold::{Fold, Folded},
     grid::{Grid, Length, Origin, round_step},
     total::Total,
 };
@@ -33,6 +34,14 @@ pub type Point = (Timestamp, Json);
 /// The memory of a point in a list that grows, without what its value has allocated.
 pub const POINT_BYTES: usize = 2 * size_of::<Point>();
 
+/// How far the value of a step can be trusted.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Certainty {
+    /// The share of its time that is neither missing nor assumed.
+    pub known: f64,
+    pub doubts: Doubts,
+}
+
 /// The steps of a range, and how their values are computed.
 #[derive(Clone, Debug)]
 pub struct Steps {
@@ -41,7 +50,7 @@ pub struct Steps {
     pub end: Timestamp,
     pub statistic: Statistic,
     pub interpolation: Interpolation,
-    /// How long a reading holds. Unlimited by default.
+    /// How long a reading holds, in place of what its meaning says.
     pub gap_max: Option<Span>,
     /// The last reading of a device holds until this time.
     pub now: Timestamp,
@@ -76,6 +85,13 @@ pub enum Interpolation {
     Linear,
 }
 
+impl Certainty {
+    /// The known share with four digits. Only a whole step has 1.
+    pub fn shown(&self) -> f64 {
+        (self.known * 1e4 + 1e-9).floor() / 1e4
+    }
+}
+
 impl Steps {
     /// The number of steps in the range, with or without readings.
     pub fn count(&self) -> u64 {
@@ -102,6 +118,15 @@ impl Statistic {
     /// Whether it compares each reading with the last one that was not bad.
     pub fn compares(self) -> bool {
         matches!(self, Self::Changes | Self::Increase)
+    }
+
+    /// Whether it says which share of a step is known.
+    pub fn covers_time(self) -> bool {
+        self.is_over_time() || self == Self::Increase
+    }
+
+    fn counts(self, value: &Datum) -> bool {
+        value.number().is_some() || self.accepts_text()
     }
 
     /// Whether a step with one reading has the value of that reading.

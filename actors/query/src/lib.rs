@@ -15,6 +15,7 @@ pub mod promql;
 pub mod read;
 mod request;
 mod rows;
+mod samples;
 pub mod series;
 pub mod sql;
 mod steps;
@@ -36,6 +37,7 @@ pub use self::{
         WHOLE_EVENTS,
     },
     rows::Step,
+    samples::{SamplePage, json_of_datum, sample_of},
 };
 use self::{points::bytes_of_point, warnings::Warnings};
 
@@ -59,6 +61,8 @@ pub enum PartialResult {
     Page(Points, i64),
     /// The same from a time on, for `newest_first`.
     LastPage(Points, i64),
+    /// For a query with a `purpose`.
+    Samples(SamplePage),
 }
 
 impl PartialResult {
@@ -97,6 +101,7 @@ impl PartialResult {
             }
             PartialResult::Steps(steps) => steps.len() * STEP_BYTES,
             PartialResult::Rows(rows) => rows.bytes(),
+            PartialResult::Samples(page) => page.bytes(),
             PartialResult::Coarse(found, _) => found.bytes(),
         }
     }
@@ -113,6 +118,10 @@ pub fn join(found: &mut PartialResult, more: PartialResult) {
     let (values, mut coarse) = std::mem::replace(found, PartialResult::Points(Vec::new())).split();
     let (more, more_coarse) = more.split();
     more_coarse.into_iter().for_each(|(resolution, times)| widen(&mut coarse, resolution, times));
+    if [&values, &more].iter().any(|result| matches!(result, PartialResult::Samples(_))) {
+        *found = PartialResult::Samples(SamplePage::of(values).join(SamplePage::of(more))).with(coarse);
+        return;
+    }
     let is_last = [&values, &more].iter().any(|page| matches!(page, PartialResult::LastPage(..)));
     let values = match (values.into_points(), more.into_points()) {
         (Ok((mut points, next)), more) => {
@@ -139,7 +148,10 @@ pub fn join(found: &mut PartialResult, more: PartialResult) {
 pub fn append(found: &mut PartialResult, later: PartialResult) {
     join(found, later);
     let values = if let PartialResult::Coarse(values, _) = found { &mut **values } else { found };
-    if let PartialResult::Points(parts) | PartialResult::Page(parts, _) | PartialResult::LastPage(parts, _) = values
+    if let PartialResult::Samples(page) = values {
+        page.make_one_journal();
+    } else if let PartialResult::Points(parts) | PartialResult::Page(parts, _) | PartialResult::LastPage(parts, _) =
+        values
         && let Some((first, others)) = parts.split_first_mut()
     {
         others.iter_mut().for_each(|points| first.append(points));
@@ -149,6 +161,8 @@ pub fn append(found: &mut PartialResult, later: PartialResult) {
 /// Sorts and limits the result.
 pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
     let (found, coarse) = found.split();
+    let mut samples = Vec::new();
+    let mut warnings = Warnings::default();
     let (mut points, next) = match found.into_points() {
         Ok((mut journals, next)) => {
             if let Some(next) = next {
@@ -160,6 +174,11 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
             }
             (points, next)
         }
+        Err(PartialResult::Samples(page)) => {
+            let next = page.next;
+            samples = page.in_order(query.newest_first);
+            (Vec::new(), next)
+        }
         Err(steps) => {
             let mut rows = series::Rows::of(query.aggregate.unwrap_or(QueryAggregate::Count), Vec::new());
             match steps {
@@ -167,6 +186,7 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
                 PartialResult::Steps(steps) => rows.add_steps("", &steps),
                 _ => {}
             }
+            warnings = rows.warnings(query);
             let (count, length) = (steps_max(query), step_length(query));
             let start = |cell: &rows::Cell| cell.step.saturating_mul(length);
             let next = rows.cells().get(count).filter(|_| count < query.limit).map(start);
@@ -175,9 +195,10 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
             (rows.cells().iter().take(count.saturating_add(usize::from(next.is_none()))).map(point).collect(), next)
         }
     };
-    let truncated = points.len() > query.limit;
+    let truncated = points.len().max(samples.len()) > query.limit;
     let next = next.filter(|_| !truncated).map(Timestamp);
     points.truncate(query.limit);
+    samples.truncate(query.limit);
     let summarized = |(resolution, (start, end)): (_, (Timestamp, Timestamp))| Summarized {
         resolution,
         start: start.as_millis(),
@@ -185,7 +206,7 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
     };
     let summarized = coarse.into_iter().rev().map(summarized).collect();
     let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
-    QueryAnswer { device_id, metric, points, truncated, next, summarized, warnings: Warnings::default() }
+    QueryAnswer { device_id, metric, points, samples, truncated, next, summarized, warnings }
 }
 
 /// A value that several journals contain is returned once: its device got no acknowledgement and resent it to another

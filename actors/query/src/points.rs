@@ -4,28 +4,66 @@ use std::ops::Range;
 
 use millpond_core::{
     readings::Run,
+    signal::{Sample, unit_hash},
     value::{Quality, Value},
 };
 use serde_json::json;
 
 use crate::{
-    ApiError, Json, PartialResult, Query,
+    ApiError, Json, PartialResult, Query, SamplePage,
     budget::{ALLOCATION_BYTES, Gauge, bytes_of},
     json_of,
 };
 
 /// The memory of a point on its way to the response, without what its value has allocated.
-const POINT_BYTES: usize = 96;
+pub(crate) const POINT_BYTES: usize = 96;
 
 pub(crate) fn bytes_of_point(value: &Json) -> usize {
     POINT_BYTES + bytes_of(value)
 }
 
-pub(crate) struct FirstPoints {
+/// A form of single values.
+pub(crate) trait Item {
+    fn of_row(run: &Run<'_>, row: usize, unit: u32, marks_quality: bool) -> Self;
+
+    /// The memory that it has allocated.
+    fn extra_bytes(&self) -> usize;
+}
+
+impl Item for Json {
+    #[inline]
+    fn of_row(run: &Run<'_>, row: usize, _: u32, marks_quality: bool) -> Json {
+        let value = json_of(run.value(row));
+        match run.quality_of(row) {
+            quality if marks_quality && quality != Quality::Good => json!({ "value": value, "quality": quality }),
+            _ => value,
+        }
+    }
+
+    fn extra_bytes(&self) -> usize {
+        bytes_of(self)
+    }
+}
+
+impl Item for Sample {
+    #[inline]
+    fn of_row(run: &Run<'_>, row: usize, unit: u32, _: bool) -> Sample {
+        Sample::of_row(run, row, unit)
+    }
+
+    fn extra_bytes(&self) -> usize {
+        match self.allocated_bytes() {
+            0 => 0,
+            bytes => ALLOCATION_BYTES + bytes,
+        }
+    }
+}
+
+pub(crate) struct FirstPoints<V> {
     /// The times that are needed. It only shrinks.
     pub range: Range<i64>,
     /// Each with its time and its order. Equal ones are in the order in which they were added.
-    points: Vec<((i64, u64), Json)>,
+    points: Vec<((i64, u64), V)>,
     newest_first: bool,
     marks_quality: bool,
     /// One more than the response may have, which shows that there are others.
@@ -39,8 +77,8 @@ pub(crate) struct FirstPoints {
     gauge: Gauge,
 }
 
-impl FirstPoints {
-    pub fn new(query: &Query) -> FirstPoints {
+impl<V: Item> FirstPoints<V> {
+    pub fn new(query: &Query) -> FirstPoints<V> {
         let page_bytes = query.page_bytes.unwrap_or(usize::MAX);
         FirstPoints {
             range: query.start.0..query.end.0,
@@ -60,6 +98,7 @@ impl FirstPoints {
         let (run, marks_quality) = (run.within(&self.range), self.marks_quality);
         let count = run.times.len().min(self.count_max);
         let first = if self.newest_first { run.times.len() - count } else { 0 };
+        let unit = unit_hash(run.unit);
         self.points.reserve(count);
         if run.quality.is_empty() && count == run.times.len() {
             let text = |row| match run.value(row) {
@@ -72,17 +111,13 @@ impl FirstPoints {
             if bytes <= self.trim_at && self.points.len() + count < self.count_max {
                 self.gauge.reach(bytes)?;
                 self.bytes = bytes;
-                self.points.extend((0..count).map(|row| ((run.times[row], run.order), json_of(run.value(row)))));
+                self.points
+                    .extend((0..count).map(|row| ((run.times[row], run.order), V::of_row(&run, row, unit, false))));
                 return Ok(());
             }
         }
         for row in first..first + count {
-            self.add(run.times[row], run.order, || match (json_of(run.value(row)), run.quality_of(row)) {
-                (value, quality) if marks_quality && quality != Quality::Good => {
-                    json!({ "value": value, "quality": quality })
-                }
-                (value, _) => value,
-            })?;
+            self.add(run.times[row], run.order, || V::of_row(&run, row, unit, marks_quality))?;
         }
         if count == self.count_max {
             self.trim();
@@ -91,27 +126,18 @@ impl FirstPoints {
     }
 
     #[inline]
-    pub fn add(&mut self, time: i64, order: u64, value: impl FnOnce() -> Json) -> Result<(), ApiError> {
+    pub fn add(&mut self, time: i64, order: u64, value: impl FnOnce() -> V) -> Result<(), ApiError> {
         if !self.range.contains(&time) {
             return Ok(());
         }
         let value = value();
-        self.bytes += bytes_of_point(&value);
+        self.bytes += POINT_BYTES + value.extra_bytes();
         self.gauge.reach(self.bytes)?;
         self.points.push(((time, order), value));
         if self.bytes > self.trim_at || self.points.len() > self.count_max.saturating_add(self.count_max / 8) {
             self.trim();
         }
         Ok(())
-    }
-
-    pub fn finish(mut self) -> PartialResult {
-        self.trim();
-        let points = vec![self.points.into_iter().map(|((time, _), value)| (time, value)).collect()];
-        match self.next {
-            Some(next) if self.newest_first => PartialResult::LastPage(points, next),
-            next => PartialResult::of_points(points, next),
-        }
     }
 
     fn trim(&mut self) {
@@ -128,7 +154,7 @@ impl FirstPoints {
                 self.next = Some(*time + i64::from(self.newest_first));
                 break;
             }
-            (kept, bytes, last) = (kept + 1, bytes + bytes_of_point(value), *time);
+            (kept, bytes, last) = (kept + 1, bytes + POINT_BYTES + value.extra_bytes(), *time);
         }
         let border = (kept == self.count_max).then(|| last + i64::from(!self.newest_first)).or(self.next);
         if self.newest_first {
@@ -140,6 +166,25 @@ impl FirstPoints {
         }
         let full = bytes.max(self.page_bytes);
         (self.bytes, self.trim_at) = (bytes, full.saturating_add(full / 8));
+    }
+}
+
+impl FirstPoints<Json> {
+    pub fn finish(mut self) -> PartialResult {
+        self.trim();
+        let points = vec![self.points.into_iter().map(|((time, _), value)| (time, value)).collect()];
+        match self.next {
+            Some(next) if self.newest_first => PartialResult::LastPage(points, next),
+            next => PartialResult::of_points(points, next),
+        }
+    }
+}
+
+impl FirstPoints<Sample> {
+    pub fn finish(mut self) -> PartialResult {
+        self.trim();
+        let journals = vec![self.points.into_iter().map(|(_, sample)| sample).collect()];
+        PartialResult::Samples(SamplePage { journals, next: self.next, newest_first: self.newest_first })
     }
 }
 
@@ -162,7 +207,7 @@ mod tests {
         loop {
             let mut found = PartialResult::Points(Vec::new());
             for (journal, times) in journals.iter().enumerate() {
-                let mut first = FirstPoints::new(&query);
+                let mut first = FirstPoints::<Json>::new(&query);
                 for (at, time) in times.iter().enumerate() {
                     first.add(*time, 0, || json!(journal * 1000 + at)).expect("no limit");
                 }

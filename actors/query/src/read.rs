@@ -2,6 +2,7 @@
 //!
 //! A [`Plan`] says what to read of a metric. Each of its series becomes a [`Cursor`] over single `values`, over `steps`, or
 //! over the points of a `chart`. Steps come from the journals, are joined from their `parts`, or are computed by `folds`.
+//! These, like the reports of a plant, get their samples from a [`SampleReader`].
 
 mod chart;
 mod cursor;
@@ -9,19 +10,21 @@ mod devices;
 mod folds;
 mod parts;
 pub mod positions;
+mod samples;
 mod steps;
 mod values;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Span};
+use millpond_core::{limits::QUERY_POINTS_MAX, signal::Meaning, time::Span};
 
 use self::positions::{Position, Positions};
 pub use self::{
     chart::{Chart, Downsample},
     cursor::{Cursor, PAGE_BYTES},
     devices::{Devices, SERIES_MAX, too_many_series},
+    samples::{Context, SampleReader},
 };
 use crate::{
     ApiError, NEWEST_VALUES, Query, QueryAnswer, WHOLE_EVENTS,
@@ -45,6 +48,8 @@ pub trait Source: Pages {
     async fn devices(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError>;
 
     fn device_types(&self) -> Vec<TypePatterns>;
+
+    fn meaning(&self, device: &str, metric: &str) -> Meaning;
 
     async fn sleep(&self, pause: Span);
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
+    signal::{Purpose, Sample},
     summary,
     time::{Span, Timestamp},
 };
@@ -41,6 +42,9 @@ pub struct Query {
     /// A single value that is not good comes as `{"value":…,"quality":…}`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub marks_quality: bool,
+    /// Single values come as [`QueryAnswer::samples`], with what remains of deleted ones. Version 0.3 ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub purpose: Option<Purpose>,
     /// Single values and whole events come in reverse order. [`QueryAnswer::next`] is then the end of the next page.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub newest_first: bool,
@@ -98,11 +102,14 @@ impl QueryAggregate {
 }
 
 /// Points in order of time: (epoch ms, value). Values are numbers, booleans, text, or bytes in base64.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct QueryAnswer {
     pub device_id: String,
     pub metric: String,
     pub points: Vec<(f64, serde_json::Value)>,
+    /// In place of the points, for a query with a `purpose`.
+    #[serde(skip)]
+    pub samples: Vec<Sample>,
     /// The range has more points than `limit`.
     pub truncated: bool,
     /// The result is a page that has all points before this time. The rest of the range may have more.
@@ -119,6 +126,21 @@ pub struct Summarized {
     /// Epoch milliseconds, both inclusive.
     pub start: i64,
     pub end: i64,
+}
+
+impl Summarized {
+    /// Adds ranges to a list that has one for each resolution.
+    pub fn join(all: &mut Vec<Summarized>, more: Vec<Summarized>) {
+        for more in more {
+            match all.iter_mut().find(|held| held.resolution == more.resolution) {
+                Some(held) => {
+                    held.start = held.start.min(more.start);
+                    held.end = held.end.max(more.end);
+                }
+                None => all.push(more),
+            }
+        }
+    }
 }
 
 /// What remains of deleted events, from fine to coarse.

@@ -6,6 +6,8 @@ use millpond_core::{
     map::FixedMap,
     readings::{Aggregate, add_exactly},
     record::Blob,
+    signal::{Doubt, Doubts, Reason},
+    time::Timestamp,
 };
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -13,11 +15,14 @@ use crate::{
     ApiError, Query, QueryAggregate,
     series::{Series, too_many},
     step_length,
+    warnings::Warnings,
 };
 
 /// The memory of a series without its steps, and that of a step with spare capacity.
 pub(crate) const ROW_BYTES: usize = 160;
 pub(crate) const CELL_BYTES: usize = 40;
+/// So many units of a series are remembered.
+const UNITS_MAX: usize = 4;
 /// The bits of a first or last value's order that rank its device. With them the order is never NaN.
 const RANK: u64 = 0xbfff_ff00_0000_0000;
 
@@ -38,6 +43,15 @@ pub(crate) struct Row {
     pub cells: Vec<Cell>,
     /// Steps from this one on were omitted, because there are more than the limit.
     pub cut: Option<i64>,
+    pub units: Vec<UnitUse>,
+}
+
+/// The first and the last time at which values had a unit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct UnitUse {
+    name: String,
+    first: i64,
+    last: i64,
 }
 
 /// The part of an [`Aggregate`] that a query needs of one step.
@@ -119,6 +133,26 @@ impl Cell {
 }
 
 impl Row {
+    pub fn add_unit(&mut self, name: &str, (first, last): (i64, i64)) {
+        let has_room = self.units.len() < UNITS_MAX;
+        match self.units.iter_mut().find(|known| known.name == name) {
+            Some(known) => {
+                known.first = known.first.min(first);
+                known.last = known.last.max(last);
+            }
+            None if has_room => self.units.push(UnitUse { name: name.to_owned(), first, last }),
+            None => {}
+        }
+    }
+
+    /// The time in which its units change, if it has several.
+    fn mixed_units(&self) -> Option<Doubt> {
+        self.units.get(1)?;
+        let first_end = Timestamp(self.units.iter().map(|unit| unit.last).min()?);
+        let last_start = Timestamp(self.units.iter().map(|unit| unit.first).max()?);
+        Some(Doubt::new(Reason::Unit, first_end.min(last_start), first_end.max(last_start), None))
+    }
+
     /// Adds cells of ascending steps, and keeps the first `steps_max`. Most continue the row.
     #[inline]
     pub fn merge(&mut self, aggregate: QueryAggregate, more: &[Cell], steps_max: usize) {
@@ -184,6 +218,7 @@ impl Rows {
                 Some(at) => {
                     self.rows[at].merge(self.aggregate, &row.cells, usize::MAX);
                     self.rows[at].cut_at(row.cut);
+                    row.units.iter().for_each(|unit| self.rows[at].add_unit(&unit.name, (unit.first, unit.last)));
                 }
             }
         }
@@ -195,8 +230,20 @@ impl Rows {
             step,
             ..Cell::of_aggregate(self.aggregate, &Aggregate { count, sum, lost: 0.0, min, max, first, last })
         };
-        let row = Row { name: name.to_owned(), cells: steps.iter().map(cell).collect(), cut: None };
+        let row = Row { name: name.to_owned(), cells: steps.iter().map(cell).collect(), ..Row::default() };
         self.merge(Rows::of(self.aggregate, vec![row]));
+    }
+
+    /// Names the series that have several units.
+    pub fn warnings(&self, query: &Query) -> Warnings {
+        let mut warnings = Warnings::default();
+        for row in self.rows.iter().filter(|_| self.aggregate != QueryAggregate::Count) {
+            if let Some(doubt) = row.mixed_units() {
+                let series = if query.many.is_some() { &row.name } else { &query.device_id };
+                warnings.add_doubts(series, &query.metric, &Doubts::of(doubt));
+            }
+        }
+        warnings
     }
 
     /// The steps of a single device.
@@ -263,6 +310,8 @@ struct SentRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     packed: Option<Blob>,
     cut: Option<i64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    units: Vec<UnitUse>,
 }
 
 /// Numbers that are mostly small, or have few digits.
@@ -323,6 +372,7 @@ impl Serialize for Rows {
                 cells,
                 packed: (!self.is_for_outdated).then(|| pack(&row.cells)),
                 cut: row.cut,
+                units: row.units.clone(),
             }
         };
         SentRows { aggregate: self.aggregate, rows: self.rows.iter().map(sent).collect() }.serialize(serializer)
@@ -333,11 +383,11 @@ impl TryFrom<SentRows> for Rows {
     type Error = &'static str;
 
     fn try_from(sent: SentRows) -> Result<Rows, &'static str> {
-        let row = |SentRow { name, cells, packed, cut }| {
+        let row = |SentRow { name, cells, packed, cut, units }| {
             let listed =
                 cells.into_iter().map(|(step, count_or_time, value, rest)| Cell { step, count_or_time, value, rest });
             let cells = packed.map_or_else(|| Some(listed.collect()), unpack)?;
-            cells.is_sorted_by(|a, b| a.step < b.step).then_some(Row { name, cells, cut })
+            cells.is_sorted_by(|a, b| a.step < b.step).then_some(Row { name, cells, cut, units })
         };
         let rows =
             sent.rows.into_iter().map(row).collect::<Option<_>>().ok_or("the steps of a series are malformed")?;

@@ -122,6 +122,9 @@ impl Steps {
             return Ok(());
         }
         let Some(row) = self.row(run.device)? else { return Ok(()) };
+        if !run.unit.is_empty() {
+            self.rows[row].add_unit(run.unit, (run.times[0], run.times[run.times.len() - 1]));
+        }
         match run.values {
             Values::F64(values) if run.quality.is_empty() => self.fold(&run, values.iter().copied()),
             Values::I64(values) if run.quality.is_empty() => self.fold(&run, values.iter().map(|value| *value as f64)),
@@ -154,6 +157,17 @@ impl Steps {
         let Some(row) = self.row(device)? else { return Ok(()) };
         self.combine(aggregate, within.map(|one| (one.first.0, Cell::of_aggregate(aggregate, one))));
         self.store(row, device)
+    }
+
+    pub fn add_unit(&mut self, device: &str, unit: &str, (first, last): (i64, i64)) -> Result<(), ApiError> {
+        let times = (first.max(self.range.start), last.min(self.range.end.saturating_sub(1)));
+        if times.0 <= times.1
+            && !unit.is_empty()
+            && let Some(row) = self.row(device)?
+        {
+            self.rows[row].add_unit(unit, times);
+        }
+        Ok(())
     }
 
     /// Joins cells of ascending times by step.

@@ -1,12 +1,19 @@
-//! What a response may lack, because it depends on other nodes.
+//! What a response may lack, because it depends on other nodes or its readings cannot tell.
 
+use millpond_core::{
+    signal::{Doubts, Reason},
+    time::Timestamp,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// So many warnings of a response name doubts, because each can become a header.
+const DOUBTS_MAX: usize = 20;
 
 /// Something that a response may lack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Warning {
-    /// Name of the node that accepted what may be missing.
+    /// Name of the node that accepted what may be missing. Empty when it is about no node.
     pub node: String,
     pub missing: Missing,
     /// Only what the node accepted after this time, in epoch milliseconds.
@@ -15,6 +22,9 @@ pub struct Warning {
     /// Only what the node accepted before this time, in epoch milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<i64>,
+    /// It names doubts of figures that the response has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<Reason>,
     /// The same as a sentence, with the reason.
     pub message: String,
 }
@@ -49,7 +59,7 @@ pub struct Listed<T> {
 impl Warning {
     /// A warning that is not limited to a time.
     pub fn new(node: String, missing: Missing, message: String) -> Warning {
-        Warning { node, missing, after: None, before: None, message }
+        Warning { node, missing, after: None, before: None, doubt: None, message }
     }
 }
 
@@ -65,9 +75,23 @@ impl Warnings {
     /// Adds those that are new.
     pub fn add(&mut self, more: impl IntoIterator<Item = Warning>) {
         for warning in more {
-            if !self.0.contains(&warning) {
+            let has_room =
+                || warning.doubt.is_none() || self.iter().filter(|of| of.doubt.is_some()).count() < DOUBTS_MAX;
+            if !self.0.contains(&warning) && has_room() {
                 self.0.push(warning);
             }
+        }
+    }
+
+    /// Adds one for each reason. `series` may be empty.
+    pub fn add_doubts(&mut self, series: &str, metric: &str, doubts: &Doubts) {
+        let subject = if series.is_empty() { format!("`{metric}`") } else { format!("`{metric}` of {series}") };
+        for reason in doubts.reasons() {
+            let own = || doubts.iter().filter(|doubt| doubt.reason == reason);
+            let times = [own().map(|doubt| doubt.start).min(), own().map(|doubt| doubt.end).max()];
+            let [start, end] = times.map(|ms| Timestamp::from_millis(ms.unwrap_or_default()));
+            let message = format!("{subject} is doubted between {start} and {end}: {}", reason.explanation());
+            self.add([Warning { doubt: Some(reason), ..Warning::new(String::new(), Missing::Events, message) }]);
         }
     }
 

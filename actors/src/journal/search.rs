@@ -87,6 +87,9 @@ fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError>
     }
     if query.metric == WHOLE_EVENTS {
         search.events(&mut collector).map_err(unreadable)?;
+    } else if let Some(purpose) = query.purpose.filter(|_| query.aggregate.is_none()) {
+        summaries.feed_samples(query, &mut collector)?;
+        search.samples(&query.metric, purpose, &mut collector).map_err(unreadable)?;
     } else {
         summaries.feed(query, &mut collector)?;
         let length = query.step.map(|_| Span(step_length(query)));

@@ -441,7 +441,8 @@ impl State {
         }
         let whole = extended.as_ref().unwrap_or(&batch);
         let (accepted, skipped) = if is_sampled {
-            let sampled = self.sampler.sample(whole, &admitted, &|key| self.args.alerted.has(key));
+            let plant = self.args.settings.plant.now();
+            let sampled = self.sampler.sample(whole, &admitted, &plant, &|key| self.args.alerted.has(key));
             self.args.metrics.skipped.inc_by(sampled.skipped_values);
             (sampled.batch, sampled.skipped_values)
         } else {

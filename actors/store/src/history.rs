@@ -10,7 +10,7 @@
 //! | part | job |
 //! |---|---|
 //! | `numbers`, `columns`, `readings` | the format that both share |
-//! | `segment`, `restore`, `rollup` | what each contains |
+//! | `segment`, `restore`, `rollup`, `digests`, `units` | what each contains |
 //! | `stored`, `tiers`, `catalog` | where they are in the file |
 //! | `plan`, `sealer` | what is sealed, merged or rolled up next |
 //! | `copies` | the rollups that a replica cannot compute, because their records are deleted |
@@ -26,6 +26,7 @@
 pub(crate) mod catalog;
 mod columns;
 mod copies;
+mod digests;
 mod events;
 pub(crate) mod excluded;
 mod newest;
@@ -41,6 +42,7 @@ pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tiers;
+mod units;
 
 pub use self::{
     catalog::{Reach, Sealed},
@@ -58,6 +60,11 @@ pub fn decode_all(bytes: &[u8]) -> Option<usize> {
     for table in columns.tables(columns::Kind::Aggregates, None).ok()? {
         for page in columns.pages(&table, |_| true).ok()? {
             count += rollup::aggregates(&columns, &page, rollup::HOUR, None).ok()?.len();
+        }
+    }
+    for table in columns.tables(columns::Kind::Digests, None).ok()? {
+        for page in columns.pages(&table, |_| true).ok()? {
+            count += digests::read(&columns, &page).ok()?.len();
         }
     }
     if !columns.tables(columns::Kind::Records, None).ok()?.is_empty() {

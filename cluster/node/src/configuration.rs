@@ -79,6 +79,8 @@ pub struct Configuration {
     pub state: Mutex<State>,
     /// Why entries are not in effect, for health.
     pub problems: parking_lot::Mutex<Vec<String>>,
+    /// Those in force.
+    pub models: parking_lot::Mutex<Vec<millpond_connectors::models::ModelSettings>>,
 }
 
 pub struct State {
@@ -139,6 +141,7 @@ impl Configuration {
         }
         if before != config {
             self.broker.set_topics(&config.mqtt.topics);
+            self.models.lock().clone_from(&config.models);
             self.plane.settings.configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());
             let _ = self.connectors.send(merged.connectors());
             let _ = self.mesh.set_authorities(config.site.authorities.clone()).await;

@@ -23,6 +23,7 @@ mod setup;
 mod standing;
 #[cfg(test)]
 mod testing;
+mod unheard;
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
@@ -339,9 +340,12 @@ impl Parts {
             connectors,
             state: configuration::State::new(file, merged, carried).into(),
             problems: Default::default(),
+            models: Default::default(),
         });
         let certificates = configuration.address.certificates.clone();
         let (config, of_connectors) = configuration.start(&tasks).await;
+
+        configuration.models.lock().clone_from(&config.models);
 
         let backups = Backups::open(plane, config.backup.clone(), Some(replicas)).await?;
         let own = Arc::new(plane.clone());
@@ -355,8 +359,16 @@ impl Parts {
         site.serve(configuration::handlers().with(configuration.clone()));
         let floor =
             Arc::new(plant::Floor { plane: plane.clone(), queries: combined.clone(), unsent: Default::default() });
-        let reporting = tasks.run_until_cancelled_owned(floor.clone().send_reports());
+        let reporting = tasks.clone().run_until_cancelled_owned(floor.clone().send_reports());
         env.spawn(async { _ = reporting.await });
+        let unheard = Arc::new(unheard::Unheard {
+            plane: plane.clone(),
+            queries: combined.clone(),
+            configuration: configuration.clone(),
+            problems: Default::default(),
+        });
+        let watching = tasks.run_until_cancelled_owned(unheard.clone().watch());
+        env.spawn(async { _ = watching.await });
         let (data, is_cloud) = (config.node.data.clone(), cloud.is_some());
         let setup = Arc::new(setup::Setup {
             plane: plane.clone(),
@@ -380,6 +392,7 @@ impl Parts {
                 plane: plane.clone(),
                 backups: backups.clone(),
                 floor: floor.clone(),
+                unheard,
                 trail,
                 configuration: configuration.clone(),
             }),

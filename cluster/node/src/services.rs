@@ -61,6 +61,7 @@ pub struct Status {
     pub backups: Arc<Backups>,
     pub trail: Trail,
     pub floor: Arc<crate::plant::Floor>,
+    pub unheard: Arc<crate::unheard::Unheard>,
     pub configuration: Arc<Configuration>,
 }
 
@@ -76,7 +77,8 @@ impl StatusApi for Status {
                 .chain(entries)
                 .chain(self.configuration.address.problems())
                 .chain(self.configuration.opcua.problem())
-                .chain(self.floor.problems()),
+                .chain(self.floor.problems())
+                .chain(self.unheard.problems.lock().clone()),
         )
     }
 

@@ -248,7 +248,7 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
     let when = |word: &str, ms: Option<i64>| ms.map(|ms| format!(" from {word} {}", Timestamp::from_millis(ms)));
     let when = when("after", after).or(when("before", before)).unwrap_or_default();
     let message = format!("{} of {node}{when} may be missing: {why}", noun(missing));
-    Warning { node, missing, after, before, message }
+    Warning { node, missing, after, before, message, doubt: None }
 }
 
 /// Adds what only the file of a replica shows.

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use millpond_client::{http::escape, node::HttpClient};
-use millpond_core::time::Timestamp;
+use millpond_core::{
+    signal::{Counter, Meaning, Sample},
+    time::Timestamp,
+};
 use millpond_env::Env;
 use millpond_query::warnings::Warnings;
 use rand::RngExt;
@@ -15,8 +18,9 @@ use super::{
     true_time,
 };
 use crate::{
+    fleet::COUNTERS,
     scenario::Range,
-    witness::{Queried, ValueCounts},
+    witness::{Increase, Queried, ValueCounts},
 };
 
 /// From before the first reading until long after the last one.
@@ -80,11 +84,36 @@ async fn counts(client: &HttpClient, device_id: &str, listed: &Value) -> Option<
     let times = points.iter().filter_map(|point| point[0].as_f64());
     let start = times.clone().reduce(f64::min)? as i64 - MARGIN_MS;
     let end = times.reduce(f64::max)? as i64 + MARGIN_MS;
-    let path =
-        format!("/v1/query?device_id={device_id}&metric={metric}&start={start}&end={end}&aggregate=count&step=5s");
-    let response = client.get(&path).await.ok().filter(|response| Warnings::in_json(response).is_empty())?;
+    let steps = format!("/v1/query?device_id={device_id}&start={start}&end={end}&step=5s");
+    let response = client
+        .get(&format!("{steps}&metric={metric}&aggregate=count"))
+        .await
+        .ok()
+        .filter(|response| Warnings::in_json(response).is_empty())?;
     Some(ValueCounts {
         listed: points.iter().filter(|point| point[1][metric].is_number()).count() as u64,
         aggregated: sum(response["points"].as_array()?),
+        increase: increase(client, &steps, points).await,
+    })
+}
+
+/// `steps` is a query without its metric and its aggregate.
+async fn increase(client: &HttpClient, steps: &str, points: &[Value]) -> Option<Increase> {
+    let metric = COUNTERS.into_iter().find(|metric| points.iter().any(|point| point[1][metric].is_number()))?;
+    let mut counter = Counter::new(Meaning::default());
+    let mut listed = Vec::new();
+    for point in points {
+        if let Some((ms, value)) = point[0].as_f64().zip(point[1][metric].as_f64()) {
+            counter.add(&Sample::of_number(Timestamp::from_millis(ms as i64), value), &mut listed);
+        }
+    }
+    counter.finish(&mut listed);
+    let response = client.get(&format!("{steps}&metric={metric}&aggregate=increase")).await.ok()?;
+    let is_complete = Warnings::in_json(&response).iter().all(|warning| warning.doubt.is_some());
+    let aggregated =
+        response["points"].as_array().filter(|_| is_complete)?.iter().filter_map(|point| point[1].as_f64());
+    Some(Increase {
+        listed: listed.iter().map(|step| step.amount).sum::<f64>().round() as i64,
+        aggregated: aggregated.sum::<f64>().round() as i64,
     })
 }

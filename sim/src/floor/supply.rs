@@ -12,7 +12,10 @@ use rand::RngExt;
 
 use super::{Controls, Floor, Item, Queue, profile::DeviceProfile};
 use crate::{
-    fleet::{Clocks, Delivery, DeliveryFaults, FaultKind, Fleet, FleetSpec as Machines, Mischief, PlannedFault},
+    fleet::{
+        Clocks, Delivery, DeliveryFaults, DirtyCounters, FaultKind, Fleet, FleetSpec as Machines, Mischief,
+        PlannedFault,
+    },
     scenario::FleetSpec,
     witness::Sent,
     world::{clock::EPOCH, core::Instant},
@@ -42,6 +45,7 @@ pub(super) async fn supply(
     let devices: Vec<u32> = profile.names.iter().map(add).collect();
     let judged = judged(&config);
     let mut trouble = DeliveryFaults::new(seed, mischief(&spec));
+    let mut dirt = DirtyCounters::new(seed, spec.dirt);
     let mut rng = env.rng(&format!("future/{}", spec.name));
     // A gateway that collects readings need not wake up for each one.
     let pause_min = Span((spec.gather.0 / 8).max(1));
@@ -54,6 +58,7 @@ pub(super) async fn supply(
             fleet.step(now, &mut readings);
         }
         for reading in &mut readings {
+            dirt.spoil(reading);
             if spec.mischief.future > 0.0 && rng.random_bool(spec.mischief.future) {
                 reading.ts = reading.ts.saturating_add(spec.mischief.future_by);
             }

@@ -98,6 +98,7 @@ impl Plant<'_> {
             devices = devices
             every = every
             unnumbered = is_unnumbered
+            dirt = 0.03
         };
         if let Some(device_type) = self.given.and_then(|given| given.config.device_types.get(number)) {
             fleet.insert("device_type".into(), device_type.name.as_str().into());

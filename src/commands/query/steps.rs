@@ -9,8 +9,8 @@ pub struct Steps {
     /// Length of a step, such as 30s, 5m, 8h, 1d or 1mo
     #[arg(long, requires = "aggregate", value_name = "DURATION")]
     step: Option<String>,
-    /// Time zone of steps, and of times in CSV, such as Europe/Berlin. Default: UTC
-    #[arg(long, value_name = "ZONE")]
+    /// Time zone of steps, and of times in CSV, such as Europe/Berlin or +01:00. Default: UTC
+    #[arg(long, allow_hyphen_values = true, value_name = "ZONE")]
     tz: Option<String>,
     /// When a step begins: a local time of day such as 06:00, or `start`
     #[arg(long, requires = "step", value_name = "TIME")]
@@ -21,12 +21,15 @@ pub struct Steps {
     /// Value between two readings for time_mean, integral and at_start: previous or linear. Default: previous
     #[arg(long, requires = "step", value_name = "HOW")]
     interpolation: Option<String>,
-    /// How long a reading holds at most, such as 15m. Default: unlimited
+    /// How long a reading holds at most, such as 15m. Default: as the metric's meaning says
     #[arg(long, value_name = "DURATION")]
     max_gap: Option<String>,
     /// Include the last reading before the start
     #[arg(long, conflicts_with = "step")]
     previous: bool,
+    /// In CSV, add the columns `known` and `doubts`
+    #[arg(long, requires = "step")]
+    certainty: bool,
 }
 
 impl Steps {
@@ -41,6 +44,7 @@ impl Steps {
             ("interpolation", self.interpolation.clone()),
             ("max_gap", self.max_gap.clone()),
             ("previous", self.previous.then(|| "true".to_owned())),
+            ("certainty", self.certainty.then(|| "true".to_owned())),
         ]
     }
 }

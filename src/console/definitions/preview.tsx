@@ -2,7 +2,7 @@
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { compact, count, DAY, decimal } from '../format';
-import { Card, Empty, Lasting, Loading, Name, Time } from '../parts/basics';
+import { Badge, Card, Empty, Lasting, Loading, Name, Time } from '../parts/basics';
 import { Chart } from '../parts/chart';
 import { deviceLines, type Lines } from '../series';
 import { t } from '../texts';
@@ -28,6 +28,11 @@ export function Preview({ result, rule }: { result: Result; rule: JsonObject }) 
   useEffect(() => document.querySelector('.preview')?.scrollIntoView({ block: 'nearest' }), [result]);
   return (
     <Card title={t.preview.title} class="preview">
+      {result.warnings?.map(({ message }) => (
+        <p key={message}>
+          <Badge tone="warning">{message}</Badge>
+        </p>
+      ))}
       {result.alerts.length === 0 || !device || !alerts ? (
         <Empty title={t.preview.none}>{t.preview.noneHelp(compact(result.events))}</Empty>
       ) : (

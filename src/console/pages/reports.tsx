@@ -5,7 +5,7 @@ import { useLoaded } from '../loaded';
 import { Choice, Field } from '../parts/action';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
-import { Bars, FigureTable, nameOf, TimeTable } from '../plant/figures';
+import { Approximations, Bars, FigureTable, nameOf, TimeTable } from '../plant/figures';
 import { parts, plant } from '../plant/model';
 import { Ranking, Stops } from '../plant/stops';
 import type { Figure, Report } from '../plant/types';
@@ -60,7 +60,11 @@ export function Reports() {
             />
           </Field>
         ))}
-        <a class="button" download href={path(['plant', 'report.csv'], { ...asked, decimal: decimalMark })}>
+        <a
+          class="button"
+          download
+          href={path(['plant', 'report.csv'], { ...asked, decimal: decimalMark, certainty: 'true' })}
+        >
           <Icon name="download" />
           CSV
         </a>
@@ -75,6 +79,7 @@ export function Reports() {
         <>
           <Card title={nameOf(data) || t.plant.machines}>
             <FigureTable rows={data.rows} />
+            <Approximations rows={data.rows} />
           </Card>
           <Card title={t.plant.timeInStates}>
             <TimeTable rows={data.rows} />

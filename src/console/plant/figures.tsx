@@ -12,7 +12,8 @@ export const isCount = (figure: Figure): boolean => figure === 'pieces' || figur
 
 export function figureOf(row: Figures | undefined, figure: Figure, digits = 1): string {
   const value = row?.[figure] ?? null;
-  return value === null ? '–' : isCount(figure) ? decimal(value) : percent(value, digits);
+  if (value === null) return '–';
+  return (row?.approximate ? '≈\u00a0' : '') + (isCount(figure) ? decimal(value) : percent(value, digits));
 }
 
 /** The label of a period, with its date as the browser writes it. */
@@ -24,6 +25,21 @@ export const lacking = (row: Figures | undefined): string =>
   row && row.no_data_s * 100 > TIMES.reduce((sum, kind) => sum + row[`${kind}_s`], 0)
     ? t.plant.without(duration(row.no_data_s * SECOND))
     : '';
+
+/** What the reader of a row's figures must know. */
+export const caveat = (row: Figures | undefined): string => lacking(row) || (row?.approximate ?? '');
+
+export const Approximations = ({ rows }: { rows: Figures[] }) => (
+  <>
+    {rows
+      .filter((row) => row.is_machine && row.approximate)
+      .map((row) => (
+        <p key={row.name} class="type">
+          ≈ {row.label}: {row.approximate}.
+        </p>
+      ))}
+  </>
+);
 
 export const Legend = () => (
   <ul class="badges legend">
@@ -53,7 +69,7 @@ const Table = ({ rows, columns }: { rows: Figures[]; columns: Column[] }) => (
       </thead>
       <tbody>
         {rows.map((row) => (
-          <tr key={row.name} class={row.is_machine ? '' : 'sum'}>
+          <tr key={row.name} class={row.is_machine ? '' : 'sum'} title={row.approximate}>
             <th scope="row">
               <a href={href(['plant', row.name])}>{row.label}</a>
             </th>
@@ -109,7 +125,7 @@ export function Bars({ periods, figure, place }: { periods: Period[]; figure: Fi
         return (
           <a
             key={period.start}
-            title={lacking(row)}
+            title={caveat(row)}
             href={href(['reports'], { place, from: String(period.start), to: String(period.end) })}
           >
             <div>

@@ -10,7 +10,7 @@ import { href } from '../router';
 import { deviceLines, type Lines } from '../series';
 import { t } from '../texts';
 import type { FoundAlerts } from '../types';
-import { Bars, FigureTable, figureOf, Legend, lacking, nameOf } from './figures';
+import { Bars, caveat, FigureTable, figureOf, Legend, nameOf } from './figures';
 import { nodeNow, readingsOf, useLast, useShared } from './live';
 import { isStale, labelOf, machineOf, machinesIn, metricLabel, unitFor, written } from './model';
 import { Strip, useTimeline } from './strip';
@@ -80,7 +80,7 @@ function OfReport({ kind, place = '', figure = 'oee', by, range = '7d' }: Tile) 
   if (!data) return <Loading />;
   if (kind === 'bars') return <Bars periods={data.periods} figure={figure} place={place} />;
   if (kind === 'table') return <FigureTable rows={data.rows} />;
-  return <Large text={figureOf(data.rows[0], figure, 0)}>{lacking(data.rows[0]) || nameOf(data)}</Large>;
+  return <Large text={figureOf(data.rows[0], figure, 0)}>{caveat(data.rows[0]) || nameOf(data)}</Large>;
 }
 
 function Curve({ device = '', metric = '', range = '' }: Tile) {
@@ -135,7 +135,9 @@ function Strips({ device, metric, place = '', range = '' }: Tile) {
 function OneStrip({ device, metric, ...span }: Span & { device: string; metric: string }) {
   const { data, error } = useTimeline(device, metric, span);
   const reading = readingsOf(device).find((of) => of.metric === metric);
-  const isKnown = reading && !isStale(device, reading, nodeNow.value);
+  // A state that is sent only on change holds to the end of the strip.
+  const isHeld = reading?.quality !== 'bad' && (data?.stays.at(-1)?.[1] ?? 0) >= span.to - MINUTE;
+  const isKnown = reading && (isHeld || !isStale(device, reading, nodeNow.value));
   const state = isKnown ? data?.states.find(({ value }) => value === String(reading.value)) : undefined;
   const strip = useMemo(() => <Strip timeline={data} {...span} label={t.chart.label(metric, device)} />, [data, error]);
   return (

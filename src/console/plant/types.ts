@@ -58,6 +58,8 @@ export interface Figures extends Record<Figure, number | null>, Record<`${StateK
   label: string;
   is_machine: boolean;
   states: Record<string, number>;
+  /** Why the figures may be wrong. */
+  approximate?: string;
 }
 
 export interface Period {

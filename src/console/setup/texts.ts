@@ -31,6 +31,7 @@ const words: Record<string, string> = {
   tz: 'Time zone',
   cycle: 'Ideal cycle time',
   max_gap: 'Longest gap',
+  max_rate: 'Most in a second',
   lead: 'Lead machine',
   state: 'Metric of the state',
   pieces: 'Counter of pieces',

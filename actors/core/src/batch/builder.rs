@@ -6,7 +6,10 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Arena, Batch, ColumnValues, Metric, Shape};
+use super::{
+    Arena, Batch, ColumnValues, Metric, Shape,
+    order::{self, Turn},
+};
 use crate::{
     time::Timestamp,
     value::{Quality, Value, ValueType},
@@ -15,7 +18,8 @@ use crate::{
 /// Collects rows from decoders. A decoder calls [`begin`](Self::begin), then [`cell`](Self::cell) for each
 /// metric, then [`end`](Self::end). It drops an invalid row with [`abandon`](Self::abandon).
 ///
-/// Rows with the same metrics in the same order share a batch. Within a batch they are in order of arrival.
+/// Rows with the same metrics in the same order share a batch. Within a batch they are in order of arrival. So
+/// are the readings of one device, metric and time: see [`order`](super::order).
 #[derive(Debug, Default)]
 pub struct BatchBuilder {
     open: Vec<Batch>,
@@ -28,6 +32,9 @@ pub struct BatchBuilder {
     row: Row,
     /// Rows of each open batch when [`mark`](BatchBuilder::mark) was called.
     marked: Vec<usize>,
+    /// Each change to another batch after the first one, and their number at the mark.
+    turns: Vec<Turn>,
+    marked_turns: usize,
 }
 
 /// Maximum number of rows for which a new batch reserves memory.
@@ -161,6 +168,9 @@ impl BatchBuilder {
     /// Completes the current row.
     pub fn end(&mut self) {
         let at = self.batch_for_row();
+        if self.turns.last().map_or(0, |turn| turn.batch) != at {
+            self.turns.push(Turn { batch: at, first_row: self.open[at].rows() });
+        }
         self.last = at;
         let (batch, row) = (&mut self.open[at], &self.row);
         if !row.on_track {
@@ -187,12 +197,14 @@ impl BatchBuilder {
     pub fn mark(&mut self) {
         self.marked.clear();
         self.marked.extend(self.open.iter().map(Batch::rows));
+        self.marked_turns = self.turns.len();
     }
 
     /// Removes all rows since the last [`mark`](Self::mark), and the current row.
     pub fn rollback(&mut self) {
         self.abandon();
         self.open.truncate(self.marked.len());
+        self.turns.truncate(self.marked_turns);
         for (batch, rows) in self.open.iter_mut().zip(&self.marked) {
             batch.truncate(*rows);
         }
@@ -214,7 +226,13 @@ impl BatchBuilder {
         self.last = 0;
         self.marked.clear();
         self.rows = self.open.iter().map(Batch::rows).max().unwrap_or(0).next_power_of_two().min(ROWS_RESERVED_MAX);
-        std::mem::take(&mut self.open)
+        let mut batches = std::mem::take(&mut self.open);
+        if self.turns.len() >= batches.len().max(2) {
+            order::restore(&mut batches, &self.turns);
+        }
+        self.turns.clear();
+        self.marked_turns = 0;
+        batches
     }
 
     fn batch_for_row(&mut self) -> usize {

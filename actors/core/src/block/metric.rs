@@ -29,6 +29,7 @@ pub struct MetricReader {
 pub struct Readings {
     pub times: Vec<Timestamp>,
     pub column: Column,
+    pub unit: String,
     seqs: Vec<Option<u64>>,
     quality: Vec<Quality>,
     counts: Vec<u32>,
@@ -55,6 +56,7 @@ impl Default for Readings {
         Readings {
             times: Vec::new(),
             column: Column { values: ColumnValues::F64(Vec::new()), present: None },
+            unit: String::new(),
             seqs: Vec::new(),
             quality: Vec::new(),
             counts: Vec::new(),
@@ -79,7 +81,8 @@ impl MetricReader {
         }
         let mut reader = Reader::new(&block[header::BYTES..]);
         let shape = header::shape_bytes(&mut reader)?;
-        let Some((column, value_type)) = read::position(shape, header.columns, metric)? else { return Ok(None) };
+        let Some((column, value_type, unit)) = read::position(shape, header.columns, metric)? else { return Ok(None) };
+        unit.clone_into(&mut self.readings.unit);
         let (rows, devices) = (header.summary.rows as usize, header.summary.devices as usize);
         let memory = &mut self.memory;
         self.readings.read_names(&mut reader, devices, are_named)?;

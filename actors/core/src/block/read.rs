@@ -27,7 +27,9 @@ pub(super) fn series(
     point: &mut dyn FnMut(Timestamp, Quality, Value<'_>),
 ) -> Result<bool, BlockError> {
     let (opened, mut reader, names, counts) = open(block)?;
-    let Some((column, value_type)) = position(opened.shape, opened.header.columns, metric)? else { return Ok(false) };
+    let Some((column, value_type, _)) = position(opened.shape, opened.header.columns, metric)? else {
+        return Ok(false);
+    };
     if !names.iter().any(|name| name == device) {
         return Ok(false);
     }
@@ -53,9 +55,15 @@ pub(super) fn series(
     Ok(true)
 }
 
+pub(super) fn unit<'a>(block: &'a [u8], metric: &str) -> Result<&'a str, BlockError> {
+    let header = Header::read(block)?;
+    let shape = header::shape_bytes(&mut Reader::new(&block[header::BYTES..]))?;
+    Ok(position(shape, header.columns, metric)?.map_or("", |(.., unit)| unit))
+}
+
 pub(super) fn statistics(block: &[u8], metric: &str) -> Result<Option<ColumnStats>, BlockError> {
     let (opened, mut reader, _, counts) = open(block)?;
-    let Some((column, _)) = position(opened.shape, opened.header.columns, metric)? else { return Ok(None) };
+    let Some((column, ..)) = position(opened.shape, opened.header.columns, metric)? else { return Ok(None) };
     let rows = opened.header.summary.rows as usize;
     let mut memory = Memory::default();
     decode::times(&mut reader, rows, &counts, &mut memory).ok_or(BlockError::Malformed("times"))?;
@@ -83,12 +91,16 @@ fn open(block: &[u8]) -> Result<(Opened<'_>, Reader<'_>, Names, Vec<u32>), Block
     Ok((Opened { header, shape }, reader, names, counts))
 }
 
-/// The position of `metric` among the columns, and its type.
-pub(super) fn position(shape: &[u8], columns: u16, metric: &str) -> Result<Option<(usize, ValueType)>, BlockError> {
+/// The position of `metric` among the columns, its type and its unit.
+pub(super) fn position<'a>(
+    shape: &'a [u8],
+    columns: u16,
+    metric: &str,
+) -> Result<Option<(usize, ValueType, &'a str)>, BlockError> {
     let (mut at, mut found) = (0, None);
-    let mut look = |value_type, name: &str, _: &str| {
+    let mut look = |value_type, name: &str, unit: &'a str| {
         if name == metric {
-            found = Some((at, value_type));
+            found = Some((at, value_type, unit));
         }
         at += 1;
     };

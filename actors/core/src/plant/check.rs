@@ -102,6 +102,17 @@ impl Plant {
                 "needs `pieces` and `state`",
             );
             check.that(machine.scrap.is_none() || is_counted, "scrap", "needs `pieces`");
+            for (name, metric) in &machine.metrics {
+                let gaps = Span::from_secs(1)..=Span::from_secs(400 * DAY);
+                let key = |key| format!("metrics.{name}.{key}");
+                check.that(
+                    metric.max_gap.is_none_or(|gap| gaps.contains(&gap)),
+                    &key("max_gap"),
+                    "must be from 1s to 400d",
+                );
+                let is_rate = |rate: f64| rate.is_finite() && rate > 0.0;
+                check.that(metric.max_rate.is_none_or(is_rate), &key("max_rate"), "must be above 0");
+            }
             check.that(machine.states.is_empty() || machine.state.is_some(), "states", "needs `state`");
         }
     }

@@ -1,7 +1,7 @@
 //! Adds computed metrics to accepted events, before they are stored.
 //!
 //! An event gets a metric when it has one of the inputs. Other inputs have their last values, unless those are bad or
-//! newer than the event. A value that the device itself has sent is never replaced.
+//! newer than the event, or have ended. An input that usually has the same time is waited for once. A value that the device itself has sent is never replaced.
 
 use std::{
     borrow::Cow,
@@ -17,6 +17,7 @@ use crate::{
     expr::{EventView, Expr, Held, Outcome},
     limits::{METRICS_PER_EVENT_MAX, VALUE_BYTES_MAX},
     schema::Pattern,
+    signal::Turn,
     value::Quality,
 };
 
@@ -88,6 +89,9 @@ impl Formula {
 pub struct Computer {
     /// By entry and device.
     held: BTreeMap<String, BTreeMap<String, Held>>,
+    /// The same for the devices whose inputs arrive in separate events.
+    #[serde(default)]
+    turns: BTreeMap<String, BTreeMap<String, Turn>>,
     /// The first error of each entry, until it is taken.
     #[serde(skip)]
     errors: BTreeMap<String, Option<String>>,
@@ -104,7 +108,7 @@ impl Computer {
     ) -> Option<Batch> {
         let mut extended = None;
         for formula in &plant.formulas {
-            let results = self.results(formula, extended.as_ref().unwrap_or(batch), is_accepted, type_of);
+            let results = self.results(plant, formula, extended.as_ref().unwrap_or(batch), is_accepted, type_of);
             if !results.is_empty()
                 && let Err(error) = formula.store(extended.get_or_insert_with(|| batch.clone()), &results)
             {
@@ -121,6 +125,7 @@ impl Computer {
 
     fn results<'a>(
         &mut self,
+        plant: &Plant,
         formula: &Formula,
         batch: &Batch,
         is_accepted: &dyn Fn(usize) -> bool,
@@ -133,12 +138,25 @@ impl Computer {
             return results;
         }
         let (binding, devices) = (expr.bind(&batch.shape), self.held.entry(formula.name.clone()).or_default());
+        let input_count = expr.metrics().count();
+        let turns = self.turns.entry(formula.name.clone()).or_default();
         for run in formula.runs(batch).filter(|run| run.rows().any(is_accepted)) {
             let device = batch.device(run);
             let (held, device_type) = (devices.entry(device.to_owned()).or_default(), type_of(device));
             for row in run.rows().filter(|row| is_accepted(*row) && inputs.iter().any(|input| input.is_present(*row))) {
                 let event = EventView { batch, row, device, device_type, time: batch.times[row] };
-                match expr.eval_with(&event, &binding, &|input| held.value_at(input, event.time)) {
+                let waits = if inputs.iter().filter(|input| input.is_present(row)).count() == input_count {
+                    turns.remove(device);
+                    false
+                } else {
+                    let has_time =
+                        |input: &str| event.value(input).is_some() || held.time_of(input) == Some(event.time);
+                    turns.entry(device.to_owned()).or_default().waits(event.time, expr.metrics().all(has_time))
+                };
+                let last =
+                    |input: &str| held.at(input, event.time, plant.meaning(device, input).gap_max).map(Outcome::value);
+                match expr.eval_with(&event, &binding, &last) {
+                    _ if waits => {}
                     Ok(Some(Outcome::F64(x))) if !x.is_finite() => {}
                     Ok(Some(Outcome::Text(text))) if text.len() > VALUE_BYTES_MAX => {}
                     Ok(Some(Outcome::I64(n))) => results.push((row, Outcome::F64(n as f64))),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::time::Span;
+use crate::{signal::Kind, time::Span};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -65,7 +65,7 @@ pub struct MachineSpec {
     /// Its line or area. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
-    /// How its metrics are shown, by name. Default: empty.
+    /// What its metrics mean and how they are shown, by name. Default: empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<String, MetricLook>,
     /// The metric with its state: text, a code or a boolean. Default: unset.
@@ -84,7 +84,8 @@ pub struct MachineSpec {
     /// The ideal time for one piece, such as `2.5s`. Default: unset, which means no performance and no OEE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cycle: Option<Span>,
-    /// How long a value holds without a new one. The time after that is without data. From 1s to 7d. Default: 5m.
+    /// How long its state and its counters hold without a new reading. The time after that is without data. From 1s to 7d.
+    /// Default: unset, which follows how often they are sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_gap: Option<Span>,
 }
@@ -102,6 +103,16 @@ pub struct MetricLook {
     #[schemars(range(max = 9))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decimals: Option<u8>,
+    /// `measurement`, `state`, `counter`, or `amount` for readings that add up. Default: text, booleans and the machine's
+    /// `state` are states, its `pieces` and `scrap` are counters, and the rest are measurements.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<Kind>,
+    /// How long a reading holds at most, from 1s to 400d. Default: unset, which follows how often it is sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_gap: Option<Span>,
+    /// How much a counter can rise in a second. A faster rise counts nothing, and is doubted. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_rate: Option<f64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

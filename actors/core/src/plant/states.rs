@@ -1,11 +1,13 @@
 //! From the readings of a state to the times for which each value held.
 
-use serde_json::Value;
-
 use super::{MachineSpec, StateKind};
-use crate::time::{Span, Timestamp};
+use crate::{
+    signal::{self, Doubt, Doubts, Kind, Meaning, RateLimit},
+    time::Timestamp,
+};
 
-pub const GAP_DEFAULT: Span = Span::from_secs(300);
+/// A machine can be so many times as fast as its `cycle` says.
+const PACE_MAX: f64 = 2.0;
 
 const WORDS: [(StateKind, &str); 4] = [
     (StateKind::Running, "running run producing production execute active working"),
@@ -22,23 +24,44 @@ pub struct Stay {
     pub value: String,
 }
 
-/// Adds the next reading, which holds for at most `gap`. A bad one is `None`, and ends the value before it.
-pub fn add(stays: &mut Vec<Stay>, time: Timestamp, value: Option<&Value>, gap: Span) {
-    let (value, end) = (value.map(word_of), time.saturating_add(gap));
-    if let Some(last) = stays.last_mut().filter(|last| last.end >= time) {
-        if Some(&last.value) == value.as_ref() {
-            return last.end = end;
-        }
-        last.end = time;
-    }
-    stays.extend(value.map(|value| Stay { start: time, end, value }));
+/// The course of a state within a range of time.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Course {
+    start: Timestamp,
+    end: Timestamp,
+    pub stays: Vec<Stay>,
+    /// The parts of the stays in which no reading confirms the value.
+    pub assumed: Vec<(Timestamp, Timestamp)>,
+    pub doubts: Doubts,
 }
 
-/// 1 and 1.0 are the same state.
-pub fn word_of(value: &Value) -> String {
-    match value.as_f64() {
-        Some(number) if value.is_f64() => (number + 0.0).to_string(),
-        _ => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+impl Course {
+    pub fn new(start: Timestamp, end: Timestamp) -> Course {
+        Course { start, end, stays: Vec::new(), assumed: Vec::new(), doubts: Doubts::default() }
+    }
+
+    /// Adds the next stay, as far as it lies in the range.
+    pub fn add(&mut self, stay: &signal::Stay) {
+        let start = stay.start.max(self.start);
+        let end = stay.end.min(self.end);
+        if start >= end {
+            return;
+        }
+        if let Some(reason) = stay.doubt {
+            self.doubts.add(Doubt::new(reason, start, end, None));
+        }
+        let Some(value) = stay.state().map(signal::Datum::word) else { return };
+        if stay.known_until < end {
+            self.assumed.push((stay.known_until.max(start), end));
+        }
+        match self.stays.last_mut() {
+            Some(last) if last.end == start && last.value == value => last.end = end,
+            _ => self.stays.push(Stay { start, end, value: value.into_owned() }),
+        }
+    }
+
+    pub fn assumed_s(&self) -> f64 {
+        self.assumed.iter().fold(0.0, |sum, (start, end)| sum + end.since(*start).as_secs_f64())
     }
 }
 
@@ -48,8 +71,27 @@ pub fn kind_of_word(value: &str) -> Option<StateKind> {
 }
 
 impl MachineSpec {
-    pub fn gap(&self) -> Span {
-        self.max_gap.unwrap_or(GAP_DEFAULT)
+    /// The metrics from which its figures are computed.
+    pub fn inputs(&self) -> impl Iterator<Item = &str> {
+        [&self.state, &self.pieces, &self.scrap].into_iter().filter_map(Option::as_deref)
+    }
+
+    pub fn meaning_of(&self, metric: &str) -> Meaning {
+        let is = |name: &Option<String>| name.as_deref() == Some(metric);
+        let mut meaning = Meaning::default();
+        if is(&self.pieces) || is(&self.scrap) {
+            let rate_max =
+                self.cycle.map_or(RateLimit::Unknown, |cycle| RateLimit::Expected(PACE_MAX / cycle.as_secs_f64()));
+            meaning = Meaning { kind: Some(Kind::Counter), gap_max: self.max_gap, rate_max };
+        } else if is(&self.state) {
+            meaning = Meaning { kind: Some(Kind::State), gap_max: self.max_gap, ..meaning };
+        }
+        let Some(declared) = self.metrics.get(metric) else { return meaning };
+        Meaning {
+            kind: declared.kind.or(meaning.kind),
+            gap_max: declared.max_gap.or(meaning.gap_max),
+            rate_max: declared.max_rate.map_or(meaning.rate_max, RateLimit::Declared),
+        }
     }
 
     /// The label and the kind of a value of its state.

@@ -1,5 +1,10 @@
 //! What is known of some numbers of a series.
 
+use crate::{
+    signal::{Remains, Sample},
+    time::Timestamp,
+};
+
 /// The aggregates of at least one number; times in ns. NaN and bad readings do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Aggregate {
@@ -28,6 +33,22 @@ impl Aggregate {
     #[inline]
     pub fn of(time: i64, value: f64) -> Aggregate {
         Aggregate { count: 1, sum: value, lost: 0.0, min: value, max: value, first: (time, value), last: (time, value) }
+    }
+
+    /// Its first and its last number, in place of all.
+    pub fn samples(&self) -> Vec<Sample> {
+        let since = Timestamp(self.first.0);
+        let between = if self.count <= 2 {
+            Remains::Reading
+        } else {
+            let has_only_risen = self.min == self.first.1 && self.max == self.last.1;
+            Remains::Mean { since, mean: (self.sum + self.lost) / self.count as f64, has_only_risen }
+        };
+        let mut samples = vec![Sample::of_number(since, self.first.1).with(Remains::Reading)];
+        if self.count > 1 {
+            samples.push(Sample::of_number(Timestamp(self.last.0), self.last.1).with(between));
+        }
+        samples
     }
 
     /// Adds numbers that arrived later.

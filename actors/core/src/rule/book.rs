@@ -143,7 +143,8 @@ impl RuleBook {
             for ((run, device), since) in batch.runs().iter().zip(devices).zip(&self.since) {
                 if rule.concerns(&self.plant, batch.device(run), device.device_type) {
                     let (run, device, (since, high)) = (*run, *device, *since);
-                    let events = Events { batch, run, device, rows, types: &self.types, since, high };
+                    let events =
+                        Events { batch, run, device, rows, types: &self.types, plant: &self.plant, since, high };
                     match plan {
                         Some(plan) => rule.judge(plan, &events, out),
                         None => rule.run_on(&events, out),

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{learned::LearnedSpec, time::Span, value::Quality};
+use crate::{expr::Expr, learned::LearnedSpec, time::Span, value::Quality};
 
 /// A condition that raises an alert for each device (or window key) for which it holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -121,6 +121,23 @@ pub enum Condition {
         /// The CEL expression.
         expr: String,
     },
+}
+
+impl Condition {
+    /// The metrics that it reads.
+    pub fn metrics(&self) -> Vec<String> {
+        match self {
+            Condition::Threshold { metric, .. }
+            | Condition::Rate { metric, .. }
+            | Condition::Window { metric, .. }
+            | Condition::Zscore { metric, .. } => vec![metric.clone()],
+            Condition::Learned(learned) => learned.given.iter().chain([&learned.metric]).cloned().collect(),
+            Condition::Expression { expr } => {
+                Expr::compile(expr).iter().flat_map(Expr::metrics).map(str::to_owned).collect()
+            }
+            Condition::Silence { .. } => Vec::new(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

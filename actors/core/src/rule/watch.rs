@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     batch::{Batch, Column, ColumnValues, DeviceRef, Run, Shape},
-    expr::{Binding, EventView, Expr, Held, Truth, type_name},
+    expr::{Binding, EventView, Expr, Held, Outcome, Truth, type_name},
     identity,
     learned::{GIVEN_MAX, LearnedSpec, Models, REASON, Reading, Verdict},
     limits::FACT_BYTES_MAX,
@@ -74,6 +74,7 @@ pub(super) struct Events<'a> {
     pub device: DeviceRef,
     pub rows: Option<&'a [bool]>,
     pub types: &'a [String],
+    pub plant: &'a crate::plant::Plant,
     /// Earlier rows are a backlog and are not evaluated.
     pub since: Timestamp,
     /// The time of the newest row.
@@ -251,7 +252,11 @@ impl Rule {
                 continue;
             }
             let held = self.held.get(index as usize);
-            let holds = match expr.truth_with(&event, binding, &|metric| held?.value(metric)) {
+            let last = |metric: &str| {
+                let gap_max = events.plant.meaning(event.device, metric).gap_max;
+                held?.last(metric, event.time, gap_max).map(Outcome::value)
+            };
+            let holds = match expr.truth_with(&event, binding, &last) {
                 Ok(truth) => {
                     self.counters.missing += u64::from(truth == Truth::Missing);
                     truth == Truth::True
@@ -381,7 +386,7 @@ fn nothing_raises(levels: &Levels, column: &Column, run: &Run) -> bool {
 
 fn first_number<'a>(expr: &'a Expr, event: &EventView<'_>, held: Option<&Held>) -> Option<(&'a str, f64)> {
     expr.metrics().find_map(|metric| {
-        let value = event.value(metric).or_else(|| held?.value(metric))?;
+        let value = event.value(metric).or_else(|| held?.last(metric, event.time, None).map(Outcome::value))?;
         matches!(value, Value::F64(_) | Value::I64(_)).then_some(())?;
         Some((metric, value.as_f64().filter(|value| !value.is_nan())?))
     })

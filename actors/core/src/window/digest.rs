@@ -42,6 +42,7 @@ pub fn digest_of_pane(metrics: &[PaneMetric], open: bool) -> u64 {
         [sum, min, max, mean, stddev, first, last].into_iter().for_each(|value| digest.value(value));
         // These were added later. They are only hashed when present, so that digests in earlier checkpoints stay valid.
         [metric.increase, metric.rate].into_iter().flatten().for_each(|value| digest.value(Some(value)));
+        metric.doubts.iter().for_each(|reason| digest.word(*reason as u64));
         for (q, value) in &metric.quantiles {
             digest.value(Some(*q));
             digest.value(Some(*value));

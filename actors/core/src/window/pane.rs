@@ -78,6 +78,9 @@ pub struct PaneMetric {
     /// The increase per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<f64>,
+    /// Why the increase may be wrong.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub doubts: Vec<crate::signal::Reason>,
     /// `(q, value)`, within 1 % of the value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quantiles: Vec<(f64, f64)>,

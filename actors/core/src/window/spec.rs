@@ -141,7 +141,7 @@ pub enum Aggregate {
     First,
     /// Value of the latest event by event time.
     Last,
-    /// How much a counter rose, also when it restarted at 0.
+    /// How much a counter rose, also across restarts, wraps and glitches.
     Increase,
     /// How much a counter rose per second.
     Rate,

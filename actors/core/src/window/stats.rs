@@ -177,6 +177,8 @@ impl Stats {
             return metric;
         }
         let sum = self.sum.value();
+        let increase = self.extra.as_ref().and_then(|extra| extra.counter.increase());
+        metric.doubts = increase.iter().flat_map(|increase| increase.doubts.reasons()).collect();
         for aggregate in &spec.aggregates {
             match aggregate {
                 Aggregate::Count => {}
@@ -187,8 +189,8 @@ impl Stats {
                 Aggregate::Stddev => metric.stddev = self.stddev(),
                 Aggregate::First => metric.first = self.extra.as_ref().map(|extra| value_of_order(extra.first.1)),
                 Aggregate::Last => metric.last = self.extra.as_ref().map(|extra| value_of_order(extra.last.1)),
-                Aggregate::Increase => metric.increase = self.extra.as_ref().and_then(|extra| extra.counter.increase()),
-                Aggregate::Rate => metric.rate = self.extra.as_ref().and_then(|extra| extra.counter.rate()),
+                Aggregate::Increase => metric.increase = increase.as_ref().map(|increase| increase.amount),
+                Aggregate::Rate => metric.rate = increase.as_ref().and_then(|increase| increase.rate),
             }
         }
         if let Some(extra) = &self.extra {

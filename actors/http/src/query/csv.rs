@@ -23,7 +23,7 @@ use millpond_core::{time::Timestamp, value::Quality};
 use millpond_query::{
     ApiError,
     budget::Meter,
-    historian::{STATES_MAX, unmark},
+    historian::{Certainty, STATES_MAX, unmark},
     read::Cursor,
     warnings::Warnings,
 };
@@ -42,6 +42,9 @@ pub enum Format {
 
 pub const DECIMAL: crate::Param =
     crate::param("decimal", "In CSV: point (default), or comma with semicolons between the columns.");
+
+pub const CERTAINTY: crate::Param =
+    crate::param("certainty", "In CSV: true adds the columns `known` and `doubts`, which JSON always has.");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -309,6 +312,24 @@ pub(super) fn by_state(all: Vec<Cursor>, meter: &Meter) -> Result<Vec<Cursor>, A
             column.warnings.clone_from(&series.warnings);
             columns.push(column);
         }
+    }
+    Ok(columns)
+}
+
+/// The columns `known` and `doubts` of each series that has them. Those are in memory.
+pub(super) fn certainties(all: &[Cursor], meter: &Meter) -> Result<Vec<Cursor>, ApiError> {
+    let mut columns = Vec::new();
+    for series in all.iter().filter(|series| series.has_known) {
+        meter.add(2 * (COLUMN_BYTES + series.points.len() * size_of::<(f64, Value)>()))?;
+        let column = |title: &str, cell: fn(Option<&Certainty>) -> Value| {
+            let name = if all.len() == 1 { title.to_owned() } else { format!("{} {title}", series.name) };
+            let mut column =
+                Cursor::of(name, series.points.iter().map(|(ms, _)| (*ms, cell(series.certainty(*ms)))).collect());
+            column.newest_first = series.newest_first;
+            column
+        };
+        columns.push(column("known", |certainty| certainty.map_or(1.0, Certainty::shown).into()));
+        columns.push(column("doubts", |certainty| certainty.map(|certainty| certainty.doubts.names()).into()));
     }
     Ok(columns)
 }

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hyper::header;
-use millpond_core::value::Quality;
+use millpond_core::{signal::Doubt, value::Quality};
 use millpond_query::{
     ApiError,
     budget::{Gauge, Meter},
-    historian::unmark,
+    historian::{Certainty, unmark},
     read::Cursor,
     warnings::Warnings,
 };
@@ -31,6 +31,14 @@ pub enum Form {
     Metrics,
 }
 
+#[derive(serde::Serialize)]
+struct DoubtOfPoint {
+    /// Its index.
+    point: u32,
+    #[serde(flatten)]
+    doubt: Doubt,
+}
+
 /// What is left to write. What the response lacks is written last, when all pages have been read.
 struct Document {
     text: Vec<u8>,
@@ -40,6 +48,9 @@ struct Document {
     written: Option<u32>,
     /// The indexes of those that are not good. Points stay pairs, because clients unpack them.
     marks: BTreeMap<Quality, Vec<u32>>,
+    /// For each of these points, the share of its step that is known.
+    known: Vec<f64>,
+    doubts: Vec<DoubtOfPoint>,
     gauge: Gauge,
     truncated: bool,
     bookmark: Bookmark,
@@ -68,6 +79,8 @@ pub async fn respond(
         form,
         written: None,
         marks,
+        known: Vec::new(),
+        doubts: Vec::new(),
         gauge,
         truncated: false,
         bookmark,
@@ -117,6 +130,13 @@ impl Document {
                 self.marks.entry(unmark(&mut value)).or_default().push(*written);
                 self.gauge.reach(self.marks.values().map(Vec::len).sum::<usize>() * MARK_BYTES)?;
             }
+            let certainty = series.certainty(ms);
+            if series.has_known {
+                self.known.push(certainty.map_or(1.0, Certainty::shown));
+            }
+            for doubt in certainty.iter().flat_map(|certainty| certainty.doubts.iter()) {
+                self.doubts.push(DoubtOfPoint { point: *written, doubt: *doubt });
+            }
             if *written > 0 {
                 text.push(b',');
             }
@@ -152,6 +172,8 @@ impl Document {
         let text = &mut self.text;
         text.push(b']');
         put_field(text, "quality", Some(std::mem::take(&mut self.marks)).filter(|marks| !marks.is_empty()));
+        put_field(text, "known", series.has_known.then(|| std::mem::take(&mut self.known)));
+        put_field(text, "doubts", Some(std::mem::take(&mut self.doubts)).filter(|doubts| !doubts.is_empty()));
         put_field(text, "step", series.step);
         put_field(text, "summarized", Some(series.summarized).filter(|ranges| !ranges.is_empty()));
         if self.form != Form::One {

@@ -41,6 +41,8 @@ pub struct Parameters {
     pub place: Option<String>,
     #[serde(default)]
     pub decimal: super::csv::Decimal,
+    #[serde(default)]
+    pub certainty: bool,
     pub file: Option<String>,
     /// Which devices form a series together.
     pub by: Option<By>,

@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use millpond_api::{Services, other_sites::Question};
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    signal::Meaning,
+    time::{Span, Timestamp},
+};
 use millpond_env::Env;
 use millpond_query::{
     ApiError, Query, QueryAnswer,
     read::{Pages, Source},
     series::{Series, SeriesQuery, TypePatterns},
-    warnings::{Listed, Warnings},
+    warnings::Listed,
 };
 use serde_json::Value;
 
@@ -34,6 +37,8 @@ impl NodeSource {
 impl Pages for NodeSource {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let Some(site) = &self.site else { return self.node.queries.query(query).await };
+        // Its response is JSON, which has only points.
+        let query = Query { purpose: None, ..query };
         let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
         let mut found = self.node.site.query_other_site(site, Question::Query { query }).await?;
         meter.add(millpond_query::budget::bytes_of(&found))?;
@@ -45,8 +50,7 @@ impl Pages for NodeSource {
             points,
             truncated: found["truncated"] == true,
             next: found["next_ns"].as_i64().map(Timestamp),
-            summarized: Vec::new(),
-            warnings: Warnings::default(),
+            ..QueryAnswer::default()
         })
     }
 }
@@ -63,6 +67,10 @@ impl Source for NodeSource {
 
     fn device_types(&self) -> Vec<TypePatterns> {
         self.node.queries.device_types()
+    }
+
+    fn meaning(&self, device: &str, metric: &str) -> Meaning {
+        if self.site.is_some() { Meaning::default() } else { self.node.plant.model().meaning(device, metric) }
     }
 
     async fn sleep(&self, pause: Span) {

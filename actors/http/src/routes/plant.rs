@@ -23,7 +23,7 @@ use crate::{
     Access::{Admin, Operator, Viewer},
     Answer, At, Call, END, JsonBody, Param, Problem, Route, START, endpoint, endpoint_with_body, param,
     places::PLACE,
-    query::csv::{DECIMAL, Decimal},
+    query::csv::{CERTAINTY, DECIMAL, Decimal, warning_headers},
 };
 
 const DEVICES_MAX: usize = 200;
@@ -58,6 +58,8 @@ struct OfReport {
     by: Every,
     #[serde(default)]
     decimal: Decimal,
+    #[serde(default)]
+    certainty: bool,
 }
 
 const LAST: Param =
@@ -129,14 +131,16 @@ async fn report(call: Call) -> Result<Report, Problem> {
 }
 
 async fn report_table(call: Call) -> Result<impl IntoResponse, Problem> {
-    let (report, has_comma) = (report(call.clone()).await?, call.params::<OfReport>()?.decimal == Decimal::Comma);
+    let report = report(call.clone()).await?;
+    let OfReport { decimal, certainty, .. } = call.params()?;
+    let layout = table::ReportLayout { has_comma: decimal == Decimal::Comma, has_certainty: certainty };
     let file =
         format!("attachment; filename=\"report{}.csv\"", if report.warnings.is_empty() { "" } else { "-incomplete" });
     let headers = [
         (header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present".to_owned()),
         (header::CONTENT_DISPOSITION, file),
     ];
-    Ok((headers, table::report_as_csv(&call.node().plant.model(), &report, has_comma)))
+    Ok((headers, warning_headers(&report.warnings), table::report_as_csv(&call.node().plant.model(), &report, layout)))
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -149,7 +153,7 @@ pub(super) fn routes() -> Vec<Route> {
             .params(const { &[PLACE, START, END, LAST, BY] })
             .of_places(),
         Route::new("get", "/v1/plant/report.csv", Viewer, get(report_table), "Returns these figures for a spreadsheet.", Answer::Media("text/csv"))
-            .params(const { &[PLACE, START, END, LAST, BY, DECIMAL] })
+            .params(const { &[PLACE, START, END, LAST, BY, DECIMAL, CERTAINTY] })
             .of_places(),
         endpoint("post", "/v1/plant/reports/{report}/test", Operator, "Mails a report about its present or last period.", |call| async move {
             Ok(Tests { tests: call.node().plant.test_report(call.path("report")).await? })

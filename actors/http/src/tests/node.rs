@@ -203,41 +203,17 @@ impl Pages for MemoryBackend {
                     .take_while(|at| *at < query.end.0);
                 let value = if query.aggregate == Some(QueryAggregate::Count) { 2.0 } else { 3.0 };
                 let points = times.take(1000).map(|at| (at as f64 / 1e6, json!(value))).collect();
-                Ok(QueryAnswer {
-                    device_id,
-                    metric,
-                    points,
-                    truncated,
-                    next: None,
-                    summarized: Vec::new(),
-                    warnings: Warnings::default(),
-                })
+                Ok(QueryAnswer { device_id, metric, points, truncated, next: None, ..QueryAnswer::default() })
             }
             "long" => {
                 let points =
                     (0..1000).map(|at| (f64::from(at), if at == 400 { json!(9.0) } else { json!(1.0) })).collect();
-                Ok(QueryAnswer {
-                    device_id,
-                    metric,
-                    points,
-                    truncated,
-                    next: None,
-                    summarized: Vec::new(),
-                    warnings: Warnings::default(),
-                })
+                Ok(QueryAnswer { device_id, metric, points, truncated, next: None, ..QueryAnswer::default() })
             }
             "broken" => Err(ApiError::Failed("the store is gone".into())),
             _ => {
                 let points = vec![(1_000.0, json!(20.5)), (1_000.5, json!("x"))];
-                Ok(QueryAnswer {
-                    device_id,
-                    metric,
-                    points,
-                    truncated,
-                    next: None,
-                    summarized: Vec::new(),
-                    warnings: Warnings::default(),
-                })
+                Ok(QueryAnswer { device_id, metric, points, truncated, next: None, ..QueryAnswer::default() })
             }
         }
     }

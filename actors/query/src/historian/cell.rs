@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use millpond_core::time::Timestamp;
+use millpond_core::{signal::Datum, time::Timestamp};
 use serde_json::json;
 
-use super::{Point, Statistic, Total, number_of};
-use crate::{ApiError, Json, QueryAggregate, budget::bytes_of};
+use super::{Point, Statistic, Total};
+use crate::{ApiError, Json, QueryAggregate, budget::bytes_of, json_of_datum};
 
 /// Maximum number of different states in a step.
 pub const STATES_MAX: usize = 1000;
@@ -56,22 +56,18 @@ impl Cell {
         }
     }
 
-    /// Adds a usable value, which has followed the one `before` and holds for `held_ns` within the step.
-    pub fn add(&mut self, time: Timestamp, value: &Json, before: Option<&Json>, held_ns: u64) -> Result<(), ApiError> {
-        let (number, held_ns) = (number_of(value).unwrap_or_default(), u128::from(held_ns));
+    /// Adds a value that holds for `held_ns` within the step. That of an increase is an amount, and that of changes says
+    /// whether there was one.
+    pub fn add(&mut self, time: Timestamp, value: &Datum, held_ns: u64) -> Result<(), ApiError> {
+        let number = value.number().unwrap_or_default();
+        let held_ns = u128::from(held_ns);
         match self {
             Cell::Texts(count) => *count += 1,
             Cell::First(Some((first, _))) if *first <= time => {}
             Cell::Last(Some((last, _))) if *last > time => {}
-            Cell::First(point) | Cell::Last(point) => *point = Some((time, value.clone())),
-            Cell::Changes(count) => *count += u64::from(before.is_some_and(|before| !is_same(before, value))),
-            Cell::Increase(sum) => {
-                if let Some(before) = before.and_then(number_of) {
-                    sum.add(number);
-                    // A counter that falls has restarted at 0.
-                    sum.add(if number < before { 0.0 } else { -before });
-                }
-            }
+            Cell::First(point) | Cell::Last(point) => *point = Some((time, json_of_datum(value))),
+            Cell::Changes(count) => *count += number as u64,
+            Cell::Increase(sum) => sum.add(number),
             Cell::Stddev { count, mean, squares } => {
                 let distance = number - *mean;
                 *count += 1.0;
@@ -85,10 +81,13 @@ impl Cell {
                 (*ns, *min, *max) = (*ns + held_ns, min.min(number), max.max(number));
             }
             Cell::States { ns, bytes } => {
-                *ns.entry(state_of(value)).or_insert_with_key(|state| {
+                let state = value.word();
+                if let Some(known) = ns.get_mut(&*state) {
+                    *known += held_ns;
+                } else {
                     *bytes += STATE_BYTES + state.len();
-                    0
-                }) += held_ns;
+                    ns.insert(state.into_owned(), held_ns);
+                }
                 if ns.len() > STATES_MAX {
                     return Err(ApiError::Invalid(format!(
                         "a step has more than {STATES_MAX} different values: `time_in_state` needs a metric with few"
@@ -99,16 +98,14 @@ impl Cell {
         Ok(())
     }
 
-    /// The memory of the cell in a tree that is half full.
-    pub fn bytes(&self) -> usize {
-        let allocated = match self {
+    pub fn allocated_bytes(&self) -> usize {
+        match self {
             Cell::First(Some((_, value))) | Cell::Last(Some((_, value))) => bytes_of(value),
             Cell::Quantile(_, values) => values.capacity() * size_of::<f64>(),
             Cell::States { bytes, .. } => *bytes,
             Cell::Increase(sum) | Cell::Integral(sum) | Cell::TimeMean { integral: sum, .. } => sum.allocated_bytes(),
             _ => 0,
-        };
-        2 * size_of::<(Timestamp, Cell)>() + allocated
+        }
     }
 
     /// The result, after at least one value.
@@ -137,16 +134,4 @@ impl Cell {
 
 fn seconds(ns: u128) -> f64 {
     ns as f64 / 1e9
-}
-
-/// 1 and 1.0 are the same value.
-fn is_same(a: &Json, b: &Json) -> bool {
-    a == b || a.is_f64() != b.is_f64() && a.as_f64() == b.as_f64()
-}
-
-fn state_of(value: &Json) -> String {
-    match value.as_f64() {
-        Some(number) if value.is_f64() => (number + 0.0).to_string(),
-        _ => value.as_str().map_or_else(|| value.to_string(), str::to_owned),
-    }
 }

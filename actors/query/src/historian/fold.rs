@@ -1,19 +1,22 @@
-//! Computes the steps of a series from its readings: device by device, and those of each in order of time.
+//! Computes the steps of a series from its samples: device by device, and those of each in order of time.
 //!
-//! A reading holds until the next one, for the longest gap at most. The last one holds until now. A bad reading ends the
-//! one before it, and has no value itself. Changes and increases skip bad readings, and count in the step of the later
-//! of their two readings. So the steps of a range add up to the whole, however it is divided.
+//! [`signal`](millpond_core::signal) says how long a value holds and what a counter has counted. A change counts in the
+//! step of the later of its two readings. So the steps of a range add up to the whole, however it is divided.
 
 use std::collections::BTreeMap;
 
-use millpond_core::time::Timestamp;
-use serde_json::json;
+use millpond_core::{
+    signal::{Counter, Datum, Doubt, Doubts, Kind, Meaning, Reason, Remains, Sample, Stay, Stays, Step},
+    time::{Span, Timestamp},
+};
 
-use super::{Interpolation, POINT_BYTES, Point, Statistic, Steps, cell::Cell, number_of, on_line};
+use super::{Certainty, Interpolation, POINT_BYTES, Point, Statistic, Steps, cell::Cell, on_line};
 use crate::{
-    ApiError, Json,
+    ApiError,
     budget::{Gauge, Meter, bytes_of},
 };
+
+const TICK: Span = Span(1);
 
 /// All functions fail when the query exceeds its memory, or a step has too many states.
 pub struct Fold<'a> {
@@ -23,15 +26,51 @@ pub struct Fold<'a> {
     end: Timestamp,
     /// Including the present one.
     devices_left: usize,
-    /// The last usable reading of the present device.
-    held: Option<Point>,
+    devices_with_samples: u32,
+    /// The time of the present device's last sample, and the end of its last step as a counter.
+    last_time: Option<Timestamp>,
+    counted_until: Timestamp,
     /// Start and end of the step that was used last.
     present: (Timestamp, Timestamp),
-    open: BTreeMap<Timestamp, Cell>,
+    open: BTreeMap<Timestamp, Open>,
     /// The steps that the last device has passed.
-    closed: Vec<Point>,
+    folded: Folded,
+    /// About times that have no value, and so may lie in no step.
+    lacking: Doubts,
     bytes: usize,
     gauge: Gauge,
+}
+
+#[derive(Debug, Default)]
+pub struct Folded {
+    pub points: Vec<Point>,
+    /// By the start of a step. Steps that are known whole and have no doubts are omitted.
+    pub certainties: BTreeMap<Timestamp, Certainty>,
+    /// Of all steps, and of times without a value.
+    pub doubts: Doubts,
+    /// There are more steps.
+    pub truncated: bool,
+}
+
+/// Takes the samples of one device.
+pub struct Device(Reader);
+
+enum Reader {
+    Stays(Stays),
+    Counter {
+        counter: Box<Counter>,
+        decided: Vec<Step>,
+    },
+    /// With the last one that has counted.
+    Readings(Option<Sample>),
+}
+
+struct Open {
+    cell: Cell,
+    end: Timestamp,
+    known_ns: u128,
+    unit: u32,
+    doubts: Doubts,
 }
 
 impl<'a> Fold<'a> {
@@ -42,80 +81,229 @@ impl<'a> Fold<'a> {
             count_max,
             end: steps.end,
             devices_left: devices,
-            held: None,
+            devices_with_samples: 0,
+            last_time: None,
+            counted_until: Timestamp::MIN,
             present: (steps.start, steps.start),
             open: BTreeMap::new(),
-            closed: Vec::new(),
+            folded: Folded::default(),
+            lacking: Doubts::default(),
             bytes: 0,
             gauge: meter.gauge(),
         }
     }
 
-    /// Adds the next reading, which may lie outside the range. Returns whether later ones of the device matter.
-    pub fn add(&mut self, time: Timestamp, value: Json) -> Result<bool, ApiError> {
-        let statistic = self.steps.statistic;
-        let value = statistic.usable(value);
-        if statistic.is_over_time() {
-            self.hold(time, value.as_ref().and_then(number_of))?;
-            self.held = value.map(|value| (time, value));
-        } else if let Some(value) = value.filter(|value| value.is_string() || !matches!(statistic, Statistic::Plain(_)))
-        {
-            let before = self.held.take().filter(|(then, _)| self.steps.bridges(*then, time));
-            if (self.steps.start..self.end).contains(&time) {
-                self.put(time, &value, before.as_ref().map(|(_, value)| value), 0)?;
+    pub fn begin_device(&self, meaning: Meaning) -> Device {
+        let meaning = Meaning { gap_max: self.steps.gap_max.or(meaning.gap_max), ..meaning };
+        Device(match self.steps.statistic {
+            Statistic::Increase => Reader::Counter { counter: Box::new(Counter::new(meaning)), decided: Vec::new() },
+            Statistic::TimeInState => {
+                Reader::Stays(Stays::new(Meaning { kind: meaning.kind.or(Some(Kind::State)), ..meaning }))
             }
-            self.held = Some((time, value));
+            statistic if statistic.is_over_time() => Reader::Stays(Stays::new(meaning)),
+            _ => Reader::Readings(None),
+        })
+    }
+
+    /// Adds the next sample, which may lie outside the range. Returns whether later ones of the device matter.
+    pub fn add(&mut self, Device(reader): &mut Device, mut sample: Sample) -> Result<bool, ApiError> {
+        let time = sample.time;
+        let last_time = self.last_time.replace(time);
+        self.devices_with_samples += u32::from(last_time.is_none());
+        match reader {
+            Reader::Counter { counter, decided } => {
+                let is_joined = sample.remains.as_ref().is_some_and(|remains| remains.since().is_some());
+                if !is_joined && last_time.is_some_and(|last| !self.steps.bridges(last, time)) {
+                    self.end_counter(counter, decided)?;
+                }
+                // A bad reading closes no gap.
+                if sample.count().is_none() {
+                    self.last_time = last_time.or(self.last_time);
+                }
+                counter.add(&sample, decided);
+                self.count_all(decided)?;
+                return Ok(self.counted_until < self.end);
+            }
+            Reader::Stays(stays) => {
+                sample.value.take_if(|value| !self.steps.statistic.counts(value));
+                let is_reading = sample.remains.as_ref().is_none_or(|remains| **remains == Remains::Reading);
+                let next = sample.value.as_ref().and_then(Datum::number).filter(|_| is_reading);
+                if let Some(stay) = stays.add(sample) {
+                    self.hold(&stay, next.map(|value| (time, value)))?;
+                }
+            }
+            Reader::Readings(before) => self.add_reading(before, sample)?,
         }
         Ok(time < self.end)
     }
 
-    /// The present device has no more readings.
-    pub fn end_device(&mut self) -> Result<(), ApiError> {
-        if self.steps.statistic.is_over_time() {
-            self.hold(self.steps.now, None)?;
+    /// The device has no more samples.
+    pub fn end_device(&mut self, Device(reader): Device) -> Result<(), ApiError> {
+        match reader {
+            Reader::Counter { mut counter, mut decided } => self.end_counter(&mut counter, &mut decided)?,
+            Reader::Stays(mut stays) => stays.finish(self.steps.now).map_or(Ok(()), |stay| self.hold(&stay, None))?,
+            Reader::Readings(_) => {}
         }
-        (self.held, self.devices_left) = (None, self.devices_left - 1);
+        self.last_time = None;
+        self.counted_until = Timestamp::MIN;
+        self.devices_left -= 1;
         Ok(())
     }
 
-    /// The steps, and whether there are more.
-    pub fn finish(mut self) -> Result<(Vec<Point>, bool), ApiError> {
+    pub fn finish(mut self) -> Result<Folded, ApiError> {
         self.close_before(Timestamp::MAX)?;
-        Ok((self.closed, self.end < self.steps.end))
+        self.folded.doubts.add_all(&self.lacking);
+        Ok(Folded { truncated: self.end < self.steps.end, ..self.folded })
     }
 
-    /// Spreads the held reading over the steps up to a time, at which the value is `next`.
-    fn hold(&mut self, until: Timestamp, next: Option<f64>) -> Result<(), ApiError> {
-        let Some((since, value)) = self.held.take() else { return Ok(()) };
-        let is_linear = self.steps.interpolation == Interpolation::Linear && self.steps.bridges(since, until);
-        let line = value.as_f64().zip(next).filter(|_| is_linear);
-        let at = |time| line.map(|(first, last)| on_line((since, first), (until, last), time));
-        let until = self.steps.gap_max.map_or(until, |gap| until.min(since.saturating_add(gap)));
-        let mut from = since.max(self.steps.start);
-        while from < until.min(self.end) {
+    fn add_reading(&mut self, before: &mut Option<Sample>, sample: Sample) -> Result<(), ApiError> {
+        let statistic = self.steps.statistic;
+        let time = sample.time;
+        let is_exact = statistic == Statistic::Changes;
+        match sample.remains.as_deref() {
+            None => {}
+            Some(Remains::Reading | Remains::Repeats { .. }) if is_exact => {}
+            Some(Remains::Summary { length }) => self.lack(Reason::Deleted, time, time.saturating_add(*length)),
+            Some(remains) => {
+                self.lack(Reason::Deleted, remains.since().unwrap_or(time), time);
+                // The few readings that remain are not typical of the others.
+                if !is_exact {
+                    return Ok(());
+                }
+            }
+        }
+        let counts = |value: &&Datum| match statistic {
+            Statistic::Plain(_) => matches!(value, Datum::Text(_)),
+            _ => statistic.counts(value),
+        };
+        let Some(value) = sample.value.as_ref().filter(counts) else { return Ok(()) };
+        if (self.steps.start..self.end).contains(&time) {
+            if is_exact {
+                let is_joined = sample.remains.as_ref().is_some_and(|remains| remains.since().is_some());
+                let earlier = before.as_ref().filter(|earlier| is_joined || self.steps.bridges(earlier.time, time));
+                let has_changed = earlier.is_some_and(|earlier| !earlier.has_value_of(&sample));
+                self.put(time, |open| open.cell.add(time, &Datum::Bool(has_changed), 0))?;
+            } else {
+                self.put(time, |open| {
+                    open.add_unit(sample.unit, time);
+                    open.cell.add(time, value, 0)
+                })?;
+            }
+        }
+        *before = Some(sample);
+        Ok(())
+    }
+
+    /// Spreads a stay over its steps. `next` is the reading that has ended it.
+    fn hold(&mut self, stay: &Stay, next: Option<(Timestamp, f64)>) -> Result<(), ApiError> {
+        let statistic = self.steps.statistic;
+        let value = if statistic == Statistic::TimeInState { stay.state() } else { stay.value.as_ref() };
+        let Some(value) = value else {
+            self.lack(stay.doubt.unwrap_or(Reason::Deleted), stay.start, stay.end);
+            return Ok(());
+        };
+        let is_linear = self.steps.interpolation == Interpolation::Linear && !matches!(value, Datum::Bool(_));
+        let line = value.number().zip(next.filter(|(time, _)| is_linear && *time == stay.end));
+        let at = |time| line.map(|(first, next)| on_line((stay.start, first), next, time));
+        let mut from = stay.start.max(self.steps.start);
+        while from < stay.end.min(self.end) {
             let (begin, end) = self.enter(from)?;
-            let to = end.min(until).min(self.end);
-            if self.steps.statistic != Statistic::AtStart {
-                let mean = at(from).zip(at(to)).map(|(first, last)| json!(first.midpoint(last)));
-                self.put(from, mean.as_ref().unwrap_or(&value), None, to.0.abs_diff(from.0))?;
-            } else if from == begin {
-                self.put(from, at(from).map(Json::from).as_ref().unwrap_or(&value), None, 0)?;
+            let to = end.min(stay.end).min(self.end);
+            let known_ns = stay.known_until.clamp(from, to).0.abs_diff(from.0);
+            let on_line = match statistic {
+                Statistic::AtStart => at(from),
+                _ => at(from).zip(at(to)).map(|(first, last)| first.midpoint(last)),
+            };
+            if statistic != Statistic::AtStart || from == begin {
+                self.put(from, |open| {
+                    let is_whole = statistic == Statistic::AtStart && known_ns > 0;
+                    open.known_ns += u128::from(if is_whole { end.0.abs_diff(begin.0) } else { known_ns });
+                    open.add_unit(stay.unit, from);
+                    if let Some(reason) = stay.doubt {
+                        open.doubts.add(Doubt::new(reason, from, to, None));
+                    }
+                    open.cell.add(from, on_line.map(Datum::Float).as_ref().unwrap_or(value), to.0.abs_diff(from.0))
+                })?;
             }
             from = to;
         }
         Ok(())
     }
 
-    fn put(&mut self, time: Timestamp, value: &Json, before: Option<&Json>, held_ns: u64) -> Result<(), ApiError> {
-        let (begin, _) = self.enter(time)?;
-        let cell = self.open.entry(begin).and_modify(|cell| self.bytes -= cell.bytes());
-        let cell = cell.or_insert_with(|| Cell::new(self.steps.statistic));
-        cell.add(time, value, before, held_ns)?;
-        self.bytes += cell.bytes();
-        if self.closed.len() + self.open.len() > self.count_max
-            && let Some((begin, cell)) = self.open.pop_last()
+    fn end_counter(&mut self, counter: &mut Counter, decided: &mut Vec<Step>) -> Result<(), ApiError> {
+        let last = counter.finish(decided);
+        self.count_all(decided)?;
+        let Some(last) = last else { return Ok(()) };
+        self.touch(last.time)?;
+        self.add_known(last.time, last.known_until.min(self.steps.now));
+        Ok(())
+    }
+
+    fn count_all(&mut self, decided: &mut Vec<Step>) -> Result<(), ApiError> {
+        decided.drain(..).try_for_each(|step| self.count(&step))
+    }
+
+    /// A step has a value if it has a reading of the counter, or an amount is spread over it.
+    fn count(&mut self, step: &Step) -> Result<(), ApiError> {
+        if std::mem::replace(&mut self.counted_until, step.end) < step.start {
+            self.touch(step.start)?;
+        }
+        let mut from = step.start.max(self.steps.start);
+        // A counter that rests may have had readings all the time.
+        let is_everywhere = step.spread.is_some() && step.amount > 0.0 || step.is_rest;
+        while from < step.end.min(self.end) {
+            let (begin, end) = self.enter(from)?;
+            let to = end.min(self.end);
+            let share = step.share(from, to);
+            if is_everywhere || step.end <= to || self.open.contains_key(&begin) {
+                self.put(from, |open| {
+                    open.known_ns += share.known.0.unsigned_abs() as u128;
+                    open.doubts.add_all(&share.doubts);
+                    open.cell.add(from, &Datum::Float(share.amount), 0)
+                })?;
+            } else {
+                self.lacking.add_all(&share.doubts);
+            }
+            from = if is_everywhere || step.end <= to {
+                to
+            } else {
+                self.steps.around(step.end.saturating_sub(TICK)).0.max(to)
+            };
+        }
+        Ok(())
+    }
+
+    /// The step that a reading of a counter closes or lies in has a value.
+    fn touch(&mut self, time: Timestamp) -> Result<(), ApiError> {
+        let before = time.saturating_sub(TICK);
+        if (self.steps.start..self.end).contains(&before) { self.put(before, |_| Ok(())) } else { Ok(()) }
+    }
+
+    /// Adds to the step that has the start, if that has a value.
+    fn add_known(&mut self, start: Timestamp, end: Timestamp) {
+        if let Some((_, open)) = self.open.range_mut(..=start).next_back() {
+            open.known_ns += end.min(open.end).since(start).0.max(0) as u128;
+        }
+    }
+
+    fn lack(&mut self, reason: Reason, start: Timestamp, end: Timestamp) {
+        let doubt = Doubt::new(reason, start, end, None);
+        if doubt.overlaps(self.steps.start, self.end) {
+            self.lacking.add(Doubt::new(reason, start.max(self.steps.start), end.min(self.end), None));
+        }
+    }
+
+    fn put(&mut self, time: Timestamp, change: impl FnOnce(&mut Open) -> Result<(), ApiError>) -> Result<(), ApiError> {
+        let (begin, end) = self.enter(time)?;
+        let open = self.open.entry(begin).and_modify(|open| self.bytes -= open.bytes());
+        let open = open.or_insert_with(|| Open::new(self.steps, end));
+        change(open)?;
+        self.bytes += open.bytes();
+        if self.folded.points.len() + self.open.len() > self.count_max
+            && let Some((begin, open)) = self.open.pop_last()
         {
-            (self.end, self.bytes) = (begin, self.bytes - cell.bytes());
+            self.end = begin;
+            self.bytes -= open.bytes();
         }
         Ok(self.gauge.reach(self.bytes)?)
     }
@@ -133,13 +321,49 @@ impl<'a> Fold<'a> {
 
     fn close_before(&mut self, time: Timestamp) -> Result<(), ApiError> {
         while let Some(first) = self.open.first_entry().filter(|first| *first.key() < time) {
-            let (begin, cell) = first.remove_entry();
-            self.bytes -= cell.bytes();
+            let (begin, open) = first.remove_entry();
+            self.bytes -= open.bytes();
+            let Open { cell, end, known_ns, mut doubts, .. } = open;
+            self.folded.doubts.add_all(&doubts);
+            self.lacking.iter().filter(|doubt| doubt.overlaps(begin, end)).for_each(|doubt| doubts.add(*doubt));
+            let length_ns = end.min(self.steps.now).since(begin).0.max(1) as f64 * f64::from(self.devices_with_samples);
+            let known = if self.steps.statistic.covers_time() { (known_ns as f64 / length_ns).min(1.0) } else { 1.0 };
+            if known < 1.0 || !doubts.is_empty() {
+                self.bytes += 2 * size_of::<(Timestamp, Certainty)>() + bytes_of_doubts(&doubts);
+                self.folded.certainties.insert(begin, Certainty { known, doubts });
+            }
             let value = cell.value();
             self.bytes += POINT_BYTES + bytes_of(&value);
             self.gauge.reach(self.bytes)?;
-            self.closed.push((begin, value));
+            self.folded.points.push((begin, value));
         }
         Ok(())
     }
+}
+
+impl Open {
+    fn new(steps: &Steps, end: Timestamp) -> Open {
+        Open {
+            cell: Cell::new(steps.statistic),
+            end: end.min(steps.end),
+            known_ns: 0,
+            unit: 0,
+            doubts: Doubts::default(),
+        }
+    }
+
+    fn add_unit(&mut self, unit: u32, time: Timestamp) {
+        if unit != 0 && ![0, unit].contains(&std::mem::replace(&mut self.unit, unit)) {
+            self.doubts.add(Doubt::new(Reason::Unit, time, time, None));
+        }
+    }
+
+    /// Its memory in a tree that is half full.
+    fn bytes(&self) -> usize {
+        2 * size_of::<(Timestamp, Open)>() + self.cell.allocated_bytes() + bytes_of_doubts(&self.doubts)
+    }
+}
+
+fn bytes_of_doubts(doubts: &Doubts) -> usize {
+    if doubts.is_empty() { 0 } else { (4 + doubts.iter().count()) * size_of::<Doubt>() }
 }

@@ -1,10 +1,13 @@
 use jiff::tz::TimeZoneDatabase;
-use millpond_core::time::Span;
+use millpond_core::{
+    signal::{Meaning, Reason, Remains, Sample},
+    time::Span,
+};
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::json;
 
 use super::*;
-use crate::budget::Meter;
+use crate::{budget::Meter, sample_of};
 
 fn second(number: i64) -> Timestamp {
     Timestamp::from_millis(number * 1000)
@@ -32,13 +35,36 @@ fn points(pairs: &Json) -> Vec<Point> {
     pairs.map(|pair| (second(pair[0].as_i64().expect("seconds")), pair[1].clone())).collect()
 }
 
-fn folded(steps: &Steps, devices: &[&Json], count_max: usize) -> (Vec<Point>, bool) {
+fn fold_samples(steps: &Steps, devices: Vec<Vec<Sample>>, count_max: usize) -> Folded {
     let mut fold = Fold::new(steps, devices.len(), count_max, &Meter::default());
-    for readings in devices {
-        points(readings).into_iter().all(|(time, value)| fold.add(time, value).expect("no limit"));
-        fold.end_device().expect("no limit");
+    for samples in devices {
+        let mut device = fold.begin_device(Meaning::default());
+        samples.into_iter().all(|sample| fold.add(&mut device, sample).expect("no limit"));
+        fold.end_device(device).expect("no limit");
     }
     fold.finish().expect("no limit")
+}
+
+fn samples(readings: &Json) -> Vec<Sample> {
+    points(readings).into_iter().map(|(time, value)| sample_of(time, value)).collect()
+}
+
+fn folded(steps: &Steps, devices: &[&Json], count_max: usize) -> (Vec<Point>, bool) {
+    let folded = fold_samples(steps, devices.iter().map(|readings| samples(readings)).collect(), count_max);
+    (folded.points, folded.truncated)
+}
+
+/// The known share and the reasons of doubts, for each step that has a value.
+fn certainties(steps: &Steps, samples: Vec<Sample>) -> Vec<(f64, Vec<Reason>)> {
+    let Folded { points, certainties, .. } = fold_samples(steps, vec![samples], 100);
+    let of_step =
+        |(begin, _): &Point| certainties.get(begin).map_or((1.0, Vec::new()), |of| (of.known, of.doubts.reasons()));
+    points.iter().map(of_step).collect()
+}
+
+/// Three steps of an hour.
+fn hours(statistic: &str) -> Steps {
+    Steps { grid: Grid::of_epoch(Span::from_secs(3600)), end: second(10_800), now: second(20_000), ..steps(statistic) }
 }
 
 #[track_caller]
@@ -79,6 +105,63 @@ fn a_line_joins_readings_unless_they_are_too_far_apart() {
 fn each_counter_increases_by_itself_also_over_a_restart() {
     let (a, b) = (&json!([[-1, 100], [1, 103], [5, bad()], [11, 110], [12, 2]]), &json!([[2, 5000], [13, 5001]]));
     check(steps("increase"), &[a, b], json!([[0, 3.0], [10, 10.0]]));
+}
+
+#[test]
+fn a_reading_at_a_border_closes_the_step_before_it() {
+    check(
+        steps("increase"),
+        &[&json!([[0, 5000], [10, 5900], [20, 6700], [30, 6700]])],
+        json!([[0, 900.0], [10, 800.0], [20, 0.0]]),
+    );
+}
+
+#[test]
+fn a_counter_counts_nothing_across_the_longest_gap_of_the_query() {
+    check(
+        with_gap(steps("increase"), 5),
+        &[&json!([[1, 1], [2, 2], [21, 50], [22, 51]])],
+        json!([[0, 1.0], [20, 1.0]]),
+    );
+}
+
+#[test]
+fn the_rise_in_a_gap_is_spread_and_doubted() {
+    let readings = Json::from_iter((-10..=30).chain(150..200).map(|minute| json!([minute * 60, 1000 + minute])));
+    check(hours("increase"), &[&readings], json!([[0, 60.0], [3600, 60.0], [7200, 60.0]]));
+    let gap = || vec![Reason::Gap];
+    assert_eq!(certainties(&hours("increase"), samples(&readings)), [(0.5, gap()), (0.0, gap()), (0.5, gap())]);
+}
+
+#[test]
+fn clean_readings_are_known_whole_and_a_value_that_is_assumed_is_not() {
+    let readings = samples(&Json::from_iter((-10..200).map(|minute| json!([minute * 60, 1000 + minute]))));
+    for statistic in ["increase", "integral", "at_start", "median"] {
+        assert_eq!(certainties(&hours(statistic), readings.clone()), vec![(1.0, Vec::new()); 3], "{statistic}");
+    }
+    let known =
+        Vec::from_iter(certainties(&hours("time_in_state"), samples(&json!([[0, "on"]]))).into_iter().map(|of| of.0));
+    assert_eq!(known, [300.0 / 3600.0, 0.0, 0.0]);
+}
+
+#[test]
+fn a_step_with_two_units_is_doubted() {
+    let mut readings = samples(&json!([[0, 20], [100, 68]]));
+    readings.iter_mut().zip(1..).for_each(|(sample, unit)| sample.unit = unit);
+    for statistic in ["increase", "time_mean", "stddev"] {
+        assert_eq!(certainties(&hours(statistic), readings.clone())[0].1, [Reason::Unit], "{statistic}");
+    }
+}
+
+#[test]
+fn a_deleted_hour_has_its_mean_but_no_states() {
+    let mean = Remains::Mean { since: second(0), mean: 2.0, has_only_risen: false };
+    let remains =
+        vec![Sample::of_number(second(0), 1.0).with(Remains::Reading), Sample::of_number(second(3600), 1.0).with(mean)];
+    let integral = fold_samples(&hours("integral"), vec![remains.clone()], 1);
+    assert_eq!((&integral.points[0].1, integral.doubts.reasons()), (&json!(7200.0), vec![Reason::Deleted]));
+    let states = fold_samples(&hours("time_in_state"), vec![remains], 1);
+    assert_eq!((states.points[0].0, states.doubts.reasons()), (second(3600), vec![Reason::Deleted]));
 }
 
 #[test]

@@ -1,13 +1,16 @@
 //! Reads the values that a selector needs.
 
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    signal::{Counter, Meaning, Sample},
+    time::{Span, Timestamp},
+};
 
 use super::{times::Times, tree::Leaf, window::Function};
 use crate::{
     ApiError, Query, QueryAggregate,
     read::Source,
     series::{By, Selection, SeriesQuery},
-    warnings::Listed,
+    warnings::{Listed, Missing, Warning},
 };
 
 /// Maximum number of values that are read at once.
@@ -78,6 +81,19 @@ impl Window {
                 }
             }
         }
+        if matches!(self.function, Function::Increase | Function::Rate | Function::LastRate) {
+            let differs = |(device, parts): &&(String, Vec<Points>)| {
+                is_miscounted(&parts[0], source.meaning(device, &like.metric))
+            };
+            if let Some((device, _)) = all.items.iter().find(differs) {
+                let message = format!(
+                    "`{}` of {device} has a glitch, a wrap or a dip, which PromQL takes for a restart: \
+                     aggregate=increase of /v1/query counts otherwise",
+                    like.metric
+                );
+                all.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
+            }
+        }
         Ok(all)
     }
 
@@ -135,6 +151,25 @@ impl Window {
     }
 }
 
+/// Whether the rules of Prometheus count otherwise than those of the node.
+fn is_miscounted(points: &[(i64, f64)], meaning: Meaning) -> bool {
+    if points.is_sorted_by(|a, b| a.1 <= b.1) {
+        return false;
+    }
+    let rise = |pair: &[(i64, f64)]| if pair[1].1 < pair[0].1 { pair[1].1 } else { pair[1].1 - pair[0].1 };
+    let of_prometheus: f64 = points.windows(2).map(rise).sum();
+    let mut counter = Counter::new(meaning);
+    let mut steps = Vec::new();
+    let mut own = 0.0;
+    for (time, value) in points {
+        counter.add(&Sample::of_number(Timestamp(*time), *value), &mut steps);
+        own += steps.drain(..).map(|step| step.amount).sum::<f64>();
+    }
+    counter.finish(&mut steps);
+    own += steps.iter().map(|step| step.amount).sum::<f64>();
+    (own - of_prometheus).abs() > 1e-6 * of_prometheus.abs()
+}
+
 /// The greatest common divisor.
 fn common(a: Span, b: Span) -> Span {
     let (mut a, mut b) = (a.0, b.0);
@@ -154,6 +189,14 @@ mod tests {
         let all = Times { first: Timestamp::from_millis(first), step: Span::from_millis(step), count };
         let times = plan.times(all, all).expect("no subquery")[0];
         Window::of(&plan.leaves[0], times, times)
+    }
+
+    #[test]
+    fn a_glitch_is_miscounted_and_a_restart_is_not() {
+        let check =
+            |values: &[f64]| is_miscounted(&Vec::from_iter((0..).zip(values.iter().copied())), Meaning::default());
+        assert!(check(&[482_000.0, 482_001.0, 0.0, 482_003.0]));
+        assert!(!check(&[98.0, 99.0, 100.0, 1.0, 2.0]));
     }
 
     #[test]

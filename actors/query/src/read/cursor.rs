@@ -3,12 +3,15 @@
 //! Each page is a query of its own for the rest of the range. So it works in a site and in a cloud like any query, and
 //! holds no snapshot of the journal while a slow client reads.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use crate::{
     ApiError, Query, Summarized,
     budget::Meter,
-    historian::{POINT_BYTES, Point, ms_of, time_of},
+    historian::{Certainty, POINT_BYTES, Point, ms_of, time_of},
     warnings::Warnings,
 };
 use millpond_core::{
@@ -47,6 +50,10 @@ pub struct Cursor {
     pub warnings: Warnings,
     /// About the whole range.
     pub summarized: Vec<Summarized>,
+    /// Its points say how much of their step is known.
+    pub has_known: bool,
+    /// By the bits of their time, for the points that are not known whole or have doubts.
+    certainties: BTreeMap<u64, Certainty>,
     /// The query for the later pages.
     rest: Option<(Arc<dyn Source>, Query)>,
     /// Is charged for the present page.
@@ -134,12 +141,16 @@ impl Cursor {
     /// Adds what a result lacks from which the points are made.
     pub fn note(&mut self, warnings: Warnings, summarized: Vec<Summarized>) {
         self.warnings.add(warnings);
-        for more in summarized {
-            match self.summarized.iter_mut().find(|held| held.resolution == more.resolution) {
-                Some(held) => (held.start, held.end) = (held.start.min(more.start), held.end.max(more.end)),
-                None => self.summarized.push(more),
-            }
-        }
+        Summarized::join(&mut self.summarized, summarized);
+    }
+
+    pub fn set_certainty(&mut self, step: Timestamp, certainty: Certainty) {
+        self.certainties.insert(ms_of(step).to_bits(), certainty);
+    }
+
+    /// `None` for a point that is known whole and has no doubts.
+    pub fn certainty(&self, ms: f64) -> Option<&Certainty> {
+        self.certainties.get(&ms.to_bits())
     }
 
     pub async fn next(&mut self) -> Result<Option<(f64, Value)>, ApiError> {
@@ -256,7 +267,7 @@ impl Cursor {
     }
 }
 
-fn not_in_pages() -> ApiError {
+pub(super) fn not_in_pages() -> ApiError {
     ApiError::TooLarge(format!(
         "more than {QUERY_POINTS_MAX} values have the same time, or are on a node of an earlier version"
     ))

@@ -1,17 +1,15 @@
 //! Steps that are computed from single values.
 
+use super::{
+    Context, Plan, SampleReader,
+    cursor::Cursor,
+    devices::{Devices, SERIES_MAX, too_many_series, unless_unknown},
+};
 use crate::{
     ApiError, Query,
     budget::bytes_of,
-    historian::{Fold, Interpolation, POINT_BYTES, Statistic, Steps, time_of},
+    historian::{Certainty, Fold, Interpolation, POINT_BYTES, Statistic, Steps},
     warnings::Listed,
-};
-
-use super::{
-    Plan,
-    cursor::Cursor,
-    devices::{Devices, SERIES_MAX, too_many_series, unless_unknown},
-    values::{Side, nearest},
 };
 
 /// Maximum number of steps × devices of an aggregate over time, each of which takes work also without a reading.
@@ -34,15 +32,23 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -
     let (mut items, is_one) = (Vec::new(), matches!(devices, Devices::One(_)));
     for (name, members) in devices.groups(plan, names) {
         let mut fold = Fold::new(steps, members.len(), limit, &plan.query.meter.part());
-        let mut series = Cursor::of(name, Vec::new());
-        for device in &members {
-            let fed = feed(plan, steps, device, &mut fold, &mut series).await;
+        let mut reader = SampleReader::new(&*plan.source, steps.now);
+        for name in &members {
+            let mut device = fold.begin_device(plan.source.meaning(name, &plan.query.metric));
+            let query = Query { device_id: name.clone(), start: steps.start, end: steps.end, ..plan.query.clone() };
+            let fed = reader.each(&query, context_of(steps), &mut |sample| fold.add(&mut device, sample)).await;
             if is_one { fed } else { unless_unknown(fed) }?;
-            fold.end_device()?;
+            fold.end_device(device)?;
         }
-        let (points, truncated) = fold.finish()?;
-        plan.query.meter.add(points.iter().map(|(_, value)| POINT_BYTES + bytes_of(value)).sum())?;
-        series.set_steps(points, truncated);
+        let folded = fold.finish()?;
+        let of_points: usize = folded.points.iter().map(|(_, value)| POINT_BYTES + bytes_of(value)).sum();
+        plan.query.meter.add(of_points + folded.certainties.len() * 2 * size_of::<(u64, Certainty)>())?;
+        reader.warnings.add_doubts(&name, &plan.query.metric, &folded.doubts);
+        let mut series = Cursor::of(name, Vec::new());
+        series.note(reader.warnings, reader.summarized);
+        series.set_steps(folded.points, folded.truncated);
+        series.has_known = steps.statistic.covers_time();
+        folded.certainties.into_iter().for_each(|(step, certainty)| series.set_certainty(step, certainty));
         warnings.add(series.warnings.clone());
         if is_one || !series.points.is_empty() {
             items.push(series);
@@ -54,33 +60,13 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -
     Ok(Listed { items, warnings })
 }
 
-/// Gives the fold the readings of a device that matter for the range. `series` gets what they lack.
-async fn feed(
-    plan: &Plan,
-    steps: &Steps,
-    device: &str,
-    fold: &mut Fold<'_>,
-    series: &mut Cursor,
-) -> Result<(), ApiError> {
-    let Steps { statistic, start, end, .. } = *steps;
-    if statistic.is_over_time() || statistic.compares() {
-        let usable_for = statistic.compares().then_some(statistic);
-        let before = nearest(plan, device, Side::Before(start), usable_for, &mut series.warnings).await?;
-        if let Some((time, value)) = before {
-            fold.add(time, value)?;
+fn context_of(steps: &Steps) -> Context {
+    match steps.statistic {
+        Statistic::Increase => Context::Counter,
+        Statistic::Changes => Context::Previous,
+        statistic if statistic.is_over_time() => {
+            Context::Stays { needs_next: steps.interpolation == Interpolation::Linear }
         }
+        _ => Context::None,
     }
-    let mut readings = Cursor::all(&plan.source, Query { start, end, ..plan.values_of(device) }).await?;
-    let mut needs_more = true;
-    while needs_more && let Some((ms, value)) = readings.next().await? {
-        needs_more = fold.add(time_of(ms), value)?;
-    }
-    series.note(readings.warnings, readings.summarized);
-    if needs_more
-        && steps.interpolation == Interpolation::Linear
-        && let Some((time, value)) = nearest(plan, device, Side::From(end), None, &mut series.warnings).await?
-    {
-        fold.add(time, value)?;
-    }
-    Ok(())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{
     ApiError, Query,
     budget::bytes_of,
-    historian::{Fill, Point, Statistic, Steps, ms_of, number_of, time_of},
+    historian::{Certainty, Fill, Point, Statistic, Steps, ms_of, number_of, time_of},
     series::{By, Selection},
     warnings::{Listed, Warnings},
 };
@@ -145,7 +145,17 @@ async fn fill_all(
     }
     for series in items {
         let known = Vec::from(std::mem::take(&mut series.points)).into_iter().map(|(ms, value)| (time_of(ms), value));
-        series.set_steps(fill.apply(steps, known.collect(), &plan.query.meter)?, false);
+        let known: Vec<Point> = known.collect();
+        let with_values = Vec::from_iter(known.iter().map(|(begin, _)| *begin));
+        let filled = fill.apply(steps, known, &plan.query.meter)?;
+        series.has_known = steps.statistic.covers_time();
+        if series.has_known {
+            plan.query.meter.add(filled.len().saturating_sub(with_values.len()) * 2 * size_of::<(u64, Certainty)>())?;
+            for (begin, _) in filled.iter().filter(|(begin, _)| with_values.binary_search(begin).is_err()) {
+                series.set_certainty(*begin, Certainty::default());
+            }
+        }
+        series.set_steps(filled, false);
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use millpond_core::{
     readings::{Aggregate, Run, Sink, Values},
     schema::Importance,
+    signal::{Remains, Sample},
     summary::{Head, Layer},
     time::{Span, Timestamp},
 };
@@ -100,6 +101,33 @@ impl<'a> Summaries<'a> {
                                 order: 0,
                             }),
                         }
+                    }
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a sample for each second or minute. One of which only the extremes remain has no value.
+    ///
+    /// # Errors
+    /// When the journal cannot be read.
+    pub fn feed_samples(&self, query: &Query, sink: &mut dyn Sink) -> Result<(), ApiError> {
+        for (head, numbers) in &self.heads {
+            let (min, max) = head.times_of(*numbers);
+            if min.saturating_sub(Layer::Totals.step()).0 >= sink.range().end || max.0 < sink.range().start {
+                continue;
+            }
+            let within = head.totals_within(*numbers);
+            for (importance, part) in head.parts() {
+                let layers = [Layer::SecondTotals, Layer::Totals, Layer::Extremes];
+                let Some(layer) = layers.into_iter().find(|layer| part.has(*layer)) else { continue };
+                self.read(head, (importance, layer), query, &mut |device, time, sum, count| {
+                    let length = layer.step();
+                    if layer == Layer::Extremes {
+                        sink.remains(device, Sample::new(time, None).with(Remains::Summary { length }));
+                    } else if within.start <= time && time.saturating_add(length) <= within.end {
+                        sink.remains(device, Sample::of_number(time, sum / count).with(Remains::Summary { length }));
                     }
                 })?;
             }

@@ -42,6 +42,8 @@ pub(super) enum Kind {
     Events = 1,
     Readings = 2,
     Aggregates = 3,
+    Digests = 4,
+    Units = 5,
 }
 
 #[derive(Default)]

@@ -1,5 +1,6 @@
 //! Builds and reads rollups. One has a table of aggregates for each metric (`columns`), with a row for each *slot* in
-//! which a device has numbers. A rollup of hours also has tables of readings with the newest value of each series.
+//! which a device has numbers. A rollup of hours also has tables of readings with the newest value of each series,
+//! and their `digests`. All have the `units` of their numbers.
 //!
 //! Slot 2n is the instant n × length, and slot 2n + 1 the time between that and the next. So the same aggregates serve
 //! steps that include their start, and those of PromQL, which include their end.
@@ -16,6 +17,7 @@ use millpond_core::{
     batch::Metric,
     ranges::RangeSet,
     readings::{Aggregate, Part, Run, add_exactly},
+    signal::Sample,
     value::{Quality, ValueType},
 };
 
@@ -23,12 +25,14 @@ use super::{
     Search,
     catalog::Segment,
     columns::{Columns, Extent, Kind, Page, Table, Writer, named},
+    digests::{self, Hours},
     newest::by_name,
     numbers::{POWERS, encode_floats, encode_integers},
     readings::{Codes, encode_quality, is_number},
     search::Rows,
     stored,
     tiers::Rollup,
+    units::{self, Units},
 };
 use crate::fault::Fault;
 
@@ -54,6 +58,7 @@ pub(super) struct Input<'a> {
     hidden: Arc<RangeSet>,
     readings: BTreeMap<Box<str>, Vec<Table>>,
     aggregates: BTreeMap<Box<str>, Vec<Table>>,
+    digests: BTreeMap<Box<str>, Vec<Table>>,
 }
 
 /// What is known of a series.
@@ -61,6 +66,7 @@ pub(super) struct Input<'a> {
 struct Series {
     aggregates: Vec<Aggregate>,
     newest: Option<Newest>,
+    hours: Hours,
 }
 
 #[derive(Clone, Copy)]
@@ -83,7 +89,8 @@ impl<'a> Input<'a> {
         };
         let opened = columns.and_then(|columns| {
             let (readings, aggregates) = (by_name(&columns, Kind::Readings)?, by_name(&columns, Kind::Aggregates)?);
-            Ok(Input { source, search, columns, hidden, readings, aggregates })
+            let digests = by_name(&columns, Kind::Digests)?;
+            Ok(Input { source, search, columns, hidden, readings, aggregates, digests })
         });
         opened.map_err(|fault| blame(search, source, fault))
     }
@@ -98,6 +105,7 @@ impl<'a> Input<'a> {
         &self,
         all: &mut BTreeMap<String, Series>,
         codes: &mut Codes,
+        units: &mut Units,
         (metric, length): (&str, i64),
         (first, end): (&str, Option<&str>),
     ) -> Result<(), Fault> {
@@ -110,21 +118,45 @@ impl<'a> Input<'a> {
             let series = all.entry(run.device.to_owned()).or_default();
             if matches!(self.source, Source::Segment(_)) {
                 fold(run, length, &mut series.aggregates);
+                if length == HOUR {
+                    series.hours.add_run(run);
+                }
             }
             let (row, time) = (run.times.len() - 1, run.times[run.times.len() - 1]);
+            units.add(run.device, run.unit, (run.times[0], time));
             if length == HOUR && series.newest.is_none_or(|newest| newest.time <= time) {
                 let form = (run.value(row).value_type() as u8, codes.code(millpond_core::value::Value::Text(run.unit)));
                 series.newest =
                     Some(Newest { time, quality: run.quality_of(row), code: codes.code(run.value(row)), form });
             }
         })?;
+        let mut samples = BTreeMap::<String, Vec<Sample>>::new();
+        for table in self.digests.get(metric).into_iter().flatten() {
+            for page in self.columns.pages(table, wants_page)? {
+                let found = digests::read(&self.columns, &page)?;
+                for (device, rows) in self.columns.devices(&page)?.iter().filter(|(device, _)| wants(device)) {
+                    samples.entry(device.to_owned()).or_default().extend_from_slice(&found[rows]);
+                }
+            }
+        }
         for table in self.aggregates.get(metric).into_iter().flatten() {
+            if !table.metric.unit.is_empty() {
+                units::read(&self.columns, metric, &wants_page, |device, unit, times| units.add(device, unit, times))?;
+            }
             for page in self.columns.pages(table, wants_page)? {
                 let found = aggregates(&self.columns, &page, length, None)?;
                 for (device, rows) in self.columns.devices(&page)?.iter().filter(|(device, _)| wants(device)) {
-                    all.entry(device.to_owned()).or_default().aggregates.extend_from_slice(&found[rows]);
+                    let series = all.entry(device.to_owned()).or_default();
+                    series.aggregates.extend_from_slice(&found[rows.clone()]);
+                    if length == HOUR {
+                        let digested = samples.get(device).map_or(&[][..], Vec::as_slice);
+                        series.hours.discard_others(digested, found[rows].iter().map(|one| one.first.0));
+                    }
                 }
             }
+        }
+        for (device, samples) in samples {
+            all.entry(device).or_default().hours.add_samples(samples);
         }
         Ok(())
     }
@@ -164,19 +196,33 @@ pub(super) fn build(inputs: &[Input<'_>], length: i64) -> Result<Vec<u8>, Fault>
     let metrics: BTreeSet<_> = inputs.iter().flat_map(|of| of.readings.keys().chain(of.aggregates.keys())).collect();
     for metric in metrics {
         let (mut codes, mut newest) = (Codes::default(), BTreeMap::<_, Vec<_>>::new());
+        let mut units = Units::default();
+        let mut digested = Vec::new();
         let starts = starts(inputs, metric)?;
         for (at, first) in starts.iter().enumerate() {
             let (mut all, devices) = (BTreeMap::new(), (first.as_str(), starts.get(at + 1).map(String::as_str)));
             for input in inputs {
-                let added = input.add_to(&mut all, &mut codes, (metric, length), devices);
+                let added = input.add_to(&mut all, &mut codes, &mut units, (metric, length), devices);
                 added.map_err(|fault| blame(input.search, input.source, fault))?;
             }
             write_aggregates(&mut writer, &mut all, length);
-            for (device, one) in all.into_iter().filter_map(|(device, series)| Some((device, series.newest?))) {
-                newest.entry(one.form).or_default().push((device, one));
+            for (device, series) in all {
+                let samples = series.hours.finish();
+                if !samples.is_empty() {
+                    digested.push((device.clone(), samples));
+                }
+                if let Some(one) = series.newest {
+                    newest.entry(one.form).or_default().push((device, one));
+                }
             }
         }
-        writer.end_table(Kind::Aggregates, &named(metric));
+        let unit = if units.is_empty() { "" } else { units::LISTED };
+        writer.end_table(Kind::Aggregates, &Metric { unit: unit.into(), ..named(metric) });
+        units.write(&mut writer, metric);
+        if !digested.is_empty() {
+            digests::write(&mut writer, &digested);
+            writer.end_table(Kind::Digests, &named(metric));
+        }
         for ((value_type, unit), rows) in newest {
             let (value_type, unit) = (ValueType::ALL[usize::from(value_type)], codes.text(unit as usize).into());
             write_newest(&mut writer, &Metric { name: metric.clone(), value_type, unit }, &rows, &codes);

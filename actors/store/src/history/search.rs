@@ -1,6 +1,7 @@
 //! Reads one metric: from rollups where they fit the steps or are all that is left, then from segments and records.
 
 use std::{
+    collections::BTreeMap,
     ops::{ControlFlow, Range},
     sync::Arc,
 };
@@ -10,8 +11,9 @@ use millpond_core::{
     block::{self, BlockError, MetricReader},
     ids::device_hash,
     ranges::RangeSet,
-    readings::{Part, Run, Sink, Values},
+    readings::{Aggregate, Part, Run, Sink, Values},
     record::Class,
+    signal::{Purpose, Sample},
     time::{Span, Timestamp},
     value::Value,
 };
@@ -19,10 +21,12 @@ use millpond_core::{
 use super::{
     catalog::{Catalog, Segment},
     columns::{Columns, Extent, Kind, Table, overlaps},
+    digests::{self, hour_of},
     excluded::Excluded,
     readings::{EVENTS, Readings, labeled},
     rollup::{self, HOUR, MINUTES},
     tiers::{Rollup, Tier},
+    units,
 };
 use crate::{
     ReadError, Reader,
@@ -113,6 +117,86 @@ impl Search<'_> {
         Ok(())
     }
 
+    /// Finds the readings of a metric, and in the hours in which events are deleted, what remains of them.
+    pub fn samples(&self, metric: &str, purpose: Purpose, sink: &mut dyn Sink) -> Result<(), ReadError> {
+        let range = sink.range();
+        let after = |latest: i64| hour_of(latest).saturating_add(1).saturating_mul(HOUR);
+        let horizon = self.catalog.tiers.horizons.into_iter().flatten().max().map_or(i64::MIN, after);
+        let old = range.start..range.end.min(horizon);
+        let recent = range.start.max(horizon)..range.end;
+        let is_needed = |rollup: &&Rollup| rollup.is_only_copy && overlaps(rollup.times, &old) && self.may_use(rollup);
+        let mut rollups = Vec::from_iter(self.catalog.tiers.of(Tier::Hours).filter(is_needed));
+        let mut without = self.without.clone();
+        rollups.iter().flat_map(|rollup| &rollup.records).for_each(|(first, last)| without.insert(*first, *last));
+        // The sink's range shrinks sooner if it gets the nearest samples first.
+        if self.is_backward {
+            rollups.reverse();
+            self.readings(metric, recent.clone(), self.without, sink)?;
+        }
+        for rollup in rollups {
+            self.remains(rollup, metric, purpose, &common(&old, sink), sink)?;
+        }
+        if !old.is_empty() {
+            self.readings(metric, old, &without, sink)?;
+        }
+        if !self.is_backward {
+            self.readings(metric, recent, self.without, sink)?;
+        }
+        Ok(())
+    }
+
+    /// Each hour of a series has its digest, or else its aggregates. These also tell more of a counter's mean.
+    fn remains(
+        &self,
+        rollup: &Rollup,
+        metric: &str,
+        purpose: Purpose,
+        range: &Range<i64>,
+        sink: &mut dyn Sink,
+    ) -> Result<(), Fault> {
+        if !overlaps(rollup.times, range) {
+            return Ok(());
+        }
+        let hours = range.start.saturating_sub(HOUR)..range.end.saturating_add(HOUR);
+        let is_wanted = |page: &Extent<'_>| page.may_have(self.devices) && page.overlaps(&hours);
+        self.reader.in_rollup(rollup, |columns| {
+            let mut found = BTreeMap::<String, BTreeMap<i64, Vec<Sample>>>::new();
+            for table in columns.tables(Kind::Digests, Some(metric))? {
+                for page in columns.pages(&table, is_wanted)? {
+                    let all = digests::read(columns, &page)?;
+                    for (device, rows) in columns.devices(&page)?.iter().filter(|(device, _)| self.wants(device)) {
+                        let own = found.entry(device.to_owned()).or_default();
+                        all[rows]
+                            .iter()
+                            .for_each(|sample| own.entry(hour_of(sample.time.0)).or_default().push(sample.clone()));
+                    }
+                }
+            }
+            for own in found.values_mut().filter(|_| purpose == Purpose::Stays) {
+                own.retain(|_, samples| samples.iter().all(|sample| sample.total().is_none()));
+            }
+            for table in columns.tables(Kind::Aggregates, Some(metric))? {
+                for page in columns.pages(&table, is_wanted)? {
+                    let all = rollup::aggregates(columns, &page, rollup.length, None)?;
+                    for (device, rows) in columns.devices(&page)?.iter().filter(|(device, _)| self.wants(device)) {
+                        let is_digested = |one: &&Aggregate| {
+                            found.get(device).is_some_and(|own| own.contains_key(&hour_of(one.first.0)))
+                        };
+                        let samples = all[rows].iter().filter(|one| !is_digested(one)).flat_map(Aggregate::samples);
+                        samples
+                            .filter(|sample| range.contains(&sample.time.0))
+                            .for_each(|sample| sink.remains(device, sample));
+                    }
+                }
+            }
+            for (device, own) in found {
+                let samples = own.into_values().flatten().filter(|sample| range.contains(&sample.time.0));
+                samples.for_each(|sample| sink.remains(&device, sample));
+            }
+            Ok(())
+        })
+    }
+
     /// Where a range has only aggregates of some events.
     pub fn coarse(&self, range: Range<i64>) -> Vec<Coarse> {
         let (tiers, mut found, mut start) = (&self.catalog.tiers, Vec::new(), range.start);
@@ -192,7 +276,15 @@ impl Search<'_> {
         let wide = widened(range, rollup);
         self.reader.in_rollup(rollup, |columns| {
             for table in columns.tables(Kind::Aggregates, Some(metric))? {
-                for page in columns.pages(&table, |page| page.may_have(self.devices) && page.overlaps(&wide))? {
+                let is_wanted = |page: &Extent<'_>| page.may_have(self.devices) && page.overlaps(&wide);
+                if !table.metric.unit.is_empty() {
+                    units::read(columns, metric, &is_wanted, |device, unit, times| {
+                        if overlaps(times, range) {
+                            sink.unit(device, unit, times);
+                        }
+                    })?;
+                }
+                for page in columns.pages(&table, is_wanted)? {
                     let all = rollup::aggregates(columns, &page, rollup.length, Some(part))?;
                     for (device, rows) in columns.devices(&page)?.iter().filter(|(device, _)| self.wants(device)) {
                         let own = &all[rows];
@@ -311,7 +403,7 @@ impl Search<'_> {
     ) -> Result<(), BlockError> {
         let order = record.seq.0;
         if let Some([device]) = self.devices.filter(|_| !self.excluded.events.has(order)) {
-            let like = labeled(device, metric, "", order);
+            let like = labeled(device, metric, block::unit(record.payload, metric)?, order);
             let mut point = |time: Timestamp, quality, value: Value<'_>| {
                 see(&Run { times: &[time.0], values: Values::Any(&[value]), quality: &[quality], ..like });
             };
@@ -336,7 +428,8 @@ impl Search<'_> {
         for (device, mut rows) in readings.devices().zip(readings.runs()) {
             while let Some(start) = rows.find(|row| counts(*row)) {
                 rows.start = rows.clone().find(|row| !counts(*row) || times[*row] < times[row - 1]).unwrap_or(rows.end);
-                let all = Run { times: &times, values, quality: &quality, ..labeled(device, metric, "", order) };
+                let all =
+                    Run { times: &times, values, quality: &quality, ..labeled(device, metric, &readings.unit, order) };
                 see(&all.slice(start..rows.start));
             }
         }

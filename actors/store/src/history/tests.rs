@@ -4,6 +4,7 @@ mod copies;
 mod faults;
 mod format;
 mod searches;
+mod signals;
 
 use std::{
     collections::BTreeMap,

@@ -89,6 +89,15 @@ impl Fetched<'_> {
 
     fn feed_sum(&self, search: &mut Search<'_>, part: &Part<'_>, sum: &Aggregate) -> Result<(), ApiError> {
         let (place, device, metric) = (search.place_of(part.source)?, &*part.device, &search.query.metric);
+        for column in &self.metrics {
+            let times = (sum.first.0, sum.last.0);
+            millpond_core::readings::Sink::unit(
+                &mut search.collectors[place],
+                device,
+                &self.group.metric(*column).unit,
+                times,
+            );
+        }
         if search.query.is_ordered() {
             let (time, value) =
                 if search.query.aggregate == Some(QueryAggregate::First) { sum.first } else { sum.last };

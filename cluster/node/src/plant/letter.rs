@@ -38,11 +38,18 @@ pub fn of(plant: &Plant, spec: &ReportSpec, report: &Report, site: &str, console
             plant.time_zone.as_deref().unwrap_or("UTC")
         ),
     );
-    report.warnings.iter().for_each(|warning| letter.part("p", &format!("Incomplete: {}", warning.message)));
+    for warning in report.warnings.iter().filter(|warning| warning.doubt.is_none()) {
+        letter.part("p", &format!("Incomplete: {}", warning.message));
+    }
     letter.table(
         &TITLES,
         whole.rows.iter().map(|row| (row.label.clone(), !row.is_machine, cells(row, spec.decimal_comma))),
     );
+    for row in whole.rows.iter().filter(|row| row.is_machine) {
+        if let Some(why) = &row.approximate {
+            letter.part("p", &format!("≈ {}: {why}.", row.label));
+        }
+    }
     if !report.reasons.is_empty() {
         letter.part("h3", "Why machines stood still");
         let rows = report.reasons.iter().take(REASONS_MAX).map(|of| {
@@ -56,18 +63,19 @@ pub fn of(plant: &Plant, spec: &ReportSpec, report: &Report, site: &str, console
         letter.part("p", &format!("{console}/#/reports?from={}&to={}&place={place}", whole.start, whole.end));
     }
     let html = format!("<!doctype html><body style=\"font:14px/1.4 sans-serif\">{}</body>", letter.html);
-    let table = millpond_http::report_as_csv(plant, report, spec.decimal_comma);
+    let layout = millpond_http::ReportLayout { has_comma: spec.decimal_comma, has_certainty: false };
+    let table = millpond_http::report_as_csv(plant, report, layout);
     Mail { subject, text: letter.text, page: Some((html, format!("{}.csv", spec.name), table)), ..Mail::default() }
 }
 
-fn cells(Figures { totals: of, ratios, .. }: &Figures, has_comma: bool) -> Vec<String> {
+fn cells(Figures { totals: of, ratios, approximate, .. }: &Figures, has_comma: bool) -> Vec<String> {
     let parts = [ratios.oee, ratios.availability, ratios.performance, ratios.quality]
         .map(|part| Some(format!("{:.1} %", part? * 100.0)));
     let counts = [of.pieces, of.scrap].map(|count| Some(millpond_core::value::rounded(count?, 3).to_string()));
-    let numbers = parts
-        .into_iter()
-        .chain(counts)
-        .map(|text| text.unwrap_or("–".into()).replace('.', if has_comma { "," } else { "." }));
+    let mark = if approximate.is_some() { "≈ " } else { "" };
+    let numbers = parts.into_iter().chain(counts).map(|text| {
+        text.map_or("–".into(), |text| format!("{mark}{text}")).replace('.', if has_comma { "," } else { "." })
+    });
     numbers.chain([of.running_s, of.idle_s, of.fault_s, of.planned_stop_s, of.no_data_s].map(length)).collect()
 }
 

@@ -7,12 +7,12 @@ use millpond_api::plant::{Figures, Period, PlantApi, RankedReason, Report, Repor
 use millpond_core::{
     plant::{
         MachineSpec, PlaceKind, Plant, StateKind,
-        figures::{Sheet, Totals},
+        figures::{Counted, Sheet, Totals},
         shifts::Shift,
     },
     time::Span,
 };
-use millpond_query::{ApiError, Json, Query};
+use millpond_query::{ApiError, Query};
 
 use super::{Floor, readings::Readings};
 
@@ -22,13 +22,15 @@ const STOPS_MAX: usize = 500;
 const TOTALS_BYTES: usize = 1024;
 
 pub async fn of(floor: &Floor, ReportQuery { places, start, end, by, meter }: ReportQuery) -> Result<Report, ApiError> {
-    let (plant, end) = (floor.model(), end.min(floor.plane.env.wall()).max(start));
+    let plant = floor.model();
+    let now = floor.plane.env.wall();
+    let end = end.min(now).max(start);
     if end.since(start) > RANGE_MAX {
         return Err(ApiError::Invalid("a report covers at most ten years".into()));
     }
     let mut shifts = plant.shifts.between(start, end);
     shifts.iter_mut().for_each(|shift| (shift.start, shift.end) = (shift.start.max(start), shift.end.min(end)));
-    let readings = Readings { queries: &*floor.queries, warnings: Default::default() };
+    let readings = Readings::new(&*floor.queries, now);
     let (mut survey, mut totals) =
         (Survey { floor, readings, stops: Vec::new(), reasons: BTreeMap::new() }, BTreeMap::new());
     for machine in &plant.spec.machines {
@@ -52,6 +54,7 @@ pub async fn of(floor: &Floor, ReportQuery { places, start, end, by, meter }: Re
                 label,
                 is_machine: plant.machine(name).is_some(),
                 ratios: sum.ratios(),
+                approximate: sum.approximation(),
                 totals: sum,
             }
         };
@@ -68,7 +71,8 @@ pub async fn of(floor: &Floor, ReportQuery { places, start, end, by, meter }: Re
     let ranked = |((is_given, reason), (stops, seconds))| RankedReason { reason, is_given, stops, seconds };
     let mut reasons = Vec::from_iter(survey.reasons.into_iter().map(ranked));
     reasons.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
-    Ok(Report { whole, periods, stops: survey.stops, reasons, warnings: survey.readings.warnings })
+    let warnings = std::mem::take(survey.readings.warnings());
+    Ok(Report { whole, periods, stops: survey.stops, reasons, warnings })
 }
 
 /// The rows, each with the machines that it adds up. Of a place with a lead, only that one counts.
@@ -109,7 +113,8 @@ impl Survey<'_> {
         let (mut sheet, of) =
             (Sheet::new(machine, shifts), |metric: &String| Query { metric: metric.clone(), ..query.clone() });
         if let Some(state) = &machine.state {
-            let stays = self.readings.stays(&of(state), machine.gap()).await?;
+            let course = self.readings.course(&of(state), machine.meaning_of(state)).await?;
+            let stays = &course.stays;
             let (notes, mut given) =
                 (self.floor.reasons(&machine.name, query.start.as_millis()).await?, vec![None; stays.len()]);
             for note in &notes {
@@ -117,8 +122,8 @@ impl Survey<'_> {
                 let last = stays.partition_point(|stay| stay.start.as_millis() < note.end).max(first);
                 given[first..last].iter_mut().for_each(|given: &mut Option<&Note>| *given = Some(note).max(*given));
             }
-            for (stay, note) in stays.iter().zip(given) {
-                let (seconds, (state, kind)) = (sheet.stay(stay), machine.meaning(&stay.value));
+            for ((stay, note), seconds) in stays.iter().zip(given).zip(sheet.course(&course)) {
+                let (state, kind) = machine.meaning(&stay.value);
                 if seconds > 0.0 && kind != StateKind::Running {
                     let (reason, by) =
                         note.filter(|of| !of.text.is_empty()).map(|of| (of.text.clone(), of.by.clone())).unzip();
@@ -134,17 +139,18 @@ impl Survey<'_> {
             self.stops.sort_by_key(|stop| Reverse(stop.start));
             self.stops.truncate(STOPS_MAX);
         }
-        for (is_scrap, counter) in [(false, &machine.pieces), (true, &machine.scrap)] {
-            let Some(query) = counter.as_ref().map(of) else { continue };
-            let mut before = self.readings.before(&query).await?;
-            let mut count = |time, value: Option<Json>| {
-                if let Some(reading) = value.and_then(|value| Some((time, value.as_f64()?))) {
-                    sheet.step(is_scrap, before.replace(reading).unwrap_or(reading), reading);
-                }
-                Ok(())
-            };
-            self.readings.each(&query, &mut count).await?;
+        for (counted, metric) in [(Counted::Pieces, &machine.pieces), (Counted::Scrap, &machine.scrap)] {
+            let Some(metric) = metric else { continue };
+            let last = self
+                .readings
+                .steps(&of(metric), machine.meaning_of(metric), &mut |step| sheet.step(counted, step))
+                .await?;
+            sheet.end_counter(counted, last);
         }
-        Ok(sheet.totals)
+        let finished = sheet.finish();
+        for (metric, doubts) in &finished.doubts {
+            self.readings.warnings().add_doubts(&machine.name, metric, doubts);
+        }
+        Ok(finished.totals)
     }
 }

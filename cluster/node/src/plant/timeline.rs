@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use millpond_api::plant::{PlantApi, State, Timeline};
-use millpond_core::plant::{
-    MachineSpec, StateKind,
-    states::{GAP_DEFAULT, kind_of_word},
-};
+use millpond_core::plant::{StateKind, states::kind_of_word};
 use millpond_query::{ApiError, Query, historian::STATES_MAX};
 
 use super::{Floor, readings::Readings};
@@ -14,10 +11,13 @@ use super::{Floor, readings::Readings};
 const STAYS_MAX: usize = 2000;
 
 pub async fn of(floor: &Floor, mut query: Query) -> Result<Timeline, ApiError> {
-    query.end = query.end.min(floor.plane.env.wall()).max(query.start);
-    let (plant, mut readings) = (floor.model(), Readings { queries: &*floor.queries, warnings: Default::default() });
+    let now = floor.plane.env.wall();
+    query.end = query.end.min(now).max(query.start);
+    let plant = floor.model();
     let machine = plant.machine(&query.device_id);
-    let stays = readings.stays(&query, machine.map_or(GAP_DEFAULT, MachineSpec::gap)).await?;
+    let mut readings = Readings::new(&*floor.queries, now);
+    let course = readings.course(&query, plant.meaning(&query.device_id, &query.metric)).await?;
+    let stays = &course.stays;
     let mut lengths = BTreeMap::<&str, i64>::new();
     stays.iter().for_each(|stay| *lengths.entry(&stay.value).or_default() += stay.end.since(stay.start).0);
     if lengths.len() > STATES_MAX {
@@ -41,7 +41,8 @@ pub async fn of(floor: &Floor, mut query: Query) -> Result<Timeline, ApiError> {
     if thinned {
         stays = thin(&stays, &states, 1 + 2 * range.as_millis() / STAYS_MAX as i64);
     }
-    Ok(Timeline { states, stays, no_data_s, thinned, warnings: readings.warnings })
+    let warnings = std::mem::take(readings.warnings());
+    Ok(Timeline { states, stays, no_data_s, assumed_s: course.assumed_s(), doubts: course.doubts, thinned, warnings })
 }
 
 /// Joins the stays that lie within the same `part_ms`.

@@ -3,7 +3,10 @@
 use std::ops::ControlFlow;
 
 use millpond_actors::journal::{read::unreadable, replica::Replica};
-use millpond_api::rules::{Preview, PreviewedAlert};
+use millpond_api::{
+    queries::QueryApi,
+    rules::{Preview, PreviewedAlert},
+};
 use millpond_core::{
     block::Decoder,
     definitions::{DefinitionKind, DefinitionSet},
@@ -13,7 +16,10 @@ use millpond_core::{
     window::decode_panes,
 };
 use millpond_proto::replication::JournalId;
-use millpond_query::{ApiError, warnings::Warnings};
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning, Warnings},
+};
 use millpond_store::Reader;
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +62,11 @@ impl Combined {
             (parts.iter().map(|(_, part)| part.events).sum(), parts.iter().any(|(_, part)| part.truncated));
         let mut alerts: Vec<PreviewedAlert> = parts.into_iter().flat_map(|(_, part)| part.alerts).collect();
         alerts.sort_by_key(|alert| alert.since);
+        let (arrived, lacking) = self.metric_units(None).await?;
+        for metric in rule.when.metrics().iter().filter(|metric| lacking.is_empty() && !arrived.contains_key(*metric)) {
+            let message = crate::unheard::notice(metric, None, arrived.keys().map(String::as_str));
+            warnings.add([Warning::new(String::new(), Missing::Events, message)]);
+        }
         Ok(Preview { alerts, events, start: start.as_millis(), end: end.as_millis(), truncated, warnings })
     }
 

@@ -22,7 +22,9 @@ use crate::services::Combined;
 impl Pages for Combined {
     async fn query(&self, question: Query) -> Result<QueryAnswer, ApiError> {
         let (found, warnings) = self.search(&question).await?;
-        Ok(QueryAnswer { warnings, ..query::answer(&question, found) })
+        let mut answer = query::answer(&question, found);
+        answer.warnings.add(warnings);
+        Ok(answer)
     }
 }
 
@@ -30,9 +32,10 @@ impl Pages for Combined {
 impl QueryApi for Combined {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let question = query::series::question(&asked, self.device_types());
-        let (PartialResult::Rows(rows), warnings) = self.search(&question).await? else {
+        let (PartialResult::Rows(rows), mut warnings) = self.search(&question).await? else {
             return Err(ApiError::Unavailable);
         };
+        warnings.add(rows.warnings(&question));
         Ok(Listed { items: rows.answer(&question, asked.series_max)?, warnings })
     }
 

@@ -129,6 +129,8 @@ fn aggregates(site: &Site<'_>, said: &mut Findings) {
                 .add_unless(doubts.about_device(&device.name).filter(|_| counts.aggregated > counts.listed), || {
                     format!("{} of {} at {}, which lists {}", counts.aggregated, device.name, query.node, counts.listed)
                 });
+        } else if let Some(increase) = counts.increase.filter(|increase| increase.listed != increase.aggregated) {
+            different.add(|| format!("{increase:?} of {} at {}", device.name, query.node));
         }
     }
     said.tell(&different, "aggregates count other values than a list has");

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::PartMetric;
 use crate::window::{
     complete::{Complete, Row},
-    counter::Reading,
+    counter::Tail,
     slots::{EMPTY, Slot},
     squares::Squares,
     stats::{Extra, Stats},
@@ -87,15 +87,18 @@ impl Metrics {
         size_of_val(&*self.slots) + self.rest.as_deref().map_or(0, rest)
     }
 
-    /// By metric: the last reading of a counter.
-    pub(in crate::window) fn last_readings(&self) -> impl Iterator<Item = (&Arc<str>, Reading)> {
-        self.names.iter().enumerate().filter_map(|(at, name)| {
-            let rest = self.rest.as_deref()?;
-            let side = rest.side(at).and_then(|side| side.extra.as_deref());
-            let readings = rest.extras.get(at).into_iter().chain(side).filter_map(|extra| extra.counter.last());
-            // Of two readings at the same time the higher one counts.
-            Some((name, readings.max_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)))?))
-        })
+    /// By metric: the last levels of a counter.
+    pub(in crate::window) fn tails(&self) -> impl Iterator<Item = (&Arc<str>, Tail)> {
+        self.names.iter().filter_map(|name| Some((name, self.tail_of(name)?)))
+    }
+
+    pub(in crate::window) fn tail_of(&self, name: &str) -> Option<Tail> {
+        let rest = self.rest.as_deref()?;
+        let at = self.names.iter().position(|known| **known == *name)?;
+        let side = rest.side(at).and_then(|side| side.extra.as_deref());
+        let mut tail = Tail::default();
+        rest.extras.get(at).into_iter().chain(side).for_each(|extra| tail.merge(&extra.counter.tail()));
+        Some(tail).filter(|tail| !tail.is_empty())
     }
 
     pub(in crate::window) fn merge(&mut self, more: &Metrics) {
@@ -297,7 +300,7 @@ mod tests {
                     let Stats { count, skipped, min, max, .. } = stats;
                     let squares = stats.extra.as_ref().map(|extra| extra.squares.pair());
                     let rest = stats.extra.as_ref().map(|extra| (extra.first, extra.last, extra.sketch.clone()));
-                    let rise = stats.extra.as_ref().and_then(|extra| extra.counter.increase());
+                    let rise = stats.extra.as_ref().and_then(|extra| Some(extra.counter.increase()?.amount));
                     (name.clone(), (*count, *skipped, *min + 0.0, *max + 0.0), stats.sum.pair(), squares, rest, rise)
                 };
                 list.iter().map(all).collect::<Vec<_>>()

@@ -289,7 +289,7 @@ impl Packer {
             && pane.metrics.iter().all(|metric| {
                 let of_record = || metric.quantiles.iter().map(|(q, _)| q.to_bits()).eq(bits(&self.quantiles));
                 let is_plain = metric.integers.is_empty() && (1..=METRIC_NAME_BYTES_MAX).contains(&metric.name.len());
-                is_plain && (metric.quantiles.is_empty() || of_record())
+                is_plain && metric.doubts.is_empty() && (metric.quantiles.is_empty() || of_record())
             })
     }
 

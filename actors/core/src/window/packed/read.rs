@@ -97,6 +97,7 @@ impl Packed {
                         .filter_map(|(q, column)| Some((*q, (*column)?.value(row)?.as_f64()?)))
                         .collect(),
                     integers: Vec::new(),
+                    doubts: Vec::new(),
                 });
             }
         }

@@ -31,7 +31,10 @@ proptest! {
         all: bool,
     ) {
         let spec = if all { everything(tumbling(10)) } else { sliding(20, 10) };
-        let panes = fired(shares, spec, &events);
+        let mut panes = fired(shares, spec, &events);
+        prop_assert_eq!(decode_panes(&encode_panes(&panes)), Ok(panes.clone()));
+        // Columns have no place for doubts, so panes with some keep the plain form.
+        panes.iter_mut().flat_map(|pane| &mut pane.metrics).for_each(|metric| metric.doubts.clear());
         let bytes = encode_panes(&panes);
         prop_assert!(is_packed(&bytes));
         prop_assert_eq!(format!("{:?}", decode_panes(&bytes).unwrap()), format!("{panes:?}"));

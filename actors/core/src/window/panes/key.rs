@@ -6,9 +6,12 @@ use super::{sorted::Sorted, *};
 use crate::{
     limits::WINDOW_PARTS_MAX,
     window::{
-        Metrics, PaneMetric, Part, PartMetric, complete::Row, counter::Reading, digest::digest_of_pane, grid::Shape,
+        Metrics, PaneMetric, Part, PartMetric, complete::Row, counter::Tail, digest::digest_of_pane, grid::Shape,
     },
 };
+
+/// So many earlier parts are searched for the levels by which the first steps of a counter are judged.
+const CONTEXT_PARTS_MAX: usize = 16;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Key {
@@ -24,9 +27,9 @@ pub struct Key {
     /// Windows up to here were dropped early because of the limit.
     forced: i64,
     shards: Vec<Shard>,
-    /// By metric: the last reading of a counter that is no longer in `parts`.
+    /// By metric: the last levels of a counter that are no longer in `parts`.
     #[serde(default)]
-    before: Vec<(Arc<str>, Reading)>,
+    before: Vec<(Arc<str>, Tail)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -370,9 +373,9 @@ impl Key {
             && definition.grid.is_dropped(definition.grid.last_end(start, stretch.end), floor)
         {
             let Some((_, dropped)) = self.parts.pop_first() else { break };
-            for (name, last) in dropped.metrics.last_readings().filter(|_| definition.counts_on) {
+            for (name, last) in definition.counts_on.then(|| dropped.metrics.tails()).into_iter().flatten() {
                 match self.before.iter_mut().find(|(known, _)| known == name) {
-                    Some((_, before)) => *before = if last.0 > before.0 { last } else { *before },
+                    Some((_, before)) => before.merge(&last),
                     None => self.before.push((name.clone(), last)),
                 }
             }
@@ -385,14 +388,17 @@ impl Key {
     /// Makes the counters of a window continue from their last readings before it.
     fn count_on(&self, start: i64, metrics: &mut [PartMetric]) {
         for PartMetric { name, stats } in metrics {
-            let same = |stretch: &Stretch| {
-                stretch.metrics.last_readings().find(|(known, _)| *known == name).map(|(_, last)| last)
-            };
-            let open = self.parts.range(i64::MIN..start).rev().find_map(|(_, stretch)| same(stretch));
-            let known = || self.before.iter().find(|(known, _)| known == name).map(|(_, last)| *last);
-            let before = open.or_else(known).filter(|before| before.0 < start);
-            if let (Some(extra), Some(before)) = (&mut stats.extra, before) {
-                extra.counter.follow(before);
+            let open = self.parts.range(i64::MIN..start).rev().filter_map(|(_, stretch)| stretch.metrics.tail_of(name));
+            let dropped = self.before.iter().filter(|(known, _)| known == name).map(|(_, tail)| tail.clone());
+            let mut before = Tail::default();
+            for tail in open.chain(dropped).take(CONTEXT_PARTS_MAX) {
+                before.merge(&tail);
+                if before.is_full() {
+                    break;
+                }
+            }
+            if let Some(extra) = &mut stats.extra {
+                extra.counter.follow(&before, start);
             }
         }
     }

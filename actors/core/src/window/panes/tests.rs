@@ -369,7 +369,12 @@ fn a_checkpoint_of_version_0_1_continues() {
             after.iter().for_each(|(time, value)| rig.push(&[(0, *time, *value)]));
         }
         assert!(continued.fired.len() >= 5);
-        assert_eq!(continued.fired, uninterrupted.fired[fired..]);
+        // The checkpoint has only the last reading before the first pane, which does not show that it was a glitch.
+        let mut expected = uninterrupted.fired[fired..].to_vec();
+        if let Some(increase) = &mut expected[0].metrics[0].increase {
+            assert_eq!(std::mem::replace(increase, 25.0), 23.5);
+        }
+        assert_eq!(continued.fired, expected);
     }
 }
 

@@ -10,8 +10,20 @@ use crate::put_csv_text;
 const TITLES: &str = "period start end name label kind running_s idle_s planned_stop_s fault_s break_s no_data_s pieces scrap \
     availability performance quality oee";
 
-/// Times are those of the plant's clocks. With a decimal comma, semicolons separate the columns.
-pub fn report_as_csv(plant: &Plant, report: &Report, has_comma: bool) -> String {
+#[derive(Clone, Copy, Debug)]
+pub struct ReportLayout {
+    /// With a decimal comma, semicolons separate the columns.
+    pub has_comma: bool,
+    /// The columns `known` and `doubts` come last.
+    pub has_certainty: bool,
+}
+
+/// Times are those of the plant's clocks.
+pub fn report_as_csv(
+    plant: &Plant,
+    report: &Report,
+    ReportLayout { has_comma, has_certainty }: ReportLayout,
+) -> String {
     let (separator, mark) = if has_comma { (";", ",") } else { (",", ".") };
     let text = |text: &str| {
         let mut cell = String::new();
@@ -21,18 +33,25 @@ pub fn report_as_csv(plant: &Plant, report: &Report, has_comma: bool) -> String 
     let local = |ms| plant.shifts.local(Timestamp::from_millis(ms)).strftime("%Y-%m-%d %H:%M:%S").to_string();
     let states = BTreeSet::from_iter(report.whole.rows.iter().flat_map(|row| row.totals.states.keys()));
     let titles = TITLES.split(' ').map(text).chain(states.iter().map(|state| text(&format!("seconds in {state}"))));
-    let mut table = Vec::from_iter(titles).join(separator) + "\r\n";
+    let mut titles = Vec::from_iter(titles);
+    if has_certainty {
+        titles.extend(["known", "doubts"].map(text));
+    }
+    let mut table = titles.join(separator) + "\r\n";
+    let number = |number: Option<f64>| number.map(|x| rounded(x, 6).to_string().replace('.', mark)).unwrap_or_default();
     for period in &report.periods {
-        for Figures { name, label, is_machine, totals: of, ratios } in &period.rows {
+        for Figures { name, label, is_machine, totals: of, ratios, .. } in &period.rows {
             let kind = if *is_machine { "machine" } else { "sum" };
             let texts = [&period.label, &local(period.start), &local(period.end), name, label, kind].map(text);
             let times = [of.running_s, of.idle_s, of.planned_stop_s, of.fault_s, of.break_s, of.no_data_s].map(Some);
             let others = [of.pieces, of.scrap, ratios.availability, ratios.performance, ratios.quality, ratios.oee];
             let numbers =
                 times.into_iter().chain(others).chain(states.iter().map(|state| of.states.get(*state).copied()));
-            let numbers =
-                numbers.map(|number| number.map(|x| rounded(x, 6).to_string().replace('.', mark)).unwrap_or_default());
-            table += &(Vec::from_iter(texts.into_iter().chain(numbers)).join(separator) + "\r\n");
+            let mut cells = Vec::from_iter(texts.into_iter().chain(numbers.map(number)));
+            if has_certainty {
+                cells.extend([number(ratios.known), of.doubts.names()]);
+            }
+            table += &(cells.join(separator) + "\r\n");
         }
     }
     if table.is_ascii() { table } else { format!("\u{feff}{table}") }

@@ -1,0 +1,213 @@
+//! Reads the samples of a range, with those around it on which its figures depend.
+
+use millpond_core::{
+    limits::QUERY_POINTS_MAX,
+    signal::{CONTEXT_LEVELS, Purpose, SAMPLES, Sample},
+    time::{Span, Timestamp},
+};
+
+use super::{PAGE_BYTES, Pages, cursor::not_in_pages};
+use crate::{ApiError, Query, Summarized, historian::time_of, sample_of, warnings::Warnings};
+
+/// The numbers of samples that are read beside a range, one after the other until they suffice.
+const CONTEXT_SIZES: [usize; 3] = [32, 1024, 32_768];
+/// A counter that has rested for so many readings is judged without the levels beyond them.
+const RESTING_MAX: usize = 1024;
+
+/// Which samples beside its range a reader needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Context {
+    None,
+    /// The last good one.
+    Previous,
+    /// Those that show how long a value holds. With `needs_next`, also the first one after the range.
+    Stays {
+        needs_next: bool,
+    },
+    /// The levels on both sides by which the steps of a counter are judged.
+    Counter,
+}
+
+/// Returns whether later samples matter.
+type See<'a> = dyn FnMut(Sample) -> Result<bool, ApiError> + Send + 'a;
+
+pub struct SampleReader<'a> {
+    pages: &'a dyn Pages,
+    /// Nothing is looked for after a range that ends here.
+    now: Timestamp,
+    /// These are about all that was read so far.
+    pub warnings: Warnings,
+    pub summarized: Vec<Summarized>,
+}
+
+struct Page {
+    samples: Vec<Sample>,
+    truncated: bool,
+    next: Option<Timestamp>,
+    warnings: Warnings,
+    summarized: Vec<Summarized>,
+}
+
+impl<'a> SampleReader<'a> {
+    pub fn new(pages: &'a dyn Pages, now: Timestamp) -> SampleReader<'a> {
+        SampleReader { pages, now, warnings: Warnings::default(), summarized: Vec::new() }
+    }
+
+    /// Shows `see` the samples of the query's device, metric and range in order of time.
+    pub async fn each(&mut self, query: &Query, context: Context, see: &mut See<'_>) -> Result<(), ApiError> {
+        let purpose = Some(if context == Context::Counter { Purpose::Steps } else { Purpose::Stays });
+        let query = &Query { purpose, marks_quality: true, newest_first: false, page_bytes: None, ..query.clone() };
+        // The next sample after one that remains of deleted readings tells what lies between them.
+        let mut is_deleted = false;
+        if context != Context::None {
+            let before = Query { start: Timestamp::MIN, end: query.start, newest_first: true, ..query.clone() };
+            for sample in self.beside(before, context).await?.into_iter().rev() {
+                is_deleted = sample.remains.is_some();
+                see(sample)?;
+            }
+        }
+        let mut from = Some(query.start).filter(|start| *start < query.end);
+        while let Some(start) = from {
+            let meter = query.meter.part();
+            let rest = Query {
+                start,
+                meter: meter.clone(),
+                page_bytes: Some(PAGE_BYTES / 2),
+                limit: QUERY_POINTS_MAX,
+                ..query.clone()
+            };
+            let page = self.page(rest).await?;
+            if page.truncated {
+                return Err(not_in_pages());
+            }
+            if page.next.is_some_and(|next| next <= start) {
+                return Err(ApiError::Failed("a node has returned a page that ends before it begins".into()));
+            }
+            self.warnings.add(page.warnings);
+            Summarized::join(&mut self.summarized, page.summarized);
+            for sample in page.samples {
+                is_deleted = sample.remains.is_some();
+                if !see(sample)? {
+                    return Ok(());
+                }
+            }
+            from = page.next;
+        }
+        let needs_later = match context {
+            Context::Stays { needs_next: true } => true,
+            Context::Counter => query.end < self.now,
+            _ => is_deleted,
+        };
+        if needs_later {
+            let later = Query { start: query.end, end: Timestamp::MAX, ..query.clone() };
+            let context = if context == Context::Counter { context } else { Context::None };
+            for sample in self.beside(later, context).await? {
+                if !see(sample)? {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The first samples of a query that suffice for a context, the nearest first.
+    async fn beside(&mut self, query: Query, context: Context) -> Result<Vec<Sample>, ApiError> {
+        let mut limit = CONTEXT_SIZES[0];
+        loop {
+            let mut page = self.page(Query { limit, meter: query.meter.part(), ..query.clone() }).await?;
+            let needed = context.needed(&page.samples);
+            match CONTEXT_SIZES.into_iter().find(|size| *size > limit) {
+                Some(size) if needed.is_none() && page.truncated => limit = size,
+                _ => {
+                    page.samples.truncate(needed.unwrap_or(usize::MAX));
+                    // What is missing before the context does not matter.
+                    let earliest = page.samples.last().filter(|_| needed.is_some() && query.newest_first);
+                    let since_ms = earliest.map(|sample| sample.time.saturating_sub(Span::from_secs(3600)).as_millis());
+                    self.warnings
+                        .add(page.warnings.into_iter().filter(|of| of.before.is_none() || of.before >= since_ms));
+                    return Ok(page.samples);
+                }
+            }
+        }
+    }
+
+    async fn page(&self, query: Query) -> Result<Page, ApiError> {
+        let answer = self.pages.query(query).await?;
+        let mut samples = answer.samples;
+        // Other sites send points.
+        samples.extend(answer.points.into_iter().map(|(ms, value)| sample_of(time_of(ms), value)));
+        Ok(Page {
+            samples,
+            truncated: answer.truncated,
+            next: answer.next,
+            warnings: answer.warnings,
+            summarized: answer.summarized,
+        })
+    }
+}
+
+impl Context {
+    /// How many of the nearest samples it needs; `None` when they are too few.
+    fn needed(self, nearest: &[Sample]) -> Option<usize> {
+        let count = match self {
+            Context::None => 1,
+            Context::Previous => nearest.iter().position(|sample| sample.value.is_some())? + 1,
+            Context::Stays { .. } => SAMPLES + 1,
+            Context::Counter => {
+                let mut counts = nearest.iter().enumerate().filter_map(|(at, sample)| Some((at, sample.count()?)));
+                let (_, mut level) = counts.next()?;
+                let mut changes = counts.filter(|(_, count)| std::mem::replace(&mut level, *count) != *count);
+                changes.nth(CONTEXT_LEVELS).map_or(RESTING_MAX, |(at, _)| at + 1)
+            }
+        };
+        (count <= nearest.len()).then_some(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use millpond_core::readings::{Run, Values};
+
+    use super::*;
+    use crate::{Collector, QueryAnswer, answer};
+
+    /// A reading in each ns.
+    struct Journal(Vec<f64>);
+
+    #[async_trait::async_trait]
+    impl Pages for Journal {
+        async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
+            let times = Vec::from_iter(0..self.0.len() as i64);
+            let values = Values::F64(&self.0);
+            let mut collector = Collector::new(&query)?;
+            collector.add(&Run { device: "", metric: "", unit: "", times: &times, values, quality: &[], order: 0 })?;
+            Ok(answer(&query, collector.finish()))
+        }
+    }
+
+    /// The times of the first and the last sample for the range from 50,000 to 100,000.
+    fn ends(value: fn(u32) -> f64, context: Context) -> [i64; 2] {
+        let journal = Journal((0..150_000).map(value).collect());
+        let query = Query { start: Timestamp(50_000), end: Timestamp(100_000), ..Query::default() };
+        let mut times = Vec::new();
+        let mut see = |sample: Sample| {
+            times.push(sample.time.0);
+            Ok(true)
+        };
+        let mut reader = SampleReader::new(&journal, Timestamp::MAX);
+        reader.each(&query, context, &mut see).now_or_never().expect("it is in memory").expect("no limit");
+        assert!(times.windows(2).all(|pair| pair[1] == pair[0] + 1));
+        [times[0], times[times.len() - 1]]
+    }
+
+    #[test]
+    fn each_context_gets_what_it_needs() {
+        assert_eq!(ends(f64::from, Context::None), [50_000, 99_999]);
+        assert_eq!(ends(f64::from, Context::Stays { needs_next: true }), [49_994, 100_000]);
+        assert_eq!(ends(f64::from, Context::Counter), [49_991, 100_008]);
+        assert_eq!(ends(|at| f64::from(at / 100), Context::Counter), [49_199, 100_800]);
+        assert_eq!(ends(|_| 7.0, Context::Counter), [48_976, 101_023]);
+        assert_eq!(ends(|at| if at < 45_000 { 1.0 } else { f64::NAN }, Context::Previous), [44_999, 99_999]);
+    }
+}

@@ -1,0 +1,124 @@
+//! Single values as [`Sample`]s, from which figures are computed.
+
+use millpond_core::{
+    signal::{Datum, Sample},
+    time::Timestamp,
+    value::Quality,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{
+    Json, PartialResult,
+    historian::unmark,
+    points::{Item, POINT_BYTES},
+};
+
+/// The samples of some journals.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct SamplePage {
+    pub(crate) journals: Vec<Vec<Sample>>,
+    /// They are complete only before this time, or with `newest_first` from it on.
+    pub(crate) next: Option<i64>,
+    pub(crate) newest_first: bool,
+}
+
+impl SamplePage {
+    /// Nodes of version 0.3 send points. Results of other kinds are ignored.
+    pub(crate) fn of(found: PartialResult) -> SamplePage {
+        let newest_first = matches!(found, PartialResult::LastPage(..));
+        match found.into_points() {
+            Ok((journals, next)) => {
+                let samples = |points: Vec<(i64, Json)>| {
+                    points.into_iter().map(|(ns, value)| sample_of(Timestamp(ns), value)).collect()
+                };
+                SamplePage { journals: journals.into_iter().map(samples).collect(), next, newest_first }
+            }
+            Err(PartialResult::Samples(page)) => page,
+            Err(_) => SamplePage::default(),
+        }
+    }
+
+    pub(crate) fn join(mut self, more: SamplePage) -> SamplePage {
+        self.journals.extend(more.journals);
+        self.newest_first |= more.newest_first;
+        let borders = self.next.into_iter().chain(more.next);
+        self.next = if self.newest_first { borders.max() } else { borders.min() };
+        self
+    }
+
+    pub(crate) fn make_one_journal(&mut self) {
+        self.journals = vec![std::mem::take(&mut self.journals).into_iter().flatten().collect()];
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.journals.iter().flatten().map(|sample| POINT_BYTES + sample.extra_bytes()).sum()
+    }
+
+    /// A reading that several journals contain is returned once.
+    pub(crate) fn in_order(self, newest_first: bool) -> Vec<Sample> {
+        let SamplePage { mut journals, next, .. } = self;
+        if let Some(next) = next {
+            journals.iter_mut().for_each(|samples| samples.retain(|sample| (sample.time.0 < next) != newest_first));
+        }
+        journals.retain(|samples| !samples.is_empty());
+        let mut samples = if journals.len() > 1 { merged(journals) } else { journals.pop().unwrap_or_default() };
+        samples.sort_by_key(|sample| sample.time);
+        if newest_first {
+            samples.reverse();
+        }
+        samples
+    }
+}
+
+fn merged(journals: Vec<Vec<Sample>>) -> Vec<Sample> {
+    let numbered = |(journal, samples): (usize, Vec<Sample>)| samples.into_iter().map(move |sample| (journal, sample));
+    let mut all = Vec::from_iter(journals.into_iter().enumerate().flat_map(numbered));
+    all.sort_by_key(|(journal, sample)| (sample.time, *journal));
+    all.dedup_by(|(journal, later), (other, first)| {
+        let is_copy = later.time == first.time && journal != other && later.has_value_of(first);
+        is_copy && later.remains.as_ref().is_none_or(|remains| remains.since().is_none())
+    });
+    all.into_iter().map(|(_, sample)| sample).collect()
+}
+
+/// Of the value of a point, which may be marked with its quality.
+pub fn sample_of(time: Timestamp, mut value: Json) -> Sample {
+    let datum = match (unmark(&mut value), value) {
+        (Quality::Bad, _) => None,
+        (_, Json::Bool(is_on)) => Some(Datum::Bool(is_on)),
+        (_, Json::String(text)) => Some(Datum::Text(text.into())),
+        (_, other) => other.as_i64().map(Datum::Integer).or(other.as_f64().map(Datum::Float)),
+    };
+    Sample::new(time, datum)
+}
+
+pub fn json_of_datum(value: &Datum) -> Json {
+    match value {
+        Datum::Integer(number) => json!(number),
+        Datum::Float(number) => json!(number),
+        Datum::Bool(is_on) => json!(is_on),
+        Datum::Text(text) => json!(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Query, answer, join};
+
+    #[test]
+    fn the_points_of_an_earlier_version_are_merged_with_samples() {
+        let sample = |ns, value| Sample::of_number(Timestamp(ns), value);
+        let own = SamplePage {
+            journals: vec![vec![sample(1, 1.0), sample(3, 3.0), sample(9, 9.0)]],
+            ..SamplePage::default()
+        };
+        let bad = json!({ "value": 0, "quality": "bad" });
+        let mut found = PartialResult::Page(vec![vec![(2, bad), (3, json!(3.0))]], 5);
+        join(&mut found, PartialResult::Samples(own));
+        let page = answer(&Query { limit: 10, ..Query::default() }, found);
+        assert_eq!(page.samples, [sample(1, 1.0), Sample::new(Timestamp(2), None), sample(3, 3.0)]);
+        assert_eq!(page.next, Some(Timestamp(5)));
+    }
+}

@@ -1,0 +1,186 @@
+//! Notices the metrics that rules, models and machines read, but that nothing has ever sent.
+//!
+//! A new plant is described before its devices send. So a name is reported soon only if a similar one has arrived, and
+//! never while no device has sent anything.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use millpond_actors::DataPlaneHandle;
+use millpond_api::queries::QueryApi;
+use millpond_core::{
+    problem::did_you_mean,
+    time::{Mono, Span, Timestamp},
+};
+use millpond_query::{ApiError, NEWEST_VALUES, Query};
+use parking_lot::Mutex;
+
+use crate::configuration::Configuration;
+
+const EVERY: Span = Span::from_secs(10);
+/// Names that stay missing are looked for so often.
+const RARELY: Span = Span::from_secs(60);
+/// How long a name must be missing, with a similar one and without.
+const MISSPELT_AFTER: Span = Span::from_secs(10);
+const UNSENT_AFTER: Span = Span::from_secs(3600);
+/// Health names so many.
+const REPORTED_MAX: usize = 10;
+
+pub struct Unheard {
+    pub plane: DataPlaneHandle,
+    pub queries: Arc<dyn QueryApi>,
+    pub configuration: Arc<Configuration>,
+    pub problems: Mutex<Vec<String>>,
+}
+
+/// A metric that something reads.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Need {
+    /// Such as `rule hot`.
+    reader: String,
+    /// `None`: of any device.
+    device: Option<String>,
+    metric: String,
+}
+
+/// Says that a metric is not among those that have arrived, and which one may be meant.
+pub fn notice<'a>(metric: &str, sender: Option<&str>, arrived: impl IntoIterator<Item = &'a str>) -> String {
+    let meant = did_you_mean(metric, arrived).map(|meant| format!(": {meant}")).unwrap_or_default();
+    match sender {
+        Some(device) => format!("{device} has never sent `{metric}`{meant}"),
+        None => format!("no device has sent `{metric}`{meant}"),
+    }
+}
+
+impl Unheard {
+    pub async fn watch(self: Arc<Self>) {
+        let env = &self.plane.env;
+        let mut heard = BTreeSet::new();
+        let mut missing_since = BTreeMap::<Need, Mono>::new();
+        let mut looked = env.now();
+        loop {
+            env.sleep(EVERY).await;
+            let mut needs = self.needs();
+            heard.retain(|need| needs.contains(need));
+            needs.retain(|need| !heard.contains(need));
+            let is_old = |need: &Need| missing_since.get(need).is_some_and(|since| env.now().since(*since) > RARELY);
+            let is_unchanged = needs.len() == missing_since.len() && needs.iter().all(is_old);
+            if is_unchanged && env.now().since(looked) < RARELY {
+                continue;
+            }
+            looked = env.now();
+            match self.look(needs, &mut heard, &missing_since).await {
+                Ok((missing, problems)) => {
+                    missing_since = missing;
+                    *self.problems.lock() = problems;
+                }
+                // The queries of users report the same.
+                Err(error) => tracing::debug!(%error, "the names of metrics cannot be checked now"),
+            }
+        }
+    }
+
+    fn needs(&self) -> BTreeSet<Need> {
+        let settings = self.plane.settings.now();
+        let mut needs = BTreeSet::new();
+        for rule in &settings.rules {
+            let need = |metric| Need { reader: format!("rule {}", rule.name), device: None, metric };
+            needs.extend(rule.when.metrics().into_iter().map(need));
+        }
+        for model in self.configuration.models.lock().iter() {
+            let need = |metric: &str| Need {
+                reader: format!("model {}", model.name),
+                device: None,
+                metric: metric.to_owned(),
+            };
+            needs.extend(model.metrics().map(need));
+        }
+        for machine in &settings.plant.now().spec.machines {
+            let reader = format!("machine {}", machine.name);
+            let need = |metric: &str| Need {
+                reader: reader.clone(),
+                device: Some(machine.name.clone()),
+                metric: metric.to_owned(),
+            };
+            needs.extend(machine.inputs().map(need));
+        }
+        needs
+    }
+
+    /// Returns since when each of the other names is missing, and what to report.
+    async fn look(
+        &self,
+        needs: BTreeSet<Need>,
+        heard: &mut BTreeSet<Need>,
+        missing_since: &BTreeMap<Need, Mono>,
+    ) -> Result<(BTreeMap<Need, Mono>, Vec<String>), ApiError> {
+        let now = self.plane.env.now();
+        let mut missing = BTreeMap::new();
+        let mut problems = Vec::new();
+        let mut arrived = BTreeMap::<Option<String>, Option<BTreeSet<String>>>::new();
+        for need in needs {
+            if !arrived.contains_key(&need.device) {
+                arrived.insert(need.device.clone(), self.names(need.device.as_deref()).await?);
+            }
+            let names = arrived[&need.device].as_ref();
+            if names.is_some_and(|names| names.contains(&need.metric)) {
+                heard.insert(need);
+                continue;
+            }
+            let since = missing_since.get(&need).copied().unwrap_or(now);
+            if let Some(names) = names.filter(|names| !names.is_empty()) {
+                let names = || names.iter().map(String::as_str);
+                let patience =
+                    if did_you_mean(&need.metric, names()).is_some() { MISSPELT_AFTER } else { UNSENT_AFTER };
+                if now.since(since) >= patience && problems.len() < REPORTED_MAX {
+                    problems.push(format!(
+                        "{}: {}",
+                        need.reader,
+                        notice(&need.metric, need.device.as_deref(), names())
+                    ));
+                }
+            }
+            missing.insert(need, since);
+        }
+        Ok((missing, problems))
+    }
+
+    /// The metrics of a device, or of all. `None` when the list may lack some.
+    async fn names(&self, device: Option<&str>) -> Result<Option<BTreeSet<String>>, ApiError> {
+        let Some(device) = device else {
+            let (units, warnings) = self.queries.metric_units(None).await?;
+            return Ok(warnings.is_empty().then(|| units.into_keys().collect()));
+        };
+        let query = Query {
+            device_id: device.to_owned(),
+            metric: NEWEST_VALUES.to_owned(),
+            start: Timestamp::MIN,
+            end: Timestamp::MAX,
+            limit: usize::from(u16::MAX),
+            ..Query::default()
+        };
+        let newest = self.queries.query(query).await?;
+        let names = newest
+            .points
+            .iter()
+            .filter_map(|(_, event)| event["metrics"].as_object())
+            .flat_map(|metrics| metrics.keys());
+        Ok(newest.warnings.is_empty().then(|| names.cloned().collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_notice_has_the_nearest_name() {
+        assert_eq!(
+            notice("temprature", None, ["force", "temperature"]),
+            "no device has sent `temprature`: did you mean `temperature`?"
+        );
+        assert_eq!(notice("scrap", Some("press"), ["force"]), "press has never sent `scrap`");
+    }
+}
