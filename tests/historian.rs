@@ -151,6 +151,8 @@ fn dirty_counters_give_the_same_figures_in_a_site_and_its_cloud() {
         let mut readings = machine.readings();
         let at = Dirt::place(&mut dice, &readings, &machine.borders);
         Dirt::draw(&mut dice).apply(&mut readings, at);
+        // A node shortens numbers that have the digits of a 32-bit float.
+        readings.iter_mut().for_each(|reading| reading.value = (reading.value * 100.0).round() / 100.0);
         (machine, readings)
     }));
     for (device, (_, readings)) in plants.iter().enumerate() {

@@ -121,7 +121,7 @@ impl Session {
 
     /// The sessions that the client has left for a new one, whose node knew of its connections but not yet of the session.
     ///
-    /// The client has used the new one, so it knows that the earlier one has ended.
+    /// The CONNACK of the new one has said that the earlier one has ended.
     pub fn superseded(&self) -> Vec<Stamp> {
         let claims = |session: Stamp| {
             let users = self.connections.values().filter(move |connection| connection.sessions.contains(&session));
@@ -129,7 +129,7 @@ impl Session {
         };
         let supersedes = |later: Stamp, begun: &Begun, earlier: Stamp| {
             let is_later = claims(earlier).max().is_some_and(|last| Some(last) < claims(later).min());
-            is_later && claims(earlier).all(|claim| begun.seen.covers(claim)) && self.parts.get(&later).is_some()
+            is_later && claims(earlier).all(|claim| begun.seen.covers(claim))
         };
         let is_superseded =
             |earlier: &Stamp| self.begun.iter().any(|(later, begun)| supersedes(*later, begun, *earlier));
