@@ -334,7 +334,8 @@ impl<'a> Sheet<'a> {
         let first = self.assumed.partition_point(|(_, end)| *end <= shift.start);
         let mut of_state = self.totals[at].no_data_s;
         for (start, end) in self.assumed[first..].iter().take_while(|(start, _)| *start < shift.end) {
-            let (start, end) = (shift.start.max(*start), shift.end.min(*end));
+            let start = shift.start.max(*start);
+            let end = shift.end.min(*end);
             of_state += length(start, end) - self.pieces.known.seconds_within(start, end);
         }
         let holes = self.machine.pieces.iter().flat_map(|_| self.pieces.known.holes(shift.start, shift.end));

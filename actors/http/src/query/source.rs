@@ -39,7 +39,9 @@ impl Pages for NodeSource {
         let Some(site) = &self.site else { return self.node.queries.query(query).await };
         // Its response is JSON, which has only points.
         let query = Query { purpose: None, ..query };
-        let (device_id, metric, meter) = (query.device_id.clone(), query.metric.clone(), query.meter.clone());
+        let device_id = query.device_id.clone();
+        let metric = query.metric.clone();
+        let meter = query.meter.clone();
         let mut found = self.node.site.query_other_site(site, Question::Query { query }).await?;
         meter.add(millpond_query::budget::bytes_of(&found))?;
         let points = found.get_mut("points").and_then(Value::as_array_mut).into_iter().flatten();

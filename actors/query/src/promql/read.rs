@@ -39,7 +39,8 @@ pub struct Window {
 impl Window {
     /// For a `part` of the times `all`.
     pub fn of(leaf: &Leaf, all: Times, part: Times) -> Window {
-        let (function, is_single) = (leaf.function, all.step == Span::ZERO);
+        let function = leaf.function;
+        let is_single = all.step == Span::ZERO;
         let range = leaf.range.unwrap_or(if leaf.is_in_subquery { LOOKBACK } else { LOOKBACK.max(all.step) });
         let divisor = common(common(range, all.step), Span(all.first.0.rem_euclid(all.step.0.max(1))));
         let is_long = all.at(all.count).since(all.first).0.saturating_add(range.0) / divisor.0 <= PARTS_MAX;
@@ -172,7 +173,8 @@ fn is_miscounted(points: &[(i64, f64)], meaning: Meaning) -> bool {
 
 /// The greatest common divisor.
 fn common(a: Span, b: Span) -> Span {
-    let (mut a, mut b) = (a.0, b.0);
+    let mut a = a.0;
+    let mut b = b.0;
     while b != 0 {
         (a, b) = (b, a % b);
     }

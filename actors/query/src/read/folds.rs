@@ -29,7 +29,8 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -
             names.len()
         )));
     }
-    let (mut items, is_one) = (Vec::new(), matches!(devices, Devices::One(_)));
+    let mut items = Vec::new();
+    let is_one = matches!(devices, Devices::One(_));
     for (name, members) in devices.groups(plan, names) {
         let mut fold = Fold::new(steps, members.len(), limit, &plan.query.meter.part());
         let mut reader = SampleReader::new(&*plan.source, steps.now);
