@@ -15,6 +15,7 @@ pub mod clients;
 pub mod cloud;
 pub mod completions;
 pub mod config;
+pub mod correct;
 pub mod dead_letter;
 pub mod demo;
 pub mod device;

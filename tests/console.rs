@@ -11,6 +11,7 @@ use std::{
 
 use crate::{
     cloud::{cloud, connect},
+    corrections,
     support::{MILLPOND, Node, folder, run, site::Place, write},
 };
 
@@ -89,6 +90,24 @@ fn the_console_shows_the_audit_trail_and_what_a_role_does_not_allow() {
         .args([script("console/roles.mjs"), format!("http://{}", node.http)])
         .args(logins)
         .arg(folder.path()));
+    node.terminate();
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn a_doubted_figure_is_corrected_in_the_console() {
+    let folder = folder();
+    let (olaf, of_olaf) = user("olaf", "operator");
+    let config = write(folder.path(), "edge.toml", &format!("{of_olaf}\n{}", corrections::PRESS));
+    let data = folder.path().join("data");
+    let node = Node::start(&data, Some(&config), &[]);
+    let day = corrections::midnight();
+    // The counter jumps at ten.
+    corrections::send_day(&node, "press", day, |at| if at < 600 { at } else { 90_000 + at });
+    node.terminate();
+    let node = Node::start(&data, Some(&config), &LOGINS);
+    let arguments = [format!("http://{}", node.http), format!("olaf:{olaf}"), day.to_string()];
+    run(Command::new("node").arg(script("console/corrections.mjs")).args(arguments).arg(folder.path()));
     node.terminate();
 }
 

@@ -9,6 +9,7 @@ mod cloud;
 mod commands;
 mod console;
 mod control;
+mod corrections;
 mod crash;
 mod demo;
 mod disk_full;

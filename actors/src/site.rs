@@ -1,5 +1,6 @@
 //! What the mesh and the data plane tell each other about the site, without waiting for each other.
 
+mod corrections;
 pub mod logbook;
 pub mod rows;
 

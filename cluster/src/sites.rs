@@ -318,7 +318,14 @@ impl Sites {
         match (intake, question) {
             (
                 Some(intake),
-                Ok(question @ (Ledger { .. } | Deliver { .. } | Obey { .. } | Stamps { .. } | Instructions(_))),
+                Ok(
+                    question @ (Ledger { .. }
+                    | Deliver { .. }
+                    | Obey { .. }
+                    | Stamps { .. }
+                    | Instructions(_)
+                    | sites::Question::Corrections(_)),
+                ),
             ) => intake.asked(site, from, question, more, replies),
             (Some(_), Ok(sites::Question::Firmware(body))) => self.respond_on_firmware(site.to_owned(), body, replies),
             (Some(_), Ok(sites::Question::Audit(body))) => self.respond_on_audit(site.to_owned(), from, body, replies),

@@ -13,6 +13,7 @@ pub(crate) mod bandwidth;
 mod choice;
 pub(crate) mod cloud_definitions;
 pub(crate) mod cloud_entries;
+mod corrections;
 mod instructions;
 mod progress;
 pub(crate) mod read;
@@ -143,6 +144,7 @@ impl UplinkActor {
 
 impl Drop for UplinkActor {
     fn drop(&mut self) {
+        self.sites.own.node.site.rows.set_refusal(&self.trusted.site, None);
         // A cloud that is no longer trusted must not reappear in the list.
         if self.sites.state.lock().upward.contains_key(&self.trusted.site) {
             self.show_disconnected();
@@ -228,6 +230,9 @@ async fn deliver_over(
     let (follower, ended) =
         (instructions::Follower::new(sites.clone(), services.clone(), trusted.clone(), link.clone()), session.clone());
     env.spawn(async move { _ = ended.run_until_cancelled(follower.run()).await });
+    let correcting = corrections::deliver(sites.clone(), trusted.clone(), link.clone());
+    let correcting = session.clone().run_until_cancelled_owned(correcting);
+    env.spawn(async { _ = correcting.await });
     let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
     let least = bandwidth::unhurried(trusted, LOOK_EVERY);
     let beat = Arc::new(Mutex::new(Beat { since: sites.env.now(), pause_ms: 0 }));

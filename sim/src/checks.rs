@@ -212,6 +212,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 | Promise::SurvivorsContinue
                 | Promise::NoSilentGaps
                 | Promise::HistoryHasCopies
+                | Promise::CorrectionsHold
                 | Promise::LikeOneNode
                 | Promise::LedgerCloses
                 | Promise::NobodyImpersonates

@@ -5,6 +5,7 @@
 
 mod census;
 mod commander;
+mod corrector;
 mod firmware;
 mod line;
 mod mqtt_client;
@@ -129,6 +130,9 @@ impl Floor {
         for operator in &scenario.operators {
             let to = operator.nodes.iter().filter_map(|node| addresses.get(node)).cloned().collect();
             env.spawn(operator::operate(env.clone(), self.clone(), operator.clone(), to));
+            if operator.corrects {
+                corrector::start(env, self, scenario, operator, addresses);
+            }
         }
         for (number, spec) in scenario.readers.iter().enumerate() {
             let is_read = |node: &&NodeSpec| match spec.nodes.is_empty() {

@@ -52,6 +52,7 @@ pub enum Promise {
     StatusIsTrue,
     Recovers,
     HistoryHasCopies,
+    CorrectionsHold,
 }
 
 impl Promise {
@@ -110,6 +111,10 @@ impl Promise {
                 "each change of a twin (desired or reported), a device or a rule that a node acknowledged is on all \
                  nodes of the site at the end, unless a later change of the same key replaced it; all nodes return \
                  the same values, and only values that were written"
+            }
+            Promise::CorrectionsHold => {
+                "each correction, rename and undoing that a node acknowledged is on all nodes of the site and of its \
+                 cloud at the end, and each of them returns the readings and sums that a model makes of its corrections"
             }
             Promise::KeepsToTerms => {
                 "a node that fetches another site's records has every part of them that the sharing policy permits, \

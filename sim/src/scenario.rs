@@ -470,7 +470,8 @@ impl Scenario {
             if let Some(node) = operator.nodes.iter().find(|name| !of_site(name)) {
                 return wrong(place + ".nodes", format!("there is no node `{node}` that belongs to a site"));
             }
-            if operator.nodes.is_empty() || operator.changes.is_empty() || operator.devices * operator.keys == 0 {
+            let is_idle = operator.changes.is_empty() && !operator.corrects;
+            if operator.nodes.is_empty() || is_idle || operator.devices * operator.keys == 0 {
                 return wrong(place, "it has no node, or nothing to change".to_owned());
             }
         }

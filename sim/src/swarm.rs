@@ -36,6 +36,8 @@ struct Plant<'a> {
     rng: StdRng,
     /// For the settings of copies.
     of_copies: StdRng,
+    /// For the operator who corrects.
+    of_corrections: StdRng,
     given: Option<Given<'a>>,
     duration_s: i64,
     nodes: Vec<&'static str>,
@@ -57,6 +59,7 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
         duration_s: rng.random_range(40..=100),
         rng,
         of_copies: StdRng::from_seed(seed_of(seed, "copies")),
+        of_corrections: StdRng::from_seed(seed_of(seed, "corrections")),
         given,
         nodes: NODES[..nodes].to_vec(),
         clouds: CLOUD_NODES[..clouds].to_vec(),

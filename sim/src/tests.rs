@@ -2,6 +2,7 @@
 
 mod cloud;
 mod connectors;
+mod corrections;
 mod learned;
 mod once;
 mod other_sites;

@@ -26,6 +26,11 @@ pub struct Witness {
     pub probes: Vec<Probe>,
     pub counted: Vec<Counted>,
     pub queries: Vec<Queried>,
+    /// The corrections and undoings that a node has acknowledged.
+    pub corrections: Vec<Corrected>,
+    /// The values of each replacement that was requested, by its id.
+    pub replacements: BTreeMap<String, Vec<(i64, f64)>>,
+    pub correction_looks: Vec<CorrectionLook>,
     /// Malformed payloads that were acknowledged.
     pub malformed_acked: u64,
     /// Publishes that were refused (507, 503, or a connection closed on them) and had to be resent.
@@ -77,6 +82,39 @@ pub struct Device {
     pub fleet: String,
     /// By sequence number - 1.
     pub readings: Vec<Sent>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Corrected {
+    pub operator: String,
+    pub id: String,
+    pub is_undoing: bool,
+    pub node: String,
+    pub acked: Instant,
+}
+
+/// What a node has returned at the end.
+#[derive(Clone, Debug)]
+pub struct CorrectionLook {
+    pub operator: String,
+    pub node: String,
+    pub corrections: Vec<millpond_api::corrections::Correction>,
+    /// A metric, and its series by device: as sent, and corrected.
+    pub series: Vec<(&'static str, BTreeMap<String, CorrectedSeries>, BTreeMap<String, CorrectedSeries>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CorrectedSeries {
+    pub points: Vec<Point>,
+    /// From a query over all devices.
+    pub sum: f64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Point {
+    pub ms: f64,
+    pub value: f64,
+    pub is_bad: bool,
 }
 
 /// One reading.

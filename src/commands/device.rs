@@ -122,14 +122,14 @@ enum What {
     /// Rename a device, with its registry entry, desired state and events
     ///
     /// For a device that was set up with a misspelled name. First correct the name on the device itself: if it still publishes under the old name,
-    /// that name appears again. The command stores the events again under the new name, then deletes the old name. The events under the old name stay
-    /// until retention deletes them. If the command is interrupted, repeat it.
+    /// that name appears again, with the new events. The past of the device appears under the new name, and nothing is copied. Then the command
+    /// deletes the old name. If it is interrupted, repeat it.
     Rename {
         /// Present name of the device
         device: String,
         /// New name of the device
         name: String,
-        /// Do not copy the events to the new name
+        /// Leave the events under the old name
         #[arg(long)]
         without_events: bool,
         #[command(flatten)]

@@ -1,15 +1,18 @@
 //! `millpond import`.
 
 mod columns;
+mod comparison;
 mod events;
 mod known;
 mod registers;
+mod room;
 pub(super) mod sending;
 #[cfg(test)]
 mod tests;
 mod vector;
 
 use std::{
+    collections::BTreeSet,
     io::{Cursor, Read},
     path::{Path, PathBuf},
     process::ExitCode,
@@ -19,7 +22,7 @@ use std::{
 use columns::Role;
 use events::{Event, Survey};
 use indicatif::{ProgressBar, ProgressStyle};
-use known::Known;
+use known::{Against, Known};
 use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_payload::tables::{Form, Input, Table};
 use sending::Counts;
@@ -28,7 +31,7 @@ use serde_json::json;
 use crate::{
     commands::{
         out,
-        remote::Remote,
+        remote::{Remote, warn},
         table_file::{self, FileForm, count},
     },
     exit::{self, Failure, UserError},
@@ -42,13 +45,15 @@ use crate::{
 /// ambiguous, it stops and names the option that decides it.
 ///
 /// You can repeat an import, for example after an interruption: the node does not store values twice. Invalid rows are listed with their line
-/// numbers, all other rows are stored, and the exit code is 65.
+/// numbers, all other rows are stored, and the exit code is 65. If the node has other values for the same times, or would have to delete the
+/// imported events at once, the command stores nothing and says so.
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:
   millpond import 2025.csv --dry-run                             show what would be stored
   millpond import 2025.csv --time-zone Europe/Berlin --data data
   millpond import press-1.xlsx --device press-1 --time-zone UTC  a file about one device
+  millpond import meter.csv --replace --reason 'wrong factor'    a corrected file
   millpond import log.csv --columns 'device=Line,time=Measured at,-=Remark'
   millpond import log.csv --columns device,time,temperature,-    by position, without a header
 
@@ -76,6 +81,15 @@ pub struct Args {
     /// Send all values without checking which of them the node already has
     #[arg(long)]
     no_check: bool,
+    /// Replace the values that the node has for the same times, by corrections that can be undone
+    #[arg(long, conflicts_with = "no_check")]
+    replace: bool,
+    /// Why they are replaced. Default: the name of the file
+    #[arg(long, requires = "replace")]
+    reason: Option<String>,
+    /// Import the file although the node has no room to keep it
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     form: FileForm,
     #[command(flatten)]
@@ -108,27 +122,42 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     for path in &args.files {
         files.push(File::survey(path, &args, &form)?);
     }
-    let mut lost = 0;
     for file in &files {
         file.show();
+    }
+    if !args.dry_run && !args.force {
+        room::check(&args.remote, &files, &form).await?;
+    }
+    let mut lost = 0;
+    for file in &files {
         lost += file.survey.unreadable.count;
         if args.dry_run {
             file.show_events(&form)?;
             continue;
         }
-        let counts = Import::new(&args, file)?.run(&form).await?;
+        let mut import = Import::new(&args, file)?;
+        let counts = import.run(&form).await?;
+        let Import { replaced, corrections, .. } = import;
         lost += counts.rejected;
         let (name, unreadable) = (&file.name, file.survey.unreadable.count);
         let Counts { stored, repeated, rejected } = counts;
         if args.remote.json {
             let answer = json!({
                 "file": name, "stored": stored, "repeated": repeated, "rejected": rejected, "unreadable": unreadable,
+                "replaced": replaced, "corrections": corrections,
             });
             out(format!("{answer}\n"))?;
         } else {
             out(format!(
                 "{name}: {stored} stored, {repeated} repeated, {rejected} rejected, {unreadable} unreadable\n"
             ))?;
+            if replaced > 0 {
+                let ids = corrections.join(" ");
+                out(format!(
+                    "{name}: {} replaced; `millpond correct undo {ids}` undoes that\n",
+                    count(replaced, "value")
+                ))?;
+            }
         }
     }
     if lost == 0 {
@@ -226,6 +255,26 @@ impl File {
         }
     }
 
+    fn batches(&self, form: &Form) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Vec<Event>>>> {
+        let told = |problem| anyhow::Error::from(table_file::told(&self.name, problem));
+        let mut events = self.survey.events(self.again(form)?).map_err(told)?;
+        Ok(std::iter::from_fn(move || {
+            let mut batch = Vec::new();
+            let mut values = 0;
+            while batch.len() < BATCH_EVENTS && values < BATCH_VALUES {
+                match events.next() {
+                    Ok(Some(event)) => {
+                        values += event.values.len();
+                        batch.push(event);
+                    }
+                    Ok(None) => break,
+                    Err(problem) => return Some(Err(told(problem))),
+                }
+            }
+            (!batch.is_empty()).then_some(Ok(batch))
+        }))
+    }
+
     fn show_events(&self, form: &Form) -> anyhow::Result<()> {
         let told = |problem| table_file::told(&self.name, problem);
         let mut events = self.survey.events(self.again(form)?).map_err(told)?;
@@ -246,6 +295,9 @@ struct Import<'a> {
     counts: Counts,
     /// The number of rejected events whose positions were listed.
     listed: usize,
+    /// The number of values that have replaced others, and the ids of these corrections.
+    replaced: u64,
+    corrections: Vec<String>,
 }
 
 impl<'a> Import<'a> {
@@ -256,39 +308,99 @@ impl<'a> Import<'a> {
         {
             bar.set_style(style);
         }
-        Ok(Import { args, file, client: args.remote.client()?, bar, counts: Counts::default(), listed: 0 })
+        let client = args.remote.client()?;
+        Ok(Import {
+            args,
+            file,
+            client,
+            bar,
+            counts: Counts::default(),
+            listed: 0,
+            replaced: 0,
+            corrections: Vec::new(),
+        })
     }
 
-    async fn run(mut self, form: &Form) -> anyhow::Result<Counts> {
-        let survey = &self.file.survey;
-        let told = |problem| table_file::told(&self.file.name, problem);
-        let mut events = survey.events(self.file.again(form)?).map_err(told)?;
+    async fn run(&mut self, form: &Form) -> anyhow::Result<Counts> {
+        let file = self.file;
         let client = self.client.clone();
-        let mut known = Known::new(&client, &survey.metrics, survey.rows.range);
-        loop {
-            let (mut batch, mut values) = (Vec::new(), 0);
-            while batch.len() < BATCH_EVENTS && values < BATCH_VALUES {
-                let Some(event) = events.next().map_err(told)? else { break };
-                values += event.values.len();
-                batch.push(event);
-            }
-            if batch.is_empty() {
-                self.bar.finish_and_clear();
-                return Ok(self.counts);
-            }
+        let mut known = Known::new(&client, &file.survey.metrics, file.survey.rows.range);
+        if !self.args.no_check && !self.args.replace {
+            self.refuse_other_values(&mut known, form).await?;
+        }
+        for batch in file.batches(form)? {
+            let batch = batch?;
             let read = batch.len() as u64;
             self.send(&mut known, batch).await.map_err(|error| self.failed(error))?;
             self.bar.inc(read);
         }
+        self.bar.finish_and_clear();
+        Ok(self.counts)
+    }
+
+    /// Compares the whole file with what the node has, before anything is stored.
+    async fn refuse_other_values(&self, known: &mut Known<'_>, form: &Form) -> anyhow::Result<()> {
+        let name = &self.file.name;
+        let mut conflicts = 0;
+        let mut corrected = 0;
+        for batch in self.file.batches(form)? {
+            let batch = batch?;
+            for series in known.compare(&batch, Against::Both).await.map_err(|error| self.failed(error))? {
+                corrected += series.comparison.corrected;
+                for conflict in &series.comparison.conflicts {
+                    if conflicts < PLACES_LISTED as u64 {
+                        self.bar.suspend(|| eprintln!("{name}:{}", known.describe(&series, conflict, &batch)));
+                    }
+                    conflicts += 1;
+                }
+            }
+            self.bar.inc(batch.len() as u64);
+        }
+        self.bar.reset();
+        if corrected > 0 {
+            let values = count(corrected, "value");
+            self.bar.suspend(|| warn(&format!("{name}: corrections have changed {values} since; they stay in force")));
+        }
+        if conflicts == 0 {
+            return Ok(());
+        }
+        self.bar.finish_and_clear();
+        let told = UserError::new(format!(
+            "{name}: the node has other values for {}; nothing of this file was stored",
+            count(conflicts, "time")
+        ));
+        let hint = "--replace replaces them, which can be undone; --no-check stores both";
+        Err(told.failure(Failure::BadInput).hint(hint).into())
     }
 
     async fn send(&mut self, known: &mut Known<'_>, mut events: Vec<Event>) -> Result<(), HttpError> {
         let read = events.len();
+        let mut replacing = BTreeSet::new();
         if !self.args.no_check {
-            known.take_out(&mut events).await?;
+            let against = if self.args.replace { Against::Corrected } else { Against::Both };
+            let mut taken = BTreeSet::<comparison::Place>::new();
+            for series in known.compare(&events, against).await? {
+                taken.extend(&series.comparison.known);
+                // Without the option, a conflict is one with an earlier row of the same file.
+                for places in series.comparison.replacements.iter().filter(|_| self.args.replace) {
+                    let reason =
+                        self.args.reason.clone().unwrap_or_else(|| format!("imported from {}", self.file.name));
+                    self.corrections.push(known.replace(&series, places, &events, reason).await?);
+                    taken.extend(places);
+                    let new = places.iter().filter(|place| !series.comparison.known.contains(place));
+                    self.replaced += new.clone().count() as u64;
+                    replacing.extend(new.map(|(event, _)| *event));
+                }
+            }
+            for (at, event) in events.iter_mut().enumerate() {
+                let mut values = 0..;
+                event.values.retain(|_| !taken.contains(&(at, values.next().unwrap_or_default())));
+            }
+            replacing.retain(|at| events[*at].values.is_empty());
             events.retain(|event| !event.values.is_empty());
         }
-        self.counts.repeated += (read - events.len()) as u64;
+        self.counts.stored += replacing.len() as u64;
+        self.counts.repeated += (read - events.len() - replacing.len()) as u64;
         let counts = sending::send(&World::client(), &self.client, &self.file.survey.metrics, &events).await?;
         self.counts += counts;
         if counts.rejected > 0 && self.listed < PLACES_LISTED && !self.args.no_check {

@@ -57,6 +57,9 @@ pub struct Args {
     /// Show the newest point first, so that --limit keeps the newest
     #[arg(long)]
     newest_first: bool,
+    /// Show what the devices have sent, without corrections and renames
+    #[arg(long, conflicts_with = "site")]
+    as_sent: bool,
     /// Continue where the same command has reached its limit
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, conflicts_with = "format")]
     cursor: Option<String>,
@@ -93,6 +96,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         ("start", args.start),
         ("end", args.end),
         ("order", args.newest_first.then(|| "desc".to_owned())),
+        ("corrected", args.as_sent.then(|| "false".to_owned())),
         ("cursor", args.cursor),
         ("type", args.device_type),
         ("by", args.by),
@@ -137,6 +141,11 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             "note: events from {} to {} were deleted; {remains} remain",
             time(&range["start"]),
             time(&range["end"])
+        );
+    }
+    if answer["corrections"].is_array() {
+        eprintln!(
+            "note: some values are corrected; `millpond correct list` says why, and --as-sent shows them as sent"
         );
     }
     if let Some(cursor) = answer["cursor"].as_str() {

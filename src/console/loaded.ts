@@ -1,6 +1,8 @@
 // Data that a component shows: loaded when the component appears, and again at an interval while the page is visible.
+
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { ApiError, get, needsLogin, recoveries } from './api';
+import { revision } from './corrections/types';
 
 /** A connection over a cut cable never ends by itself. */
 const ANSWER_MS_MAX = 60_000;
@@ -34,7 +36,7 @@ export function useLoaded<T>(url: string | null, everyMs = 0): Loaded<T> {
     );
     reload.current = poll.now;
     return poll.stop;
-  }, [url, everyMs, isLoggedOut]);
+  }, [url, everyMs, isLoggedOut, revision.value]);
   return { data: answer.data, error: answer.error, isCurrent: answer.url === url, reload: () => reload.current() };
 }
 

@@ -9,6 +9,7 @@ import { Wall } from './pages/wall';
 import { watchPlant } from './plant/model';
 import 'uplot/dist/uPlot.min.css';
 import { isReachable, needsLogin } from './api';
+import { Corrections } from './corrections/list';
 import { watchOtherNodes } from './failover';
 import { isWall, watchNode } from './node';
 import { Alerts } from './pages/alerts';
@@ -50,6 +51,7 @@ function Page() {
   if (page === 'firmware') return <Firmware />;
   if (page === 'sources') return <Sources />;
   if (page === 'sinks') return <Sinks />;
+  if (page === 'corrections') return <Corrections />;
   if (page === 'audit') return <Audit />;
   if (page === 'cloud') return <Cloud />;
   return (

@@ -10,7 +10,12 @@ const POINTS = 1200;
 const STEPS = 400;
 
 /** One line, or mean, maximum and minimum of each step. */
-export type Lines = { lines: Series[]; hasBand: boolean; quality?: Points['quality'] };
+export type Lines = {
+  lines: Series[];
+  hasBand: boolean;
+  quality?: Points['quality'];
+  corrections?: Points['corrections'];
+};
 
 /** The values of a metric of a device. Peaks stay visible in every range. */
 export async function deviceLines(
@@ -26,13 +31,13 @@ export async function deviceLines(
   if (to - from <= RAW_MS_MAX) {
     const answer = await load({ points: POINTS, downsample: 'min_max' });
     const lines = [{ name: metric, points: withGaps(numbers(answer)) }];
-    if (!answer.truncated) return { lines, hasBand: false, quality: answer.quality };
+    if (!answer.truncated) return { lines, hasBand: false, quality: answer.quality, corrections: answer.corrections };
   }
   const step = stepOf(from, to, STEPS);
   const names = ['mean', 'max', 'min'];
   const answers = await Promise.all(names.map((aggregate) => load({ aggregate, step })));
   const lines = answers.map((answer, at) => ({ name: names[at] ?? '', points: withGaps(numbers(answer)) }));
-  return { lines, hasBand: true };
+  return { lines, hasBand: true, corrections: answers[0]?.corrections };
 }
 
 /** A query as a table, with the time zone and the decimal mark of the browser. */

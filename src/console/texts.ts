@@ -1,4 +1,5 @@
 // All texts of the console. A translation is another object of the same type.
+import { corrections } from './corrections/texts';
 import { plant } from './plant/texts';
 import { setup } from './setup/texts';
 import type { DefinitionKind } from './types';
@@ -20,6 +21,7 @@ const aggregates: Record<string, string> = {
 };
 
 export const t = {
+  corrections,
   plant,
   setup,
   // The frame, and words that many pages use.

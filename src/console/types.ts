@@ -11,6 +11,7 @@ export type Action =
   | 'command'
   | 'define'
   | 'configure'
+  | 'correct'
   | 'overview'
   | 'plant'
   | 'stops'
@@ -118,6 +119,7 @@ export interface Points {
   /** Indexes of points. */
   quality?: Partial<Record<Quality, number[]>>;
   truncated?: boolean;
+  corrections?: import('./corrections/types').Mark[];
 }
 
 export interface Reading {

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
 use libfuzzer_sys::fuzz_target;
+use millpond_core::correction::{Book, Scope};
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{Class, Hlc, RecordKind, Track},
@@ -20,6 +21,7 @@ use millpond_proto::{
         policy::{ByDevice, Filter, SharingPolicy},
         pull::{Pull, Step},
     },
+    uplink::corrections,
     wire::{self, Record, Run},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -28,6 +30,13 @@ fuzz_target!(|data: &[u8]| {
     let Some(([kind, choice], bytes)) = data.split_first_chunk::<2>() else { return };
     let (kind, choice) = (RecordKind::ALL[usize::from(*kind) % RecordKind::ALL.len()], *choice);
     stays_the_same::<Question>(bytes);
+    if let Ok(corrections::Request::Store(entries)) = millpond_core::record::decode(bytes) {
+        let mut book = Book::default();
+        entries.into_iter().filter(|entry| entry.problem().is_none()).for_each(|entry| book.add(entry));
+        let range = i64::MIN..i64::MAX;
+        let selected = book.select(&Scope { devices: None, wants: &|_| true, metric: None, range, trial: None });
+        assert!(selected.overlay.uneven().is_sorted_by_key(|range| range.start));
+    }
     assert!(millpond_cluster::transport::datagrams_in(data).0.concat().len() < data.len());
     if let Some(terms) = stays_the_same::<SharingPolicy>(bytes) {
         left_of(record(kind, b"rubbish"), &terms, &[]);
@@ -59,6 +68,7 @@ fuzz_target!(|data: &[u8]| {
             | Answer::Stamps(_)
             | Answer::Firmware(_)
             | Answer::Audit(_)
+            | Answer::Corrections(_)
             | Answer::Instructions(_)
             | Answer::Unknown,
         )

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use millpond_query::{ApiError, budget::Meter, sql::SqlAnswer, warnings::Warnings};
+use millpond_query::{ApiError, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,9 @@ use crate::rollouts::RolloutApi;
 /// With a `tenant`, only the sites of that tenant are visible.
 #[async_trait]
 pub trait CloudApi: RolloutApi + Send + Sync {
+    /// What the corrections of one site have added to the query's metric of a device.
+    fn added_at(&self, site: &str, device: &str, query: &Query) -> Vec<millpond_core::correction::Added>;
+
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError>;
 
     async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, ApiError>;

@@ -36,6 +36,8 @@ pub struct Journal {
     pub in_flight_bytes: usize,
     pub incarnation: u32,
     pub origin: String,
+    /// The limit for events and their aggregates: `retention.raw.max_bytes`.
+    pub raw_max_bytes: u64,
     pub sealed: Sealed,
 }
 

@@ -11,6 +11,7 @@ pub mod certificates;
 pub mod cloud;
 pub mod commands;
 pub mod configuration;
+pub mod corrections;
 pub mod dead_letters;
 pub mod definitions;
 pub mod devices;
@@ -44,6 +45,7 @@ use millpond_query::ApiError;
 pub struct Services {
     pub ingest: Arc<dyn ingest::IngestApi>,
     pub queries: Arc<dyn queries::QueryApi>,
+    pub corrections: Arc<dyn corrections::CorrectionApi>,
     pub devices: Arc<dyn devices::DeviceApi>,
     pub windows: Arc<dyn windows::WindowApi>,
     pub alerts: Arc<dyn alerts::AlertApi>,

@@ -11,6 +11,7 @@ use millpond_core::{
     signal::Doubts,
     time::Timestamp,
 };
+use millpond_query::corrected::{Mark, View};
 use millpond_query::{ApiError, Json, Query, budget::Meter, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,8 @@ pub struct Timeline {
     pub doubts: Doubts,
     /// There are more than 2,000 stays, so each part of the range has its longest state, or a fault. The seconds are exact.
     pub thinned: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub corrections: Vec<Mark>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }
@@ -67,6 +70,7 @@ pub struct ReportQuery {
     pub start: Timestamp,
     pub end: Timestamp,
     pub by: Every,
+    pub view: View,
     pub meter: Meter,
 }
 
@@ -80,6 +84,9 @@ pub struct Report {
     pub stops: Vec<Stop>,
     /// Of all stops, the longest first.
     pub reasons: Vec<RankedReason>,
+    /// The corrections that have changed its figures, up to 100.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub corrections: Vec<Mark>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }

@@ -20,6 +20,8 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const JSON: &str = "application/json";
 /// The header that carries the message of a warning, in responses that are not JSON.
 pub const WARNING_HEADER: &str = "millpond-warning";
+/// The header with the ids of the corrections that have changed a response.
+pub const CORRECTED_HEADER: &str = "millpond-corrected";
 
 #[derive(Clone)]
 pub struct HttpClient {

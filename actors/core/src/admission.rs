@@ -527,7 +527,7 @@ fn reject_run(batch: &Batch, run: &Run, out: &mut Admitted, reason: Reason, deta
 }
 
 /// The reason why a name cannot be used for a device. Names are parts of topics and paths.
-fn bad_name(name: &str) -> Option<String> {
+pub(crate) fn bad_name(name: &str) -> Option<String> {
     if name.is_empty() {
         return Some("the event has no device".into());
     }

@@ -10,6 +10,8 @@ pub enum Bug {
     CountGlitches,
     /// Doubts each step of a counter, so that no figure is wrong.
     DoubtEveryStep,
+    /// Searches the events of a site in its cloud without their corrections.
+    CloudIgnoresCorrections,
     /// Acknowledges events when they are sent to the journal, not when they are on disk.
     AckBeforeCommit,
     /// Writes the cursor of a checkpoint in an earlier transaction than its parts.

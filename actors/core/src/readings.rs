@@ -16,6 +16,12 @@ pub trait Sink {
     /// The times that are still needed, in ns. The range may shrink, and an empty one ends the search.
     fn range(&self) -> Range<i64>;
 
+    /// The ranges of whole hours in which corrections need single readings, in order. Where these are deleted, it needs
+    /// all parts of the aggregates.
+    fn uneven(&self) -> &[Range<i64>] {
+        &[]
+    }
+
     fn run(&mut self, _: &Run<'_>) {}
 
     /// In order of time. Each belongs to the step that has the time in `first`.

@@ -19,6 +19,7 @@
 //!    restart is excused, and a fault that looks like a possible step.
 //! 2. Clean signals have no doubts, and a lone glitch changes nothing.
 //! 3. Any order and division of the readings gives the same total, or a doubt.
+//! 4. Correcting the faults restores the figures of the clean signal, and undoing restores the former ones.
 
 mod cadence;
 mod counter;

@@ -12,6 +12,7 @@ use millpond_api::{
     calls::Handler,
     commands::{CommandApi, CommandStatus, Commands, NewCommand},
     configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
+    corrections::{Correction, CorrectionApi, CorrectionPreview, NewCorrection, Rename, Undo},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, MaySend, Replay, Replayed},
     definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
     devices::{Deleted, Device, DeviceApi, DeviceQuery, Fields, RegistryApi, Revocation},
@@ -57,6 +58,7 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
     Services {
         ingest,
         queries: none(),
+        corrections: none(),
         devices: none(),
         windows: none(),
         alerts: none(),
@@ -131,6 +133,37 @@ impl SetupApi for Unavailable {
     }
 
     async fn accept(&self, _: setup::Invitation) -> Result<setup::Joined, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[async_trait]
+impl CorrectionApi for Unavailable {
+    fn corrections(&self, _: Option<&str>) -> Vec<Correction> {
+        Vec::new()
+    }
+
+    fn correction(&self, _: &str) -> Result<Correction, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    fn concerns(&self, _: &str) -> bool {
+        false
+    }
+
+    async fn correct(&self, _: &str, _: NewCorrection, _: &str) -> Result<Correction, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn preview(&self, _: &str, _: NewCorrection, _: Meter) -> Result<CorrectionPreview, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn rename(&self, _: &str, _: Rename, _: &str) -> Result<Correction, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn undo(&self, _: &str, _: Undo, _: &str) -> Result<Correction, ApiError> {
         Err(ApiError::Unavailable)
     }
 }

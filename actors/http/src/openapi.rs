@@ -244,6 +244,8 @@ fn query_answer() -> Value {
             "truncated": {"type": "boolean", "description": "The range has more points than `limit`. For one \
                 device only present when it is true."},
             "cursor": {"type": "string", "description": "Add it to the same request to get the next points."},
+            "corrections": {"type": "array", "description": "The corrections that have changed values, up to 100.",
+                "items": {"$ref": "#/components/schemas/CorrectionMark"}},
             "warnings": {"type": "array", "description": "What the response may lack.",
                 "items": {"$ref": "#/components/schemas/Warning"}},
         },

@@ -28,6 +28,7 @@ use millpond_core::{
 use millpond_query::{
     ApiError, DEFAULT_TENANT, MetricUnits, Query, QueryAggregate,
     budget::Meter,
+    corrected::View,
     promql::{
         eval::{self, Evaluation, LabelSet},
         plan,
@@ -88,25 +89,26 @@ struct Asking<'a> {
     tenant: &'a str,
     /// What the reads so far may lack.
     warnings: Mutex<Warnings>,
+    view: View,
     meter: Meter,
 }
 
 impl<'a> Asking<'a> {
     fn new(server: &'a Server, who: &'a Who) -> Result<Asking<'a>, Refused> {
         let tenant = who.login.tenant.as_deref().unwrap_or(DEFAULT_TENANT);
-        Ok(Asking { server, tenant, warnings: Mutex::default(), meter: server.meter(who)? })
+        Ok(Asking { server, tenant, warnings: Mutex::default(), view: View::marking(), meter: server.meter(who)? })
     }
 
     fn warn(&self, warnings: Warnings) {
         self.warnings.lock().add(warnings);
     }
 
-    fn warnings(&self) -> Warnings {
-        self.warnings.lock().clone()
+    fn remarks(&self) -> response::Remarks {
+        response::Remarks { warnings: self.warnings.lock().clone(), corrections: self.view.marks() }
     }
 
     fn respond(&self, answer: Answer) -> Result<Response, Refused> {
-        Ok(response::success(&answer?, &self.warnings()))
+        Ok(response::success(&answer?, &self.remarks()))
     }
 
     async fn metric_names(&self) -> Result<Vec<String>, Refused> {
@@ -215,7 +217,7 @@ pub(super) async fn query_range(
 ) -> Result<Response, Refused> {
     let asking = Asking::new(&server, &who)?;
     let series = range(&asking, request).await?;
-    response::matrix(series, &asking.warnings(), asking.meter.clone()).await
+    response::matrix(series, &asking.remarks(), asking.meter.clone()).await
 }
 
 pub(super) async fn labels(
@@ -272,7 +274,7 @@ pub(super) async fn build_info(State(_): State<Arc<Server>>) -> Response {
     let build = json!({
         "application": "Millpond", "version": version, "revision": "", "branch": "", "buildUser": "", "buildDate": "", "goVersion": "",
     });
-    response::success(&build, &Warnings::default())
+    response::success(&build, &response::Remarks::default())
 }
 
 async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {

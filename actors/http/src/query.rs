@@ -9,6 +9,7 @@ use axum::{Extension, extract::State, response::Response};
 use hyper::{HeaderMap, Uri};
 use millpond_query::{
     WHOLE_EVENTS,
+    corrected::Mark,
     read::{Devices, SERIES_MAX, too_many_series},
     warnings::Warnings,
 };
@@ -52,6 +53,8 @@ pub(super) async fn query(
     }
     let (title, metric) = (devices.title(), metrics.join(","));
     let (is_one_device, names_metrics) = (matches!(devices, Devices::One(_)), asked.metrics.is_some());
+    let marks = plan.query.view.marks();
+    let header = corrected_header(&marks);
     let response = match format {
         Format::Json => {
             let form = match (is_one_device, names_metrics) {
@@ -60,7 +63,7 @@ pub(super) async fn query(
                 (false, false) => json::Form::Devices,
             };
             let bookmark = Bookmark::new(uri, plan.query.start, plan.query.end);
-            json::respond(form, &metric, series, warnings, bookmark, meter).await
+            json::respond(form, &metric, series, warnings, marks, bookmark, meter).await
         }
         Format::Csv if metric == WHOLE_EVENTS => {
             Table::of_events(title, series.pop().unwrap_or_default(), zone, &meter)
@@ -81,5 +84,18 @@ pub(super) async fn query(
                 .await
         }
     };
-    Ok(response?)
+    let mut response = response?;
+    response.headers_mut().extend(header);
+    Ok(response)
+}
+
+/// The ids of the corrections that have changed a response.
+pub(crate) fn corrected_header(marks: &[Mark]) -> HeaderMap {
+    const LISTED_MAX: usize = 20;
+    let ids = Vec::from_iter(marks.iter().take(LISTED_MAX).map(|mark| mark.id.as_str())).join(", ");
+    let mut headers = HeaderMap::new();
+    if let Some(ids) = ids.parse().ok().filter(|_| !marks.is_empty()) {
+        headers.insert(millpond_client::node::CORRECTED_HEADER, ids);
+    }
+    headers
 }

@@ -10,6 +10,7 @@ mod cloud;
 mod commands;
 mod configuration;
 pub(crate) mod consoles;
+mod corrections;
 pub(crate) mod dead_letters;
 mod definitions;
 mod devices;
@@ -122,6 +123,7 @@ pub(super) fn routes() -> Vec<Route> {
         definitions::routes,
         rules::routes,
         devices::routes,
+        corrections::routes,
         twins::routes,
         commands::routes,
         claims::routes,
@@ -246,6 +248,7 @@ fn data() -> Vec<Route> {
                     param("interpolation", "For time_mean, integral and at_start: previous (default) or linear."),
                     param("max_gap", "How long a reading holds at most, such as 15m. Default: as the metric's meaning says."),
                     param("previous", "true adds the last reading before `start`. Not with `aggregate`."),
+                    param("corrected", "false returns what the devices have sent, under the names that they had."),
                     param("order", "asc (default), or desc for the newest point first."),
                     param("cursor", "Continues a truncated response to the same request, which has this field."),
                     param("type", "Only devices of this type."),

@@ -27,11 +27,12 @@ use crate::{
 const COOKIE: &str = "millpond_session";
 
 /// What a page may offer, and the route that does it.
-const ABILITIES: [(&str, &str, &str); 19] = [
+const ABILITIES: [(&str, &str, &str); 20] = [
     ("acknowledge", "post", "/v1/alerts/{alert}/acknowledge"),
     ("audit", "get", "/v1/audit"),
     ("command", "post", "/v1/devices/{device}/commands"),
     ("configure", "post", "/v1/site/config"),
+    ("correct", "post", "/v1/devices/{device}/corrections"),
     ("overview", "get", "/v1/overview"),
     ("plant", "get", "/v1/plant"),
     ("stops", "post", "/v1/devices/{device}/stops"),

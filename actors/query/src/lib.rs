@@ -6,6 +6,7 @@
 pub mod budget;
 mod coarse;
 mod collector;
+pub mod corrected;
 mod error;
 mod events;
 pub mod historian;

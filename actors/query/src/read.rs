@@ -17,7 +17,7 @@ mod values;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_core::{limits::QUERY_POINTS_MAX, signal::Meaning, time::Span};
+use millpond_core::{correction::Added, limits::QUERY_POINTS_MAX, signal::Meaning, time::Span};
 
 use self::positions::{Position, Positions};
 pub use self::{
@@ -37,6 +37,11 @@ use crate::{
 #[async_trait]
 pub trait Pages: Send + Sync {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError>;
+
+    /// What corrections have added to the query's metric of a device, at any time.
+    fn added(&self, _device: &str, _: &Query) -> Vec<Added> {
+        Vec::new()
+    }
 }
 
 /// Where the series of a plan come from.

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
+    correction::Overlay,
     signal::{Purpose, Sample},
     summary,
     time::{Span, Timestamp},
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{budget::Meter, warnings::Warnings};
+use crate::{budget::Meter, corrected::View, warnings::Warnings};
 
 /// Used in place of a metric's name to query whole events.
 pub const WHOLE_EVENTS: &str = "*";
@@ -56,6 +57,11 @@ pub struct Query {
     /// Points of the same time stay together. Not for many devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page_bytes: Option<usize>,
+    /// What corrections do to the readings. Only nodes set it, for their searches. Version 0.3 ignores it.
+    #[serde(default, skip_serializing_if = "Overlay::is_empty")]
+    pub overlay: Overlay,
+    #[serde(skip)]
+    pub view: View,
     /// Is charged for the search and its result.
     #[serde(skip)]
     pub meter: Meter,

@@ -44,6 +44,8 @@ pub(crate) struct Row {
     /// Steps from this one on were omitted, because there are more than the limit.
     pub cut: Option<i64>,
     pub units: Vec<UnitUse>,
+    /// The first and the last time of aggregates that are left out, because a correction cuts them.
+    pub omitted: Option<(i64, i64)>,
 }
 
 /// The first and the last time at which values had a unit.
@@ -145,6 +147,10 @@ impl Row {
         }
     }
 
+    pub fn omit(&mut self, times: Option<(i64, i64)>) {
+        self.omitted = self.omitted.into_iter().chain(times).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+    }
+
     /// The time in which its units change, if it has several.
     fn mixed_units(&self) -> Option<Doubt> {
         self.units.get(1)?;
@@ -218,6 +224,7 @@ impl Rows {
                 Some(at) => {
                     self.rows[at].merge(self.aggregate, &row.cells, usize::MAX);
                     self.rows[at].cut_at(row.cut);
+                    self.rows[at].omit(row.omitted);
                     row.units.iter().for_each(|unit| self.rows[at].add_unit(&unit.name, (unit.first, unit.last)));
                 }
             }
@@ -234,11 +241,13 @@ impl Rows {
         self.merge(Rows::of(self.aggregate, vec![row]));
     }
 
-    /// Names the series that have several units.
+    /// Names the series that have several units, or lack aggregates.
     pub fn warnings(&self, query: &Query) -> Warnings {
         let mut warnings = Warnings::default();
-        for row in self.rows.iter().filter(|_| self.aggregate != QueryAggregate::Count) {
-            if let Some(doubt) = row.mixed_units() {
+        for row in &self.rows {
+            let of_units = row.mixed_units().filter(|_| self.aggregate != QueryAggregate::Count);
+            let omitted = |(first, last)| Doubt::new(Reason::Correction, Timestamp(first), Timestamp(last), None);
+            for doubt in of_units.into_iter().chain(row.omitted.map(omitted)) {
                 let series = if query.many.is_some() { &row.name } else { &query.device_id };
                 warnings.add_doubts(series, &query.metric, &Doubts::of(doubt));
             }
@@ -312,6 +321,8 @@ struct SentRow {
     cut: Option<i64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     units: Vec<UnitUse>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    omitted: Option<(i64, i64)>,
 }
 
 /// Numbers that are mostly small, or have few digits.
@@ -373,6 +384,7 @@ impl Serialize for Rows {
                 packed: (!self.is_for_outdated).then(|| pack(&row.cells)),
                 cut: row.cut,
                 units: row.units.clone(),
+                omitted: row.omitted,
             }
         };
         SentRows { aggregate: self.aggregate, rows: self.rows.iter().map(sent).collect() }.serialize(serializer)
@@ -383,11 +395,11 @@ impl TryFrom<SentRows> for Rows {
     type Error = &'static str;
 
     fn try_from(sent: SentRows) -> Result<Rows, &'static str> {
-        let row = |SentRow { name, cells, packed, cut, units }| {
+        let row = |SentRow { name, cells, packed, cut, units, omitted }| {
             let listed =
                 cells.into_iter().map(|(step, count_or_time, value, rest)| Cell { step, count_or_time, value, rest });
             let cells = packed.map_or_else(|| Some(listed.collect()), unpack)?;
-            cells.is_sorted_by(|a, b| a.step < b.step).then_some(Row { name, cells, cut, units })
+            cells.is_sorted_by(|a, b| a.step < b.step).then_some(Row { name, cells, cut, units, omitted })
         };
         let rows =
             sent.rows.into_iter().map(row).collect::<Option<_>>().ok_or("the steps of a series are malformed")?;

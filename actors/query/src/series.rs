@@ -26,6 +26,11 @@ pub fn question(asked: &SeriesQuery, types: Vec<TypePatterns>) -> Query {
     Query { many: Some(text), ..query }
 }
 
+/// The field `many` of a query about all devices.
+pub fn everything() -> String {
+    serde_json::to_string(&Sought::new(Selection::default(), Vec::new())).unwrap_or_default()
+}
+
 /// The devices of a query over many; `None` when it is about one device.
 pub fn sought(query: &Query) -> Option<Sought> {
     serde_json::from_str(query.many.as_ref()?).ok()

@@ -12,6 +12,9 @@ pub struct SqlAnswer {
     /// Only present when there are more rows than `limit`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
+    /// Only present when a correction has changed a reading that the query has read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub corrected: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]

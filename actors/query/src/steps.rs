@@ -170,6 +170,16 @@ impl Steps {
         Ok(())
     }
 
+    /// An aggregate of these times is left out, because a correction cuts it.
+    pub fn omit(&mut self, device: &str, times: (i64, i64)) -> Result<(), ApiError> {
+        if self.range.contains(&times.0)
+            && let Some(row) = self.row(device)?
+        {
+            self.rows[row].omit(Some(times));
+        }
+        Ok(())
+    }
+
     /// Joins cells of ascending times by step.
     #[inline(always)]
     fn combine(&mut self, aggregate: QueryAggregate, mut cells: impl Iterator<Item = (i64, Cell)>) {

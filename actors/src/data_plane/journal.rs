@@ -84,6 +84,7 @@ impl JournalApi for DataPlaneHandle {
             in_flight_bytes: self.ingress.in_flight_bytes(),
             incarnation: self.opened.incarnation.0,
             origin: self.opened.origin.to_string(),
+            raw_max_bytes: self.settings.now().retention.raw.max_bytes,
             sealed: Sealed { bytes: sealed.bytes, events: sealed.events, segments: sealed.segments },
         })
     }

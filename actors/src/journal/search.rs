@@ -75,7 +75,7 @@ fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError>
     }
     let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
     if query.many.is_none() {
-        summaries.describe(query, &mut coarse)?;
+        summaries.describe(query, devices.as_deref().unwrap_or_default(), &mut coarse)?;
         for (length, first, last) in search.coarse(collector.range()) {
             let resolution = match length {
                 _ if query.is_outdated || length <= Span::from_secs(60) => Resolution::Minute,

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::site::{
     logbook::NOTES,
-    rows::{news, stored_key},
+    rows::{CORRECTIONS, news, stored_key},
 };
 
 /// The rows of one peer, in the order of their kinds.
@@ -57,6 +57,14 @@ impl<'a> Merge<'a> {
             Kind::Note => {
                 let Some(theirs) = self.decode(value) else { return Ok(()) };
                 self.puts.extend(news(&NOTES, self.reader, key, theirs)?.map(|note| NOTES.put(key, &note)));
+            }
+            Kind::Correction => {
+                let Some(theirs) = self.decode::<millpond_core::correction::Row>(value) else { return Ok(()) };
+                if theirs.key() != key || theirs.entry.problem().is_some() {
+                    self.malformed += 1;
+                    return Ok(());
+                }
+                self.puts.extend(news(&CORRECTIONS, self.reader, key, theirs)?.map(|row| CORRECTIONS.put(key, &row)));
             }
             Kind::Receiver => {
                 let Some(theirs) = self.decode(value) else { return Ok(()) };

@@ -4,14 +4,18 @@
 #[cfg(test)]
 mod tests;
 
-use std::ops::ControlFlow;
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
-use millpond_core::{record, time::Span};
+use millpond_core::{
+    correction::{self, Books},
+    record,
+    time::Span,
+};
 use millpond_env::Env;
 use millpond_proto::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use rand::RngExt;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{Notify, futures::Notified};
@@ -20,10 +24,15 @@ use tokio::sync::{Notify, futures::Notified};
 const COURTESY: Span = Span::from_millis(250);
 /// By the number of the row's kind, and its key.
 const BIRTHS: Rows<Births> = Rows::new(RowKind::Births);
+pub const CORRECTIONS: Rows<correction::Row> = Rows::new(RowKind::Correction);
 
 pub struct SharedRows {
     env: Env,
     table: Mutex<Table>,
+    /// Every query needs them, so they are in memory.
+    corrections: RwLock<Books>,
+    /// Why clouds do not take them, by their names.
+    refusals: Mutex<BTreeMap<String, String>>,
     changed: Notify,
     confirmed: Notify,
 }
@@ -42,7 +51,38 @@ impl SharedRows {
                 ControlFlow::Continue(())
             })?;
         }
-        Ok(SharedRows { env: env.clone(), table: Mutex::new(table), changed: Notify::new(), confirmed: Notify::new() })
+        let mut corrections = Books::default();
+        CORRECTIONS.range(reader, b"", |_, row| {
+            corrections.add(row);
+            ControlFlow::Continue(())
+        })?;
+        Ok(SharedRows {
+            env: env.clone(),
+            table: Mutex::new(table),
+            corrections: RwLock::new(corrections),
+            refusals: Mutex::default(),
+            changed: Notify::new(),
+            confirmed: Notify::new(),
+        })
+    }
+
+    /// The corrections that are on disk.
+    pub fn corrections(&self) -> RwLockReadGuard<'_, Books> {
+        self.corrections.read()
+    }
+
+    pub fn set_refusal(&self, cloud: &str, why: Option<String>) {
+        let mut refusals = self.refusals.lock();
+        refusals.remove(cloud);
+        if let Some(why) = why {
+            refusals.insert(cloud.to_owned(), why);
+        }
+    }
+
+    /// For health.
+    pub fn refusals(&self) -> Vec<String> {
+        let problem = |(cloud, why)| format!("the cloud {cloud} shows values without their corrections: {why}");
+        self.refusals.lock().iter().map(problem).collect()
     }
 
     pub fn table(&self) -> MutexGuard<'_, Table> {
@@ -62,6 +102,13 @@ impl SharedRows {
 
     pub(crate) fn committed(&self, changes: &[Change]) {
         if !changes.is_empty() {
+            for change in changes {
+                if let Change::Row(Key { kind: Kind::Correction, .. }, Some(value)) = change
+                    && let Ok(row) = record::decode(value)
+                {
+                    self.corrections.write().add(row);
+                }
+            }
             self.table().committed(changes);
             self.changed.notify_waiters();
         }
@@ -115,6 +162,7 @@ fn stored_as(kind: Kind) -> RowKind {
         Kind::Note => RowKind::Note,
         Kind::Ended => RowKind::Ended,
         Kind::Reported => RowKind::Reported,
+        Kind::Correction => RowKind::Correction,
     }
 }
 

@@ -125,6 +125,11 @@ impl Cut {
         Ok(count)
     }
 
+    /// Whether records of events from `oldest` on are deleted, because they were older than earlier ones.
+    pub fn has_gaps(&self, oldest: Seq) -> Result<bool, ReadError> {
+        Ok(crate::history::tiers::has_gaps(&self.txn, oldest)?)
+    }
+
     /// Whether the journal has exactly this value.
     pub fn has(&self, class: Class, mark: Mark) -> Result<bool, ReadError> {
         let journal = self.txn.open_table(tables::journal(class)).map_err(Fault::from)?;

@@ -48,7 +48,7 @@ pub use self::{
     catalog::{Reach, Sealed},
     copies::{Copying, Listing, Source, Wanted},
     plan::{Policy, Urge},
-    sealer::{Change, Sealer},
+    sealer::{Change, Sealer, sealed_bytes},
     search::{Coarse, Search, Steps},
 };
 use crate::fault::Fault;

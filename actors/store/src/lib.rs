@@ -28,6 +28,7 @@
 //! | `store` | name | identity, schema version, [`Usage`], ballast; in a replica also its floors |
 //! | `held` | (track u8, first sequence number u64) | only in a replica: last sequence number of a covered range |
 
+mod backdated;
 pub mod backup;
 mod bloom;
 mod commit;

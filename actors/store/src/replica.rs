@@ -141,7 +141,7 @@ impl ReplicaStore {
 
     /// Commits a step of copying the aggregates of another file.
     pub fn copy(&mut self, step: &Copying) -> Result<(), CommitError> {
-        self.file.commit(None, |_, _, _| Ok(Vec::new()), |txn, _, _| step.write(txn), 0)?;
+        self.file.commit(None, |_, _, _| Ok(Vec::new()), |txn, state, _| step.write(txn, &mut state.usage), 0)?;
         self.file.reader().caches().forget_exclusions();
         Ok(())
     }

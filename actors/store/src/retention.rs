@@ -14,7 +14,7 @@ use millpond_core::{
 use redb::{ReadableTable, WriteTransaction};
 
 use crate::{
-    Append,
+    Append, backdated,
     commit::{Retention, Shed},
     fault::Fault,
     history::{excluded, stored, tiers},
@@ -65,6 +65,14 @@ pub(crate) fn receipt(range: &DropRange, hlc: Hlc) -> Append {
     Append { hlc, ..Append::new(RecordKind::DropRange, range.encode()) }
 }
 
+/// Which events are the oldest when they exceed their size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Oldest {
+    ByEventTime,
+    /// For a replica, which must not have a gap that its origin lacks.
+    ByArrival,
+}
+
 /// Deletes values that exceed the maximum age or size. By class, the records from `keep_from` on stay.
 pub(crate) fn retain(
     txn: &WriteTransaction,
@@ -72,6 +80,7 @@ pub(crate) fn retain(
     retention: &Retention,
     now_ms: i64,
     keep_from: [Seq; 4],
+    oldest: Oldest,
     receipts: &mut Receipts,
 ) -> Result<(), Fault> {
     for class in Class::ALL {
@@ -87,6 +96,10 @@ pub(crate) fn retain(
         let rollups = if class == Class::Raw { tiers::limit(txn, too_old, rule.max_bytes / 2)? } else { 0 };
         if usage.class(class).bytes > rule.max_bytes - rollups {
             let target = rule.max_bytes - rollups - rule.max_bytes / 256;
+            if class == Class::Raw && oldest == Oldest::ByEventTime {
+                let excess = usage.class(class).bytes - target;
+                receipts.fresh.extend(backdated::delete_oldest(txn, usage, excess, keep_from)?);
+            }
             let goes = |left: &ClassUsage, _: Seq, row: &IndexRow| left.bytes > target && row.last < keep_from;
             drop_oldest(txn, usage, class, DropReason::Quota, receipts, goes)?;
         }

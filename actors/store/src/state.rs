@@ -29,6 +29,7 @@ pub enum RowKind {
     Checkpoint,
     Clock,
     Command,
+    Correction,
     DeadLetter,
     /// The version of the definitions.
     Definitions,
@@ -85,6 +86,7 @@ impl RowKind {
             RowKind::Checkpoint => (Table::Checkpoints, b""),
             RowKind::Clock => (Table::Meta, b"clock"),
             RowKind::Command => (Table::Commands, b""),
+            RowKind::Correction => (Table::Meta, b"correction/"),
             RowKind::DeadLetter => (Table::DeadLetters, b""),
             RowKind::Definitions => (Table::Meta, b"definitions"),
             RowKind::Delivered => (Table::Meta, b"delivered"),

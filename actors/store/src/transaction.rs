@@ -15,7 +15,7 @@ use crate::{
     layout::{Author, u32_at},
     options::{DeadLetterLimits, Options},
     packing,
-    retention::{self, Receipts},
+    retention::{self, Oldest, Receipts},
     tables::{self, STORE, Table, names},
     usage::Usage,
 };
@@ -132,7 +132,7 @@ pub(crate) fn write(
         entries::dead_letters(txn, usage, &commit.dead_letters, &commit.forget_dead_letters, limits)?;
     let mut receipts = Receipts::default();
     if let Some(retention) = &commit.retain {
-        retention::retain(txn, usage, retention, commit.now_ms, [first; 4], &mut receipts)?;
+        retention::retain(txn, usage, retention, commit.now_ms, [first; 4], Oldest::ByEventTime, &mut receipts)?;
     }
     let (dropped, receipt_bytes) = receipts.write(txn, usage, author, receipt_hlc(commit))?;
     let (records, bytes) = (commit.records.len() as u64, bytes + receipt_bytes);

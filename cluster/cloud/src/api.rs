@@ -7,10 +7,10 @@ use millpond_api::{
     cloud::{self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery},
     peers::Answers,
 };
-use millpond_core::alert::AlertState;
+use millpond_core::{alert::AlertState, correction::Added};
 use millpond_lake::{File, Manifest, Tier};
 use millpond_proto::uplink::account::Balance;
-use millpond_query::{ApiError, DEFAULT_TENANT, budget::Meter, sql::SqlAnswer, warnings::Warnings};
+use millpond_query::{ApiError, DEFAULT_TENANT, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 
 use crate::{
     Cloud, JournalBalance,
@@ -23,6 +23,10 @@ pub(crate) type Ledgers = BTreeMap<String, Vec<JournalLedger>>;
 
 #[async_trait]
 impl CloudApi for Cloud {
+    fn added_at(&self, site: &str, device: &str, query: &Query) -> Vec<Added> {
+        self.added(Some(site), device, query)
+    }
+
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         let (all, warnings) = self.ledgers(None).await?;
         let all = all.into_iter().filter(|(site, _)| self.is_of(tenant, site));
@@ -57,8 +61,13 @@ impl CloudApi for Cloud {
         };
         // Forgetting empties the replicas, from which an absent peer has yet to copy the events of other devices.
         of_all(self.peers().ask(FETCH, &()).await?)?;
-        let rows_in_files_to_be_swept = self.forget_here(tenant, device).await?;
-        of_all(self.peers().ask(FORGET, &Forget { tenant: tenant.to_owned(), device: device.to_owned() }).await?)?;
+        let names = self.stored_names(tenant, device).await?;
+        let mut rows_in_files_to_be_swept = 0;
+        for name in &names {
+            rows_in_files_to_be_swept += self.forget_here(tenant, name).await?;
+            of_all(self.peers().ask(FORGET, &Forget { tenant: tenant.to_owned(), device: name.clone() }).await?)?;
+        }
+        self.erase_corrections(tenant, &names).await?;
         Ok(Forgotten { device: device.to_owned(), tenant: tenant.to_owned(), rows_in_files_to_be_swept })
     }
 
@@ -78,8 +87,16 @@ impl CloudApi for Cloud {
             let crate::query::Tiers { journals, archived } = self.read_tiers(&tenant, None, Ok).await?;
             let journals = journals.into_iter().map(|(source, journal)| (source.site.to_string(), journal)).collect();
             let unblock = std::sync::Arc::new(move |job| blocking.run(job));
-            millpond_sql::answer(millpond_sql::Readings { tenant, journals, archived, unblock }, &sql, limit, &meter)
-                .await
+            let all = Query {
+                metric: millpond_query::WHOLE_EVENTS.to_owned(),
+                many: Some(millpond_query::series::everything()),
+                start: millpond_core::time::Timestamp::MIN,
+                end: millpond_core::time::Timestamp::MAX,
+                ..Query::default()
+            };
+            let corrections = std::sync::Arc::new(self.select(&tenant, None, &all).into_iter().collect());
+            let readings = millpond_sql::Readings { tenant, journals, archived, corrections, unblock };
+            millpond_sql::answer(readings, &sql, limit, &meter).await
         });
         answer.await.unwrap_or_else(|_| {
             Err(ApiError::Invalid(format!(

@@ -40,6 +40,14 @@ impl Cloud {
                         devices.entry((*device).to_owned()).or_default();
                     }
                 }
+                self.each_book(Some(&tenant), |site, book| {
+                    for name in book.new_names() {
+                        let sites = devices.entry(name.to_owned()).or_default();
+                        if !sites.iter().any(|known| known == site) {
+                            sites.push(site.to_owned());
+                        }
+                    }
+                });
                 let row = |(device, sites)| json!({ "device_id": device, "tenant": tenant, "sites": sites });
                 rows.extend(devices.into_iter().map(row));
             }

@@ -21,6 +21,7 @@ pub mod archive;
 mod board;
 mod causal_order;
 mod copies;
+mod corrections;
 mod cross_site_windows;
 mod devices;
 mod facts;
@@ -171,6 +172,8 @@ pub(crate) struct Inner {
     /// One announcement is stored at a time, so that the files have the latest.
     storing_windows: tokio::sync::Mutex<()>,
     mesh: Arc<MeshApi>,
+    /// Its shared rows have the corrections of the sites.
+    plane: DataPlaneHandle,
     links: CloudLinks,
     progress: Arc<millpond_actors::journal::progress::JournalProgress>,
     stop: tokio_util::sync::CancellationToken,
@@ -308,6 +311,7 @@ impl Cloud {
                 site_windows: site_windows.into(),
                 storing_windows: Default::default(),
                 mesh,
+                plane: running.clone(),
                 links,
                 progress: running.progress.clone(),
                 stop: Default::default(),

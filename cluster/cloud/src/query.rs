@@ -34,10 +34,17 @@ impl Cloud {
         asked: &Query,
     ) -> Result<PartialResult, ApiError> {
         // The result is answered on this node, whichever node has asked.
-        let asked = &Query { is_outdated: false, ..asked.clone() };
+        let mut asked = Query { is_outdated: false, overlay: Default::default(), ..asked.clone() };
+        let mut selected = self.select(tenant, site, &asked);
+        selected.retain(|_| !planted::is(Bug::CloudIgnoresCorrections));
+        selected.iter().for_each(|(site, of_site)| asked.overlay.add_site(site, &of_site.overlay));
+        let asked = &asked;
         let question = asked.clone();
         let hot = self.read_tiers(tenant, site, move |Tiers { journals, archived }| {
-            let find = |(source, journal): (Source, _)| Ok((Some(source.store()), find_in(&[journal], &question)?));
+            let find = |(source, journal): (Source, _)| {
+                let of_site = Query { overlay: question.overlay.of_site(&source.site), ..question.clone() };
+                Ok((Some(source.store()), find_in(&[journal], &of_site)?))
+            };
             Ok((journals.into_iter().map(find).collect::<Result<Vec<_>, ApiError>>()?, archived))
         });
         let (hot, archived) = hot.await?;
@@ -53,6 +60,11 @@ impl Cloud {
         }
         let mut all = find_in(&[], asked)?;
         stores.into_values().for_each(|found| query::join(&mut all, found));
+        for (_, of_site) in &selected {
+            if let Some(values) = query::corrected::own_values(of_site, asked)? {
+                query::join(&mut all, values);
+            }
+        }
         Ok(all)
     }
 

@@ -180,10 +180,12 @@ impl Search<'_> {
 
     /// The index of the collector for the events of a source.
     fn place_of(&mut self, source: Option<&Source>) -> Result<usize, ApiError> {
-        let Some(store) = source.filter(|_| self.query.is_ordered()).map(Source::store) else { return Ok(0) };
-        let place = *self.places.entry(store).or_insert(self.collectors.len());
+        let has_its_own = |source: &&Source| self.query.is_ordered() || self.query.overlay.has_site(&source.site);
+        let Some(source) = source.filter(has_its_own) else { return Ok(0) };
+        let place = *self.places.entry(source.store()).or_insert(self.collectors.len());
         if place == self.collectors.len() {
-            self.collectors.push(Collector::new(self.query)?);
+            let overlay = self.query.overlay.of_site(&source.site);
+            self.collectors.push(Collector::new(&Query { overlay, ..self.query.clone() })?);
         }
         Ok(place)
     }

@@ -14,6 +14,7 @@ mod broker_store;
 pub mod carried;
 pub mod config;
 mod configuration;
+mod corrections;
 mod listeners;
 mod opcua;
 mod own;
@@ -382,6 +383,7 @@ impl Parts {
         let services = Arc::new(Services {
             ingest: Arc::new(plane.in_site(site.clone())),
             queries: combined.clone(),
+            corrections: Arc::new(corrections::Corrector { node: combined.clone(), floor: floor.clone() }),
             devices: combined.clone(),
             windows: combined,
             alerts: cloud.as_ref().map_or(own.clone(), |cloud| cloud.alerts(own.clone())),

@@ -4,7 +4,7 @@
 mod letter;
 mod mailing;
 mod preview;
-mod readings;
+pub mod readings;
 mod report;
 mod timeline;
 
@@ -17,7 +17,10 @@ use millpond_api::{
     plant::{ComputedPreview, PlantApi, Report, ReportQuery, StopReason, Timeline},
     queries::QueryApi,
 };
-use millpond_core::plant::{ComputedSpec, Plant};
+use millpond_core::{
+    plant::{ComputedSpec, Plant},
+    time::Timestamp,
+};
 use millpond_query::{ApiError, Query, budget::Meter};
 use parking_lot::Mutex;
 
@@ -51,7 +54,16 @@ impl Floor {
 
     /// Those that end after a time, in the order of their ends.
     async fn reasons(&self, device: &str, after_ms: i64) -> Result<Vec<Note>, ApiError> {
-        self.plane.notes(&format!("stops/{device}"), &format!("{:019}", after_ms.max(0))).await
+        // They were given under the name that the device had at that time.
+        let names = self.plane.site.rows.corrections().own().targets(device, Timestamp::MIN..Timestamp::MAX);
+        let from = format!("{:019}", after_ms.max(0));
+        let mut all = self.plane.notes(&format!("stops/{device}"), &from).await?;
+        for former in names.iter().filter(|target| target.device != device) {
+            let notes = self.plane.notes(&format!("stops/{}", former.device), &from).await?;
+            all.extend(notes.into_iter().filter(|note| note.start < former.end.as_millis()));
+        }
+        all.sort_by_key(|note| note.end);
+        Ok(all)
     }
 }
 

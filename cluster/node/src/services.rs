@@ -47,7 +47,7 @@ pub fn handlers() -> Handlers<Arc<Combined>> {
 
 impl Combined {
     /// The mesh, unless the node is alone. Then its own journal has everything.
-    fn with_peers(&self) -> Option<&MeshApi> {
+    pub fn with_peers(&self) -> Option<&MeshApi> {
         (!self.plane.progress.is_alone()).then_some(&self.site)
     }
 
@@ -78,6 +78,7 @@ impl StatusApi for Status {
                 .chain(self.configuration.address.problems())
                 .chain(self.configuration.opcua.problem())
                 .chain(self.floor.problems())
+                .chain(self.plane.site.rows.refusals())
                 .chain(self.unheard.problems.lock().clone()),
         )
     }
@@ -100,6 +101,6 @@ impl StatusApi for Status {
 }
 
 /// Whether a request is about a tenant to which the node's own site does not belong.
-fn is_of_another(tenant: Option<&str>) -> bool {
+pub fn is_of_another(tenant: Option<&str>) -> bool {
     tenant.is_some_and(|tenant| tenant != DEFAULT_TENANT)
 }

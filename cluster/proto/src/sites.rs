@@ -95,6 +95,8 @@ pub enum Question {
     Audit(Bytes),
     /// A request for what the cloud's users have asked of the site. The response is [`Answer::Instructions`].
     Instructions(Bytes),
+    /// A [`Request`](crate::uplink::corrections::Request). The response is [`Answer::Corrections`].
+    Corrections(Bytes),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -115,6 +117,7 @@ pub enum Answer {
     Audit(Bytes),
     Instructions(Bytes),
     Nodes(CloudNodes),
+    Corrections(crate::uplink::corrections::Response),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ pub mod beat;
 pub mod budget;
 pub mod causal_order;
 pub mod cloud_definitions;
+pub mod corrections;
 pub mod feed;
 pub mod holdback;
 pub mod intake;

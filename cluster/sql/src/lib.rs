@@ -1,9 +1,10 @@
 //! SQL queries over all tiers, executed by DataFusion.
 //!
-//! There is one table, [`readings`](table), with a row for each value of each event of a tenant's sites. Queries are
-//! read-only, and have limited memory.
+//! The table [`readings`](table) has a row for each value of each event of a tenant's sites, with their corrections.
+//! `readings_as_sent` has the same without them. Queries are read-only, and have limited memory.
 
 mod bounds;
+mod corrections;
 mod rows;
 mod table;
 
@@ -34,7 +35,7 @@ use millpond_query::{
     sql::{SqlAnswer, SqlColumn},
 };
 
-pub use self::table::Readings;
+pub use self::{corrections::Corrections, table::Readings};
 
 /// Maximum memory of a query for sorting, grouping and joining.
 const MEMORY_BYTES: usize = 128 << 20;
@@ -57,6 +58,9 @@ async fn execute(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> 
         .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled))
         .build_arc()?;
     let context = SessionContext::new_with_config_rt(config, runtime);
+    let corrections = readings.corrections.clone();
+    context
+        .register_table("readings_as_sent", Arc::new(Readings { corrections: Arc::default(), ..readings.clone() }))?;
     context.register_table("readings", Arc::new(readings))?;
     let only_reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     let frame = context.sql_with_options(sql, only_reads).await?;
@@ -69,7 +73,7 @@ async fn execute(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> 
     }
     let truncated = rows.len() > limit;
     rows.truncate(limit);
-    Ok(SqlAnswer { columns: columns_of(&schema), rows, truncated })
+    Ok(SqlAnswer { columns: columns_of(&schema), rows, truncated, corrected: corrections.have_applied() })
 }
 
 fn columns_of(schema: &SchemaRef) -> Vec<SqlColumn> {

@@ -29,6 +29,7 @@ use tokio::sync::mpsc;
 use crate::{
     BATCH,
     bounds::Bounds,
+    corrections::Corrections,
     rows::{Reading, Rows, SCHEMA},
 };
 
@@ -42,6 +43,7 @@ pub struct Readings {
     /// Snapshots of the replicas without their archived records, each with the name of its site.
     pub journals: Vec<(String, Journal)>,
     pub archived: Option<(Lake, Arc<Manifest>)>,
+    pub corrections: Arc<Corrections>,
     /// Runs a job off the executor.
     pub unblock: Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>,
 }
@@ -79,8 +81,9 @@ impl TableProvider for Readings {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = projection.cloned().unwrap_or_else(|| (0..SCHEMA.fields().len()).collect());
         let schema = Arc::new(SCHEMA.project(&columns)?);
-        let part =
-            Arc::new(Part { readings: self.clone(), bounds: Bounds::of(filters), schema: schema.clone(), columns });
+        let mut bounds = Bounds::of(filters);
+        bounds.device.take_if(|device| self.corrections.has_former_name(device));
+        let part = Arc::new(Part { readings: self.clone(), bounds, schema: schema.clone(), columns });
         Ok(Arc::new(StreamingTableExec::try_new(schema, vec![part], None, None, false, limit)?))
     }
 }
@@ -110,6 +113,7 @@ impl PartitionStream for Part {
             recent: Some(self.recent()),
             archived: self.readings.archived.as_ref().map(|(lake, manifest)| lake.rows(manifest, self.filter())),
             metric: self.bounds.metric.clone(),
+            corrections: self.readings.corrections.clone(),
             rows,
         };
         let batches = stream::try_unfold(flow, async |mut flow| {
@@ -139,9 +143,18 @@ impl Part {
         let bounds = self.bounds.clone();
         let mut rows = Rows::new(self.schema.clone(), &self.columns);
         let journals = self.readings.journals.clone();
+        let corrections = self.readings.corrections.clone();
         (self.readings.unblock)(Box::new(move || {
-            let read =
-                journals.iter().try_for_each(|(site, journal)| read(site, journal, &bounds, &mut rows, &batches));
+            corrections.each_own(&bounds, &mut |reading| {
+                rows.push(reading);
+                if rows.len() >= BATCH {
+                    // The search of the journals notices a receiver that is closed.
+                    let _ = batches.blocking_send(rows.take().map(Some).map_err(DataFusionError::from));
+                }
+            });
+            let read = journals
+                .iter()
+                .try_for_each(|(site, journal)| read(site, journal, &bounds, &corrections, &mut rows, &batches));
             let last = match read {
                 Ok(()) if rows.len() > 0 => rows.take().map(Some).map_err(DataFusionError::from),
                 Ok(()) => Ok(None),
@@ -162,6 +175,7 @@ fn read(
     site: &str,
     journal: &Journal,
     bounds: &Bounds,
+    corrections: &Corrections,
     rows: &mut Rows,
     batches: &mpsc::Sender<Result<Option<RecordBatch>>>,
 ) -> std::result::Result<(), ApiError> {
@@ -170,7 +184,9 @@ fn read(
         for (metric, value) in event.cells() {
             if bounds.metric.as_deref().is_none_or(|wanted| wanted == metric) {
                 let (time, device, quality) = (event.time, event.device, event.quality);
-                rows.push(&Reading { time, device, metric, value, quality, site });
+                if let Some(reading) = corrections.apply(Reading { time, device, metric, value, quality, site }) {
+                    rows.push(&reading);
+                }
             }
         }
         if rows.len() < BATCH {
@@ -190,6 +206,7 @@ struct Flow {
     recent: Option<Batches>,
     archived: Option<Scan>,
     metric: Option<String>,
+    corrections: Arc<Corrections>,
     rows: Rows,
 }
 
@@ -204,20 +221,18 @@ impl Flow {
         }
         let Some(archived) = &mut self.archived else { return Ok(None) };
         let (rows, only) = (&mut self.rows, self.metric.as_deref());
+        let corrections = &self.corrections;
         let mut more = true;
         while more && rows.len() < BATCH {
             let mut see = |row: &Row<'_>| {
                 for (metric, value) in row.cells() {
                     if only.is_none_or(|only| only == metric.name) {
                         let (time, device, metric) = (row.time, row.device, &*metric.name);
-                        rows.push(&Reading {
-                            time,
-                            device,
-                            metric,
-                            value,
-                            quality: row.quality,
-                            site: &row.source.site,
-                        });
+                        let stored =
+                            Reading { time, device, metric, value, quality: row.quality, site: &row.source.site };
+                        if let Some(reading) = corrections.apply(stored) {
+                            rows.push(&reading);
+                        }
                     }
                 }
             };

@@ -110,6 +110,7 @@ struct Attempts {
 struct Situation {
     sources: Vec<Origin>,
     deleted: [u64; 4],
+    in_gaps: u64,
     /// The first record of each range of events in the replica.
     starts: Vec<u64>,
     /// The binary logarithm of its room.
@@ -152,7 +153,7 @@ impl Mesh {
             return;
         };
         let is_written = self.core.is_written(journal_id);
-        let is_whole = is_written && info.kept.deleted == [0; 4] && !has_only_copies;
+        let is_whole = is_written && info.kept.deleted == [0; 4] && info.kept.in_gaps == 0 && !has_only_copies;
         let Some((replica, limits)) = self.replicas.for_aggregates(journal_id) else { return };
         if is_whole || replication.is_fetching_results(journal_id) {
             return;
@@ -164,8 +165,13 @@ impl Mesh {
         sources.retain(|peer| self.core.keeps_history(*peer));
         let offered = |track| replication.offered(journal_id, track, Seq(1), Seq(u64::MAX - 1));
         let starts = offered(Track::Raw).into_iter().map(|(first, _)| first).collect();
-        let situation =
-            Situation { sources, deleted: info.kept.deleted, starts, room: limits.max_bytes.max(1).ilog2() };
+        let situation = Situation {
+            sources,
+            deleted: info.kept.deleted,
+            in_gaps: info.kept.in_gaps,
+            starts,
+            room: limits.max_bytes.max(1).ilog2(),
+        };
         let Some(&(results_from, _)) = offered(Track::Results).first() else { return };
         let state_from = Seq(results_from.max(info.kept.deleted[Class::State as usize].saturating_add(1)));
 

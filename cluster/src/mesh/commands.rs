@@ -141,7 +141,10 @@ impl MeshApi {
     }
 
     /// Waits until the peers have what is on this node's disk.
-    async fn has_copies(&self) -> Result<bool, ApiError> {
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn has_copies(&self) -> Result<bool, ApiError> {
         if self.node.progress.is_alone() {
             return Ok(true);
         }

@@ -97,6 +97,7 @@ impl File {
         let first = self.sealed.hours.map(|hours| hours.first.0);
         Kept {
             deleted,
+            in_gaps: self.sealed.in_gaps,
             aggregated: first.filter(|first| *first <= deleted[Class::Raw as usize] && self.sealed.has_only_copies),
             limits: Some(limits),
             bytes: self.raw_bytes(),

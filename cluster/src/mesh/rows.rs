@@ -64,6 +64,20 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
         })
 }
 
+impl MeshApi {
+    /// The names of the linked peers whose version knows no corrections.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn peers_without_corrections(&self) -> Result<Vec<String>, ApiError> {
+        self.read(|Mesh { core, .. }| {
+            let is_earlier = |peer: &Origin| core.links().hello_of(*peer).is_some_and(|hello| !hello.has_births);
+            core.live_peers().into_iter().filter(is_earlier).map(|peer| core.name_of(peer)).collect()
+        })
+        .await
+    }
+}
+
 fn scope_with(core: &Core, peer: Origin) -> Scope {
     if core.links().hello_of(peer).is_some_and(|hello| hello.has_births) { Scope::All } else { Scope::Released }
 }

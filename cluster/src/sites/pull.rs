@@ -183,6 +183,7 @@ impl Taker {
                     | Answer::Stamps(_)
                     | Answer::Firmware(_)
                     | Answer::Audit(_)
+                    | Answer::Corrections(_)
                     | Answer::Instructions(_)
                     | Answer::Nodes(_),
                 )

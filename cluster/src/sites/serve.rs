@@ -105,6 +105,7 @@ impl Inner {
             | Question::Stamps { .. }
             | Question::Firmware(_)
             | Question::Audit(_)
+            | Question::Corrections(_)
             | Question::Instructions(_) => self.refused(trusted),
         };
         drop(permit);

@@ -9,6 +9,7 @@ mod answers;
 pub(super) mod book;
 mod converges;
 mod copies;
+mod corrections;
 mod doubts;
 mod ledger;
 mod like_one_node;
@@ -90,6 +91,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             Promise::NoSilentGaps => answers::check(&site, &mut said),
             Promise::HistoryHasCopies => copies::check(&site, &mut said),
             Promise::LikeOneNode => like_one_node::check(&site, &mut said),
+            Promise::CorrectionsHold => corrections::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),
             Promise::NobodyImpersonates => ledger::nobody_impersonates(&site, &mut said),

@@ -41,7 +41,7 @@ pub(super) async fn count(
         let mut answer = Ok(0);
         for metric in METRICS {
             let path = format!(
-                "/v1/query?device_id={}&metric={metric}&tenant={tenant}&start={start}&end={end}&aggregate=count&step=1h",
+                "/v1/query?device_id={}&metric={metric}&tenant={tenant}&start={start}&end={end}&aggregate=count&step=1h&corrected=false",
                 escape(&name)
             );
             let more = match client.get(&path).await {

@@ -26,7 +26,7 @@ pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, addresse
     };
     let clients: Vec<_> =
         addresses.iter().filter_map(|addresses| Some((addresses.host.clone(), client(addresses)?))).collect();
-    while !clients.is_empty() {
+    while !clients.is_empty() && !spec.changes.is_empty() {
         env.sleep(spec.every.draw(&mut rng)).await;
         if floor.is_quiet() {
             break;

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// From before the first reading until long after the last one.
-const ALL: &str = "start=2000-01-01T00:00:00Z&end=2200-01-01T00:00:00Z&limit=500000";
+const ALL: &str = "start=2000-01-01T00:00:00Z&end=2200-01-01T00:00:00Z&limit=500000&corrected=false";
 
 /// Around the times of the listed readings.
 const MARGIN_MS: i64 = 1000;
@@ -84,7 +84,7 @@ async fn counts(client: &HttpClient, device_id: &str, listed: &Value) -> Option<
     let times = points.iter().filter_map(|point| point[0].as_f64());
     let start = times.clone().reduce(f64::min)? as i64 - MARGIN_MS;
     let end = times.reduce(f64::max)? as i64 + MARGIN_MS;
-    let steps = format!("/v1/query?device_id={device_id}&start={start}&end={end}&step=5s");
+    let steps = format!("/v1/query?device_id={device_id}&start={start}&end={end}&step=5s&corrected=false");
     let response = client
         .get(&format!("{steps}&metric={metric}&aggregate=count"))
         .await

@@ -21,6 +21,9 @@ pub struct OperatorSpec {
     /// What is changed. Default: everything but users and places.
     #[serde(default = "default_changes")]
     pub changes: Vec<What>,
+    /// It also corrects and renames the devices of the fleets at its nodes, and undoes some of that. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub corrects: bool,
     /// The number of devices (and rules) that are changed. Default: 4.
     #[serde(default = "default_devices")]
     pub devices: u32,

@@ -77,6 +77,16 @@ impl Plant<'_> {
         if self.chance(0.4) {
             self.add("reader", toml! { every = (range(2000, 8000)) });
         }
+        if self.of_corrections.random_bool(0.5) {
+            let corrector = toml! {
+                name = "corrector"
+                nodes = (self.nodes.clone())
+                changes = []
+                corrects = true
+                every = (range(1000, 8000))
+            };
+            self.add("operator", corrector);
+        }
     }
 
     /// A node, and the other ones in the order in which its clients try them.

@@ -1,42 +1,86 @@
 //! `millpond device rename`.
 
-use std::collections::BTreeSet;
+mod copy;
 
 use hyper::StatusCode;
-use indicatif::ProgressBar;
-use millpond_client::{
-    http::{HttpError, query_string},
-    node::HttpClient,
-};
-use millpond_core::{
-    batch::{Batch, BatchBuilder},
-    limits::QUERY_POINTS_MAX,
-    time::Timestamp,
-    value::{Quality, Value},
-};
-use millpond_query::{WHOLE_EVENTS, warnings::Warnings};
+use millpond_api::corrections::NEEDS_UPGRADE;
+use millpond_client::{http::HttpError, node::HttpClient};
+use millpond_query::warnings::Warnings;
 use serde_json::{Value as Json, json};
 
 use super::path;
 use crate::{
-    commands::{import::sending, out, remote::Remote},
+    commands::{
+        out,
+        remote::{Remote, warn},
+    },
     exit::{Failure, UserError},
-    world::World,
 };
 
-/// The number of events per query.
-const PAGE_EVENTS: usize = 20_000;
-/// Before and after all events: the years 1779 and 2255.
-const ALL: (Timestamp, Timestamp) = (Timestamp(-6_000_000_000_000_000_000), Timestamp(9_000_000_000_000_000_000));
-
-/// Registers `name` with all data of `device`, then deletes `device`.
+/// Gives `name` all that `device` has, then deletes `device`.
 pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -> anyhow::Result<()> {
     if device == name {
         return Err(UserError::new(format!("the device already has the name `{device}`")).into());
     }
     let client = remote.client()?;
+    let known = client.get(&path(device, "")).await.map_err(|error| remote.told(error))?;
+    copy_settings(&client, &known, device, name).await.map_err(|error| remote.told(error))?;
+    let mut events = 0;
+    let mut correction = Json::Null;
+    if with_events {
+        match client.post(&path(device, "/rename"), &json!({ "to": name })).await {
+            Ok(renamed) => {
+                events = known["accepted"].as_u64().unwrap_or_default();
+                correction = renamed["id"].clone();
+            }
+            Err(error) if is_of_earlier_version(&error) => events = copy_events(remote, &client, device, name).await?,
+            Err(error) => return Err(remote.told(error)),
+        }
+    }
+    client.ask("DELETE", &path(device, ""), None).await.map_err(|error| remote.told(error))?;
+    if remote.json {
+        let answer = json!({ "device_id": name, "was": device, "events": events, "correction": correction });
+        return out(format!("{answer}\n"));
+    }
+    out(format!("{device} is called {name} now, with {events} events\n"))
+}
+
+/// The registry entry and the desired state. Those that the new name has take precedence.
+async fn copy_settings(client: &HttpClient, known: &Json, device: &str, name: &str) -> Result<(), HttpError> {
+    let is_new = found(client.get(&path(name, "")).await)?["registry"].is_null();
+    if let (true, Some(fields)) = (is_new, known["registry"].as_object()) {
+        client.ask("PUT", &path(name, ""), Some(json!(fields).to_string().into())).await?;
+    }
+    let old = found(client.get(&path(device, "/twin")).await)?;
+    let new = found(client.get(&path(name, "/twin")).await)?;
+    let has_desired = |twin: &Json| twin["desired"].as_object().is_some_and(|desired| !desired.is_empty());
+    if has_desired(&old) && !has_desired(&new) {
+        client.ask("PATCH", &path(name, "/twin/desired"), Some(old["desired"].to_string().into())).await?;
+    }
+    Ok(())
+}
+
+/// `null` when there is no such thing.
+fn found(answer: Result<Json, HttpError>) -> Result<Json, HttpError> {
+    match answer {
+        Err(HttpError::Refused { status: StatusCode::NOT_FOUND | StatusCode::CONFLICT, .. }) => Ok(Json::Null),
+        answer => answer,
+    }
+}
+
+/// The node lacks the route, or one of its peers knows no corrections.
+fn is_of_earlier_version(error: &HttpError) -> bool {
+    let HttpError::Refused { status, problem } = error else { return false };
+    let why = problem["error"].as_str().unwrap_or_default();
+    why.contains(NEEDS_UPGRADE) || *status == StatusCode::NOT_FOUND && !why.contains("no device")
+}
+
+async fn copy_events(remote: &Remote, client: &HttpClient, device: &str, name: &str) -> anyhow::Result<u64> {
+    warn(&format!(
+        "a node of the site runs version 0.3 or earlier, so the events are copied; they also stay under the name {device}"
+    ));
     let mut warnings = Warnings::default();
-    let copied = copy(&client, device, name, with_events, &mut warnings).await;
+    let copied = copy::events(client, device, name, &mut warnings).await;
     let (copied, rejected) = copied.map_err(|error| remote.told(error))?;
     if let Some(warning) = warnings.iter().next() {
         let told =
@@ -50,161 +94,5 @@ pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -
         let told = told.failure(Failure::BadInput);
         return Err(told.hint("`millpond deadletter list` shows the reasons; fix them and repeat the command").into());
     }
-    client.ask("DELETE", &path(device, ""), None).await.map_err(|error| remote.told(error))?;
-    if remote.json {
-        return out(format!("{}\n", json!({ "device_id": name, "was": device, "events": copied })));
-    }
-    out(format!("{device} is called {name} now, with {copied} events\n"))
-}
-
-/// Returns how many events were copied, and how many the node rejected.
-async fn copy(
-    client: &HttpClient,
-    device: &str,
-    name: &str,
-    with_events: bool,
-    warnings: &mut Warnings,
-) -> Result<(u64, u64), HttpError> {
-    let known = client.get(&path(device, "")).await?;
-    // An existing registry entry for the new name takes precedence.
-    let is_new = found(client.get(&path(name, "")).await)?["registry"].is_null();
-    if let (true, Some(fields)) = (is_new, known["registry"].as_object()) {
-        client.ask("PUT", &path(name, ""), Some(json!(fields).to_string().into())).await?;
-    }
-    let twins = [device, name].map(|device| path(device, "/twin"));
-    let [old, new] = [found(client.get(&twins[0]).await)?, found(client.get(&twins[1]).await)?];
-    let is_said = |twin: &Json| twin["desired"].as_object().is_some_and(|desired| !desired.is_empty());
-    if is_said(&old) && !is_said(&new) {
-        client.ask("PATCH", &path(name, "/twin/desired"), Some(old["desired"].to_string().into())).await?;
-    }
-    if with_events { copy_events(client, device, name, warnings).await } else { Ok((0, 0)) }
-}
-
-/// `null` when there is no such thing.
-fn found(answer: Result<Json, HttpError>) -> Result<Json, HttpError> {
-    match answer {
-        Err(HttpError::Refused { status: StatusCode::NOT_FOUND | StatusCode::CONFLICT, .. }) => Ok(Json::Null),
-        answer => answer,
-    }
-}
-
-/// Copies events page by page, in time order. Events that an earlier attempt has stored are not stored again.
-async fn copy_events(
-    client: &HttpClient,
-    device: &str,
-    name: &str,
-    warnings: &mut Warnings,
-) -> Result<(u64, u64), HttpError> {
-    let bar = ProgressBar::new_spinner().with_message(format!("events of {device}"));
-    let (mut start, mut copied, mut rejected, mut limit) = (ALL.0, 0, 0, PAGE_EVENTS);
-    let mut at_start: BTreeSet<String> = BTreeSet::new();
-    loop {
-        let (events, truncated) = page(client, device, (start, ALL.1), limit, warnings).await?;
-        let last = events.last().map(time_of).unwrap_or_default();
-        // Queries use whole milliseconds, so the next page begins with the last one again.
-        let next = Timestamp::from_millis(last.as_millis());
-        if truncated && next <= start && limit < QUERY_POINTS_MAX {
-            limit = QUERY_POINTS_MAX;
-            continue;
-        }
-        let end = Timestamp::from_millis(last.as_millis() + 1);
-        let (stored, _) = page(client, name, (start, end), QUERY_POINTS_MAX, warnings).await?;
-        let stored: BTreeSet<String> = stored.iter().map(content).collect();
-        let missing = |event: &&Json| !stored.contains(&content(event)) && !at_start.contains(&event.to_string());
-        let missing: Vec<&Json> = events.iter().filter(missing).collect();
-        rejected += sending::send_batches(&World::client(), client, &batches(name, &missing)).await?.rejected;
-        copied += events.iter().filter(|event| !at_start.contains(&event.to_string())).count() as u64;
-        bar.set_position(copied);
-        if !truncated {
-            bar.finish_and_clear();
-            return Ok((copied - rejected, rejected));
-        }
-        (start, limit) = (if next > start { next } else { end }, PAGE_EVENTS);
-        at_start = events.iter().filter(|event| time_of(event) >= start).map(Json::to_string).collect();
-    }
-}
-
-/// The first events of a device in a range, and whether there are more.
-async fn page(
-    client: &HttpClient,
-    device: &str,
-    (start, end): (Timestamp, Timestamp),
-    limit: usize,
-    warnings: &mut Warnings,
-) -> Result<(Vec<Json>, bool), HttpError> {
-    let query = query_string(&[
-        ("device_id", Some(device.to_owned())),
-        ("metric", Some(WHOLE_EVENTS.to_owned())),
-        ("start", Some(start.to_string())),
-        ("end", Some(end.to_string())),
-        ("limit", Some(limit.to_string())),
-    ]);
-    let mut answer = client.get(&format!("/v1/query{query}")).await?;
-    warnings.add(Warnings::in_json(&answer));
-    let points = answer["points"].as_array_mut().map(std::mem::take).unwrap_or_default();
-    Ok((points.into_iter().map(|mut point| point[1].take()).collect(), answer["truncated"] == true))
-}
-
-fn time_of(event: &Json) -> Timestamp {
-    Timestamp(event["time_ns"].as_i64().unwrap_or_default())
-}
-
-/// The content of an event without its sequence number.
-fn content(event: &Json) -> String {
-    format!("{} {} {}", event["time_ns"], event["quality"], event["metrics"])
-}
-
-/// Omits the sequence numbers, because the device restarts them under its new name.
-fn batches(name: &str, events: &[&Json]) -> Vec<Batch> {
-    let mut builder = BatchBuilder::default();
-    for event in events {
-        builder.begin(name);
-        builder.time(time_of(event));
-        builder.quality(serde_json::from_value::<Quality>(event["quality"].clone()).unwrap_or_default());
-        for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
-            if let Some(value) = value_of(value) {
-                builder.cell(metric, value);
-            }
-        }
-        if builder.cells() > 0 {
-            builder.end();
-        } else {
-            builder.abandon();
-        }
-    }
-    builder.finish()
-}
-
-fn value_of(value: &Json) -> Option<Value<'_>> {
-    match value {
-        Json::Number(number) => match number.as_i64() {
-            Some(whole) => Some(Value::I64(whole)),
-            None => number.as_f64().map(Value::F64),
-        },
-        Json::Bool(on) => Some(Value::Bool(*on)),
-        Json::String(text) => Some(Value::Text(text)),
-        Json::Null | Json::Array(_) | Json::Object(_) => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn events_keep_their_times_types_and_qualities() {
-        let event = json!({
-            "time_ns": 1_795_162_500_123_456_789_i64, "seq": 7, "quality": "bad",
-            "metrics": { "count": 9_007_199_254_740_993_i64, "on": true, "temp": 20.0, "text": "a" },
-        });
-        let batches = batches("press-1", &[&event]);
-        let batch = &batches[0];
-        let names: Vec<&str> = batch.shape.metrics().iter().map(|metric| &*metric.name).collect();
-        let values: Vec<Value<'_>> = batch.columns.iter().filter_map(|column| column.value(0)).collect();
-        assert_eq!((batches.len(), names), (1, vec!["count", "on", "temp", "text"]));
-        let expected = [Value::I64(9_007_199_254_740_993), Value::Bool(true), Value::F64(20.0), Value::Text("a")];
-        assert_eq!(values, expected);
-        assert_eq!((batch.times[0], batch.seq(0)), (time_of(&event), None));
-        assert_eq!((batch.quality_of(0), batch.device(&batch.runs()[0])), (Quality::Bad, "press-1"));
-    }
+    Ok(copied)
 }

@@ -1,115 +1,214 @@
-//! Finds the values that the node already has, so that an import can be repeated.
+//! Finds the values that the node already has, so that an import can be repeated, and replaces those that differ.
 //!
-//! A node detects duplicates only among a device's newest events. So an import queries each series once for the time
-//! range of the file and, if it has values there, again for the range of each batch.
+//! An import queries each series once for the time range of the file and, if it has values there, again for the range of
+//! each batch.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Once,
 };
 
+use hyper::StatusCode;
+use millpond_api::corrections::{NewCorrection, Time, ValueAction};
 use millpond_client::{
-    http::{HttpError, query_string},
+    http::{HttpError, escape, query_string},
     node::HttpClient,
 };
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Value};
-use millpond_query::warnings::Warnings;
-use serde_json::Value as Json;
+use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Quality};
+use millpond_query::{json_of, warnings::Warnings};
+use serde_json::{Value as Json, json};
 
-use super::events::{Event, Metrics};
-use crate::commands::remote::warn;
+use super::{
+    comparison::{AtNode, Comparison, Conflict, InFile, Place, Stored, compare},
+    events::{Event, Metrics},
+};
+use crate::commands::{remote::warn, table::show};
 
 pub struct Known<'a> {
     client: &'a HttpClient,
     metrics: &'a Metrics,
     /// Times of the first and the last event of the file.
     range: (Timestamp, Timestamp),
-    /// By device and metric: whether the node had any value in that range at the first query.
-    series: BTreeMap<(String, usize), bool>,
+    /// By device and metric: what the node had in that range at the first query.
+    series: BTreeMap<(String, usize), Presence>,
     warned: Once,
 }
 
-/// The position of a value: the index of the event, and of the value in it.
-type Place = (usize, usize);
+#[derive(Clone, Copy, PartialEq)]
+enum Presence {
+    Nothing,
+    Values,
+    /// The node converts the file's unit, so its values differ anyway.
+    OtherUnit,
+}
+
+/// Which values of the node count as known.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Against {
+    Corrected,
+    /// Also those that were sent, and corrected afterwards.
+    Both,
+}
+
+/// One series of a batch.
+pub struct Compared {
+    device: String,
+    metric: usize,
+    pub comparison: Comparison,
+}
 
 impl<'a> Known<'a> {
     pub fn new(client: &'a HttpClient, metrics: &'a Metrics, range: (Timestamp, Timestamp)) -> Known<'a> {
         Known { client, metrics, range, series: BTreeMap::new(), warned: Once::new() }
     }
 
-    /// Removes the values that the node has from the events.
-    pub async fn take_out(&mut self, events: &mut [Event]) -> Result<(), HttpError> {
-        let mut known = BTreeSet::new();
-        for ((device, metric), places) in by_series(events) {
-            let key = (device.clone(), metric);
-            let is_there = match self.series.get(&key) {
-                Some(is_there) => *is_there,
-                None => {
-                    let (points, _) = self.points(&device, metric, self.range, 1).await?;
-                    self.series.insert(key, !points.is_empty());
-                    !points.is_empty()
-                }
+    /// Compares the series of a batch of which the node has values.
+    pub async fn compare(&mut self, events: &[Event], against: Against) -> Result<Vec<Compared>, HttpError> {
+        let mut all = Vec::new();
+        for ((device, metric), file) in by_series(events) {
+            let presence = match self.series.get(&(device.clone(), metric)) {
+                Some(presence) => *presence,
+                None => self.presence(&device, metric).await?,
             };
-            if is_there {
-                known.extend(self.known(&device, metric, &places, events).await?);
+            self.series.insert((device.clone(), metric), presence);
+            if presence == Presence::Nothing {
+                continue;
             }
+            let mut node = self.read(&device, metric, &file, None).await?;
+            let mut comparison = compare(&file, &node);
+            if against == Against::Both && !comparison.conflicts.is_empty() {
+                node.as_sent = match self.read(&device, metric, &file, Some("false")).await {
+                    // An earlier version knows no corrections.
+                    Err(HttpError::Refused { status: StatusCode::BAD_REQUEST, .. }) => Stored::new(),
+                    as_sent => as_sent?.corrected,
+                };
+                comparison = compare(&file, &node);
+            }
+            if presence == Presence::OtherUnit {
+                comparison = Comparison { known: comparison.known, ..Comparison::default() };
+            }
+            all.push(Compared { device, metric, comparison });
         }
-        for (at, event) in events.iter_mut().enumerate() {
-            let mut values = 0..;
-            event.values.retain(|_| !known.contains(&(at, values.next().unwrap_or_default())));
-        }
-        Ok(())
+        Ok(all)
     }
 
     /// The events of a sent batch of which the node has no value.
     pub async fn missing<'e>(&self, events: &'e [Event]) -> Result<Vec<&'e Event>, HttpError> {
         let mut known = BTreeSet::new();
-        for ((device, metric), places) in by_series(events) {
-            known.extend(self.known(&device, metric, &places, events).await?.into_iter().map(|(event, _)| event));
+        for ((device, metric), file) in by_series(events) {
+            let node = self.read(&device, metric, &file, None).await?;
+            known.extend(compare(&file, &node).known.into_iter().map(|(event, _)| event));
         }
         Ok(events.iter().enumerate().filter(|(at, _)| !known.contains(at)).map(|(_, event)| event).collect())
     }
 
-    /// The positions whose values the node has.
-    async fn known(
+    /// Makes a correction of these values, which are in order of time. Returns its id.
+    pub async fn replace(
         &self,
-        device: &str,
-        metric: usize,
+        series: &Compared,
         places: &[Place],
         events: &[Event],
-    ) -> Result<Vec<Place>, HttpError> {
-        let mut wanted: BTreeMap<i64, Vec<Place>> = BTreeMap::new();
-        for place in places {
-            wanted.entry(micros(events[place.0].time)).or_default().push(*place);
+        reason: String,
+    ) -> Result<String, HttpError> {
+        let time = |(event, _): &Place| Timestamp(micros(events[*event].time) * 1000);
+        let good = places.iter().filter(|(event, _)| events[*event].quality != Quality::Bad);
+        let values = Vec::from_iter(good.map(|place| (Time::from(time(place)), value_at(events, *place))));
+        let first = events[places[0].0].time.min(time(&places[0]));
+        let last = time(&places[places.len() - 1]);
+        let mut new = NewCorrection {
+            metric: self.metrics.all[series.metric].0.clone(),
+            start: first.into(),
+            end: Some(Timestamp(last.0 + 1000).into()),
+            reason,
+            ..NewCorrection::default()
+        };
+        if !values.is_empty() {
+            new.action = ValueAction::Replace;
+            new.values = Some(values);
+            new.unit = Some(self.metrics.units[series.metric].clone());
         }
-        let times = || places.iter().map(|(event, _)| events[*event].time);
-        let mut range = (times().min().unwrap_or_default(), times().max().unwrap_or_default());
-        let mut known = Vec::new();
-        loop {
-            let (points, truncated) = self.points(device, metric, range, QUERY_POINTS_MAX).await?;
-            let mut last = range.0;
-            for point in &points {
-                let ms = point[0].as_f64().unwrap_or_default();
-                last = Timestamp::from_millis(ms as i64);
-                let at_that_time = wanted.get(&((ms * 1e3).round() as i64)).into_iter().flatten();
-                let value = |(event, value): &Place| events[*event].values[*value].1.value();
-                known.extend(at_that_time.filter(|place| is_same(value(place), &point[1])));
+        let path = format!("/v1/devices/{}/corrections", escape(&series.device));
+        Ok(show(&self.client.post(&path, &json!(new)).await?["id"]))
+    }
+
+    /// The line of a conflict, and what differs.
+    pub fn describe(&self, series: &Compared, conflict: &Conflict, events: &[Event]) -> String {
+        let Event { line, time, .. } = &events[conflict.place.0];
+        let value = show(&value_at(events, conflict.place));
+        let other = conflict.other.as_ref().map_or("a correction without it".to_owned(), show);
+        let metric = &self.metrics.all[series.metric].0;
+        format!("{line}: `{metric}` of {} at {time} is {value}, and the node has {other}", series.device)
+    }
+
+    async fn presence(&self, device: &str, metric: usize) -> Result<Presence, HttpError> {
+        let answer = self.query(device, metric, self.range, 1, None).await?;
+        if answer["points"].as_array().is_none_or(Vec::is_empty) && !answer["corrections"].is_array() {
+            return Ok(Presence::Nothing);
+        }
+        let (name, unit) = (&self.metrics.all[metric].0, &self.metrics.units[metric]);
+        if unit.is_empty() {
+            return Ok(Presence::Values);
+        }
+        let newest = match self.client.get(&format!("/v1/devices/{}/values", escape(device))).await {
+            Err(HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => Json::Null,
+            newest => newest?,
+        };
+        let newest = newest["values"].as_array().into_iter().flatten().find(|value| value["metric"] == **name);
+        match newest.and_then(|value| value["unit"].as_str()).filter(|other| other != unit) {
+            Some(other) => {
+                warn(&format!(
+                    "`{name}` of {device} is in {unit} here and in {other} at the node: values are not compared"
+                ));
+                Ok(Presence::OtherUnit)
             }
-            if !truncated {
-                return Ok(known);
-            }
-            // The next page begins with the last millisecond again, which may be incomplete.
-            range.0 = if last > range.0 { last } else { Timestamp::from_millis(last.as_millis() + 1) };
+            None => Ok(Presence::Values),
         }
     }
 
-    async fn points(
+    /// What the node has from the first time of the file's values to the last.
+    async fn read(
+        &self,
+        device: &str,
+        metric: usize,
+        file: &InFile<'_>,
+        corrected: Option<&str>,
+    ) -> Result<AtNode, HttpError> {
+        let time = |us: Option<&i64>| Timestamp(us.copied().unwrap_or_default() * 1000);
+        let mut range = (Timestamp(time(file.keys().next()).0 - 1000), time(file.keys().next_back()));
+        let mut node = AtNode::default();
+        loop {
+            let mut answer = self.query(device, metric, range, QUERY_POINTS_MAX, corrected).await?;
+            let marks = answer["corrections"].as_array().into_iter().flatten().filter(|of| of["action"] == "replace");
+            let us = |ms: &Json| (ms.as_f64().unwrap_or_default() * 1e3).round() as i64;
+            node.replaced.extend(marks.map(|of| us(&of["start"])..=us(&of["end"])));
+            // The means that remain of deleted events are no readings.
+            let summaries = answer["summarized"].as_array().into_iter().flatten();
+            let summaries = Vec::from_iter(summaries.map(|of| us(&of["start"])..=us(&of["end"])));
+            let mut page = Stored::new();
+            for point in answer["points"].as_array_mut().into_iter().flatten() {
+                let time = us(&point[0]);
+                let is_of_file = |values: &Vec<(Place, _)>| values.iter().any(|(_, value)| json_of(*value) == point[1]);
+                if !summaries.iter().any(|range| range.contains(&time)) || file.get(&time).is_some_and(is_of_file) {
+                    page.entry(time).or_default().push(point[1].take());
+                }
+            }
+            let last = answer["points"].as_array().and_then(|points| points.last()).map(|point| us(&point[0]));
+            node.corrected.append(&mut page);
+            let Some(last) = last.filter(|_| answer["truncated"] == true) else { return Ok(node) };
+            // The next page begins with the last millisecond again, which may be incomplete.
+            let last = Timestamp::from_millis(last.div_euclid(1000));
+            range.0 = if last > range.0 { last } else { Timestamp::from_millis(range.0.as_millis() + 1) };
+        }
+    }
+
+    async fn query(
         &self,
         device: &str,
         metric: usize,
         range: (Timestamp, Timestamp),
         limit: usize,
-    ) -> Result<(Vec<Json>, bool), HttpError> {
+        corrected: Option<&str>,
+    ) -> Result<Json, HttpError> {
         let end = Timestamp::from_millis(range.1.as_millis().saturating_add(1));
         let query = query_string(&[
             ("device_id", Some(device.to_owned())),
@@ -117,41 +216,33 @@ impl<'a> Known<'a> {
             ("start", Some(Timestamp::from_millis(range.0.as_millis()).to_string())),
             ("end", Some(end.to_string())),
             ("limit", Some(limit.to_string())),
+            ("corrected", corrected.map(str::to_owned)),
         ]);
-        let mut answer = self.client.get(&format!("/v1/query{query}")).await?;
+        let answer = self.client.get(&format!("/v1/query{query}")).await?;
         if let Some(warning) = Warnings::in_json(&answer).iter().next() {
             self.warned.call_once(|| warn(&format!("{}; values among them are imported again", warning.message)));
         }
-        let points = match answer["points"].take() {
-            Json::Array(points) => points,
-            _ => Vec::new(),
-        };
-        Ok((points, answer["truncated"] == true))
+        Ok(answer)
     }
 }
 
-fn by_series(events: &[Event]) -> BTreeMap<(String, usize), Vec<Place>> {
-    let mut series: BTreeMap<(String, usize), Vec<Place>> = BTreeMap::new();
+fn by_series(events: &[Event]) -> BTreeMap<(String, usize), InFile<'_>> {
+    let mut series: BTreeMap<(String, usize), InFile<'_>> = BTreeMap::new();
     for (at, event) in events.iter().enumerate() {
-        for (value, (metric, _)) in event.values.iter().enumerate() {
-            series.entry((event.device.clone(), *metric)).or_default().push((at, value));
+        for (number, (metric, datum)) in event.values.iter().enumerate() {
+            let own = series.entry((event.device.clone(), *metric)).or_default();
+            own.entry(micros(event.time)).or_default().push(((at, number), datum.value()));
         }
     }
     series
+}
+
+fn value_at(events: &[Event], (event, value): Place) -> Json {
+    json_of(events[event].values[value].1.value())
 }
 
 /// Responses have fractional milliseconds, which are exact only to microseconds.
 fn micros(time: Timestamp) -> i64 {
     let ms = time.as_millis() as f64 + time.0.rem_euclid(1_000_000) as f64 / 1e6;
     (ms * 1e3).round() as i64
-}
-
-fn is_same(value: Value<'_>, other: &Json) -> bool {
-    match value {
-        Value::Text(text) => other.as_str() == Some(text),
-        Value::Bool(on) => other.as_bool() == Some(on),
-        Value::I64(n) if other.as_i64().is_some() => other.as_i64() == Some(n),
-        // The last digit may be lost in transmission.
-        _ => value.as_f64().zip(other.as_f64()).is_some_and(|(a, b)| (a - b).abs() <= 4.0 * f64::EPSILON * a.abs()),
-    }
 }

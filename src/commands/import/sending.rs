@@ -96,7 +96,7 @@ pub async fn reason(client: &HttpClient, device: &str) -> Option<String> {
 }
 
 /// The events in columns. Each has a slot for every metric of its batch, so missing values cause no extra batches.
-fn batches(metrics: &Metrics, events: &[Event]) -> Vec<Batch> {
+pub fn batches(metrics: &Metrics, events: &[Event]) -> Vec<Batch> {
     let mut used: Vec<usize> = events.iter().flat_map(|event| event.values.iter().map(|(metric, _)| *metric)).collect();
     used.sort_unstable();
     used.dedup();

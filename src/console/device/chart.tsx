@@ -2,6 +2,9 @@
 
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { path } from '../api';
+import { CorrectionDialog, type Subject } from '../corrections/dialog';
+import { Applied } from '../corrections/list';
+import { revision } from '../corrections/types';
 import { now } from '../format';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Chart } from '../parts/chart';
@@ -12,6 +15,7 @@ import { machineOf, metricLabel, unitFor } from '../plant/model';
 import { stepOf } from '../points';
 import { type Range, showRange, useRange } from '../range';
 import { asCsv, deviceLines, type Lines, RAW_MS_MAX } from '../series';
+import { can } from '../session';
 import { t } from '../texts';
 import type { Alert } from '../types';
 import type { LiveDevice } from './live';
@@ -38,11 +42,27 @@ export function DeviceChart(props: Props) {
   const unit = unitFor(device, reading);
   const all = { device_id: device, metric, start: Math.round(range.from), end: Math.round(range.to), limit: CSV_MAX };
   const step = stepOf(range.from, range.to, 10_000);
+  const [isMarking, setMarking] = useState(false);
+  const [subject, setSubject] = useState<Subject>();
+  const correct = (from: number, to: number) => {
+    setMarking(false);
+    setSubject({ device, metric, start: Math.floor(from), end: Math.ceil(to) });
+  };
   return (
     <Card
       title={`${metricLabel(device, metric)}${unit && ` (${unit})`}`}
       actions={
         <>
+          {can('correct') && (
+            <button
+              type="button"
+              class="plain"
+              aria-pressed={isMarking}
+              onClick={() => (isText ? correct(range.from, range.to) : setMarking(!isMarking))}
+            >
+              {t.corrections.correct}
+            </button>
+          )}
           <button
             type="button"
             class="plain"
@@ -72,12 +92,33 @@ export function DeviceChart(props: Props) {
       }
     >
       <RangeBar range={range} />
-      {isText ? <States device={device} metric={metric} range={range} /> : <Numbers {...props} range={range} />}
+      {isMarking && (
+        <p role="status">
+          {t.corrections.mark}{' '}
+          <button type="button" class="link" onClick={() => correct(range.from, range.to)}>
+            {t.corrections.whole}
+          </button>
+        </p>
+      )}
+      {isText ? (
+        <States device={device} metric={metric} range={range} />
+      ) : (
+        <Numbers {...props} range={range} onRange={isMarking ? correct : showRange} />
+      )}
+      {subject && <CorrectionDialog subject={subject} onClose={() => setSubject(undefined)} />}
     </Card>
   );
 }
 
-function Numbers({ device, metric, live, alerts, limits, range }: Props & { range: Range }) {
+function Numbers({
+  device,
+  metric,
+  live,
+  alerts,
+  limits,
+  range,
+  onRange,
+}: Props & { range: Range; onRange: (from: number, to: number) => void }) {
   const { from, to } = range;
   const [answer, setAnswer] = useState<Lines>();
   const [error, setError] = useState<Error>();
@@ -93,7 +134,7 @@ function Numbers({ device, metric, live, alerts, limits, range }: Props & { rang
       (error: Error) => loading.signal.aborted || setError(error),
     );
     return () => loading.abort();
-  }, [device, metric, from, to]);
+  }, [device, metric, from, to, revision.value]);
 
   useEffect(() => {
     setTail([]);
@@ -139,11 +180,12 @@ function Numbers({ device, metric, live, alerts, limits, range }: Props & { rang
           hasBand={answer.hasBand}
           from={from + shift}
           to={to + shift}
-          onRange={showRange}
+          onRange={onRange}
           spans={spans}
           limits={limits}
         />
       )}
+      <Applied marks={answer?.corrections} device={device} />
       {answer?.quality?.bad && <p class="bad">{t.chart.hasBad}</p>}
       {answer?.quality?.uncertain && <p>{t.chart.hasUncertain}</p>}
     </>

@@ -1,4 +1,5 @@
 // A state over time: when it had which value, and for how long.
+import { Applied } from '../corrections/list';
 import { dateTime, duration, SECOND, time } from '../format';
 import { Empty, Loading, Name, Problem } from '../parts/basics';
 import { colorOf, Strip, useTimeline } from '../plant/strip';
@@ -34,6 +35,7 @@ export function States({ device, metric, range }: { device: string; metric: stri
           </li>
         )}
       </ul>
+      <Applied marks={data.corrections} device={device} />
       {data.thinned ? (
         <p>{t.plant.thinned}</p>
       ) : (

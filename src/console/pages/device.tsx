@@ -2,6 +2,7 @@
 import { Fragment } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { path, send } from '../api';
+import { CorrectionList } from '../corrections/list';
 import { DeviceChart } from '../device/chart';
 import { Commands } from '../device/commands';
 import { LiveDevice } from '../device/live';
@@ -87,6 +88,7 @@ export function DevicePage({ device }: { device: string }) {
           {live.names.value && metric && (
             <DeviceChart key={metric} device={device} metric={metric} live={live} alerts={own} limits={limits} />
           )}
+          <CorrectionList device={device} title={t.corrections.title} isOptional />
           <Card title={t.pages.alerts}>
             {own.length === 0 ? (
               <Empty title={t.alerts.neverHere} />

@@ -1,5 +1,6 @@
 // The figures of lines and machines in any range, and the reasons of their stops.
 import { path } from '../api';
+import { Applied } from '../corrections/list';
 import { count, decimalMark, MINUTE, SECOND, timeZone } from '../format';
 import { useLoaded } from '../loaded';
 import { Choice, Field } from '../parts/action';
@@ -80,6 +81,7 @@ export function Reports() {
           <Card title={nameOf(data) || t.plant.machines}>
             <FigureTable rows={data.rows} />
             <Approximations rows={data.rows} />
+            <Applied marks={data.corrections} />
           </Card>
           <Card title={t.plant.timeInStates}>
             <TimeTable rows={data.rows} />

@@ -1,5 +1,6 @@
 // The figures of a report, as a table and as bars.
 import type { ComponentChildren } from 'preact';
+import { CorrectDoubt } from '../corrections/doubt';
 import { day, decimal, duration, percent, SECOND } from '../format';
 import { href } from '../router';
 import { t } from '../texts';
@@ -34,9 +35,9 @@ export const Approximations = ({ rows }: { rows: Figures[] }) => (
     {rows
       .filter((row) => row.is_machine && row.approximate)
       .map((row) => (
-        <p key={row.name} class="type">
-          ≈ {row.label}: {row.approximate}.
-        </p>
+        <div key={row.name} class="type">
+          ≈ {row.label}: {row.approximate}. <CorrectDoubt row={row} />
+        </div>
       ))}
   </>
 );

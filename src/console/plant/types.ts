@@ -1,4 +1,5 @@
 // What the server says about the plant.
+import type { Doubt, Mark } from '../corrections/types';
 export type StateKind = 'running' | 'idle' | 'planned_stop' | 'fault';
 export type Figure = 'oee' | 'availability' | 'performance' | 'quality' | 'pieces' | 'scrap';
 export type Every = 'shift' | 'day' | 'week';
@@ -14,6 +15,7 @@ export interface Machine extends Place {
   state?: string;
   states?: Record<string, { label?: string; kind: StateKind }>;
   pieces?: string;
+  scrap?: string;
   cycle?: string;
   max_gap?: string;
 }
@@ -51,6 +53,7 @@ export interface Timeline {
   stays: [number, number, number][];
   no_data_s: number;
   thinned: boolean;
+  corrections?: Mark[];
 }
 
 export interface Figures extends Record<Figure, number | null>, Record<`${StateKind | 'no_data'}_s`, number> {
@@ -60,6 +63,7 @@ export interface Figures extends Record<Figure, number | null>, Record<`${StateK
   states: Record<string, number>;
   /** Why the figures may be wrong. */
   approximate?: string;
+  doubts?: Doubt[];
 }
 
 export interface Period {
@@ -83,5 +87,6 @@ export interface Stop {
 export interface Report extends Period {
   periods: Period[];
   stops: Stop[];
+  corrections?: Mark[];
   reasons: { reason: string; is_given: boolean; stops: number; seconds: number }[];
 }

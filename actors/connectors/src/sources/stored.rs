@@ -29,6 +29,7 @@ pub async fn newest(node: &Node, device: &str) -> Result<Newest> {
         start: Timestamp::MIN,
         end: Timestamp::MAX,
         limit: QUERY_POINTS_MAX,
+        view: millpond_query::corrected::View::as_sent(),
         ..Query::default()
     };
     let events = match node.services.queries.query(query).await {

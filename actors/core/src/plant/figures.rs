@@ -12,6 +12,7 @@ use super::{
     states::{Course, Stay},
 };
 use crate::{
+    correction::Added,
     signal::{Doubt, Doubts, KNOWN_MIN, LastReading, Reason, Step},
     time::Timestamp,
 };
@@ -250,6 +251,17 @@ impl<'a> Sheet<'a> {
             }
             totals.doubts.add_all(&share.doubts);
             coverage.doubts.add_all(&share.doubts);
+        }
+    }
+
+    /// An amount that a correction has added to a counter.
+    pub fn add(&mut self, counted: Counted, added: Added) {
+        for totals in &mut self.totals[touched(self.shifts, added.counts_at(), added.time)] {
+            let count = if counted == Counted::Pieces { &mut totals.pieces } else { &mut totals.scrap };
+            *count.get_or_insert(0.0) += added.amount;
+            if let Some(cycle) = self.machine.cycle.filter(|_| counted == Counted::Pieces) {
+                totals.ideal_s += added.amount * cycle.as_secs_f64();
+            }
         }
     }
 

@@ -22,6 +22,7 @@ use super::{
     Doubt, Doubts, KNOWN_MIN, Kind, Meaning, Reason, Remains, SAMPLES, Sample, Total, cadence::Cadence, median,
 };
 use crate::{
+    correction::Added,
     planted::{self, Bug},
     time::{Span, Timestamp},
 };
@@ -111,6 +112,8 @@ pub struct Counter {
     restarted_from: Option<f64>,
     /// The last ones that were not doubted.
     rises: VecDeque<Rise>,
+    /// The ends of doubts that a correction has decided, in epoch milliseconds and ascending.
+    settled: Vec<i64>,
 }
 
 /// What is usual around a step.
@@ -142,7 +145,17 @@ impl Counter {
             peak: None,
             restarted_from: None,
             rises: VecDeque::new(),
+            settled: Vec::new(),
         }
+    }
+
+    /// An amount that is added at the very end of a doubted step says what that step has counted, and ends the doubt.
+    /// The caller counts the amounts.
+    #[must_use]
+    pub fn settled_by(mut self, added: &[Added]) -> Counter {
+        self.settled = added.iter().map(|added| added.time.as_millis()).collect();
+        self.settled.sort_unstable();
+        self
     }
 
     /// Of equal times the highest reading counts.
@@ -181,7 +194,7 @@ impl Counter {
         if !self.levels.is_empty() {
             self.add_rest(steps);
         }
-        *self = Counter::new(self.meaning);
+        *self = Counter { settled: std::mem::take(&mut self.settled), ..Counter::new(self.meaning) };
         Some(last)
     }
 
@@ -320,7 +333,7 @@ impl Counter {
             interval > KNOWN_MIN && pace.interval.is_none_or(|usual| interval.0 as f64 > ORDINARY * usual.0 as f64);
         let spread = (!is_ordinary && (is_gap || is_late)).then_some(Reason::Gap);
         let mut doubts = Doubts::default();
-        if let Some((reason, amount)) = doubt {
+        if let Some((reason, amount)) = doubt.filter(|_| self.settled.binary_search(&end.as_millis()).is_err()) {
             doubts.add(Doubt::new(reason, start, end, amount));
         } else if planted::is(Bug::DoubtEveryStep) {
             doubts.add(Doubt::new(Reason::Jump, start, end, None));

@@ -39,6 +39,7 @@ pub enum Reason {
     NoReadings,
     NoState,
     Performance,
+    Correction,
 }
 
 /// A range of time in which the readings cannot tell what has happened.
@@ -71,6 +72,7 @@ impl Reason {
             Reason::NoReadings => "a counter has no readings",
             Reason::NoState => "pieces were made while the state was unknown",
             Reason::Performance => "there are more pieces than the cycle allows",
+            Reason::Correction => "a correction begins or ends among deleted events, whose aggregate is left out",
         }
     }
 }

@@ -145,6 +145,15 @@ impl Datum {
         })
     }
 
+    pub fn as_value(&self) -> Value<'_> {
+        match self {
+            Datum::Integer(number) => Value::I64(*number),
+            Datum::Float(number) => Value::F64(*number),
+            Datum::Bool(is_on) => Value::Bool(*is_on),
+            Datum::Text(text) => Value::Text(text),
+        }
+    }
+
     /// Booleans are 0 and 1.
     #[inline]
     pub fn number(&self) -> Option<f64> {

@@ -5,6 +5,7 @@ use super::{
     *,
 };
 use crate::{
+    correction::{Action, Added, Book, tests as corrections},
     planted::{self, Bug},
     readings::{Aggregate, Run, Values},
     time::Timestamp,
@@ -332,9 +333,68 @@ fn parts_give_the_same_total_or_a_doubt(seed: u64) -> Result<(), String> {
     }
 }
 
+/// An operator who knows the truth corrects each fault, the newest first.
+fn corrections_restore_the_truth_and_undoing_the_former_figures(seed: u64) -> Result<(), String> {
+    let mut plant = Plant::draw(seed);
+    let mut readings = plant.clean.clone();
+    let mut remedies = Vec::new();
+    for _ in 0..=plant.dice.below(2) {
+        let dirt = Dirt::draw(&mut plant.dice);
+        let at = Dirt::place(&mut plant.dice, &readings, &plant.machine.borders);
+        let start = readings[at].time;
+        let replaced = |count: usize| {
+            let last = readings[(at + count).min(readings.len()) - 1].time;
+            let some = readings.iter().filter(|reading| (start..=last).contains(&reading.time));
+            let values = some.map(|reading| (reading.time, Datum::Float(reading.value))).collect();
+            (start.0..last.0 + 1, Action::Replace { values, unit: String::new() })
+        };
+        match dirt {
+            Dirt::Glitch { readings: count, .. } | Dirt::Outage(count) => remedies.push(replaced(count)),
+            // Readings of one time cannot be told apart.
+            Dirt::Offset(_) if at > 0 && readings[at - 1].time == start => continue,
+            Dirt::Offset(offset) => remedies.push((start.0..i64::MAX, Action::Scale { factor: 1.0, offset: -offset })),
+            Dirt::Repeat => {}
+        }
+        dirt.apply(&mut readings, at);
+    }
+    let stored = [("a", Vec::from_iter(readings.iter().map(|reading| (reading.time.0, reading.value))))];
+    let figures = |book: &Book| {
+        let found = corrections::read(book, &stored, "a").into_iter();
+        plant.figures(&Vec::from_iter(found.map(|(time, value, _)| Sample::of_number(Timestamp(time), value))))
+    };
+    let mut book = Book::default();
+    let count = remedies.len();
+    for (id, (range, action)) in remedies.into_iter().rev().enumerate() {
+        book.add(corrections::made(&book, &id.to_string(), "a", range, action));
+    }
+    let truth = plant.figures(&samples_of(&plant.clean));
+    if figures(&book) != truth {
+        return Err(format!("{:?} after the corrections, instead of {truth:?}", figures(&book)));
+    }
+    (0..count).for_each(|id| book.add(corrections::undone(&id.to_string())));
+    let former = plant.figures(&samples_of(&readings));
+    if figures(&book) == former { Ok(()) } else { Err(format!("{:?} after undoing, not {former:?}", figures(&book))) }
+}
+
+#[test]
+fn only_an_amount_at_the_end_of_a_doubt_settles_it() {
+    let at = |second: i64| Timestamp::from_millis(1000 * second);
+    let samples =
+        Vec::from_iter((1..).zip([99.0, 100.0, 90_000.0, 90_001.0]).map(|(n, x)| Sample::of_number(at(n), x)));
+    let is_doubted = |second: i64| {
+        let mut counter = Counter::new(Meaning::default()).settled_by(&[Added { time: at(second), amount: 0.0 }]);
+        let mut steps = Vec::new();
+        samples.iter().for_each(|sample| counter.add(sample, &mut steps));
+        counter.finish(&mut steps);
+        !whole(&steps).doubts.is_empty()
+    };
+    assert_eq!([2, 3, 4].map(is_doubted), [true, false, true]);
+}
+
 type Property = fn(u64) -> Result<(), String>;
 
-const PROPERTIES: [(&str, Property); 6] = [
+const PROPERTIES: [(&str, Property); 7] = [
+    ("corrected", corrections_restore_the_truth_and_undoing_the_former_figures),
     ("deleted", deleted_signals_are_true_or_doubted),
     ("state", running_times_are_true_or_not_known),
     ("clean", clean_signals_are_true_and_have_no_doubts),

@@ -172,7 +172,13 @@ pub async fn values(
                 Chosen::All | Chosen::Combined(_) => &[],
             };
             let tenant = Some(asking.tenant.to_owned());
-            let like = Query { tenant, metric: metric.clone(), meter: asking.meter.clone(), ..Query::default() };
+            let like = Query {
+                tenant,
+                metric: metric.clone(),
+                view: asking.view.clone(),
+                meter: asking.meter.clone(),
+                ..Query::default()
+            };
             let found = window.read(&source, &like, names, values_max).await?;
             asking.warn(found.warnings);
             values.devices.extend(found.items.into_iter().map(|(device, parts)| (metric.clone(), device, parts)));

@@ -7,6 +7,7 @@ use millpond_core::time::Timestamp;
 use millpond_query::{
     ApiError,
     budget::{Exceeded, Meter},
+    corrected::Mark,
     promql::eval::{LabelSet, text_of},
     warnings::Warnings,
 };
@@ -20,6 +21,13 @@ pub struct Refused {
     status: StatusCode,
     kind: &'static str,
     error: String,
+}
+
+/// What a response says about its values.
+#[derive(Default)]
+pub struct Remarks {
+    pub warnings: Warnings,
+    pub corrections: Vec<Mark>,
 }
 
 pub type Answer = Result<Value, Refused>;
@@ -66,15 +74,15 @@ impl IntoResponse for Refused {
     }
 }
 
-pub fn success(data: &Value, warnings: &Warnings) -> Response {
+pub fn success(data: &Value, remarks: &Remarks) -> Response {
     let mut body = br#"{"data":"#.to_vec();
     put_json(&mut body, data);
-    body.extend(end(warnings));
+    body.extend(end(remarks));
     (JSON, body).into_response()
 }
 
 /// The result of a query over a range. Its text is made series by series.
-pub async fn matrix(series: Matrix, warnings: &Warnings, meter: Meter) -> Result<Response, Refused> {
+pub async fn matrix(series: Matrix, remarks: &Remarks, meter: Meter) -> Result<Response, Refused> {
     let series = series.into_iter().enumerate().map(|(number, (labels, points))| {
         let mut text = if number == 0 { &br#"{"metric":"#[..] } else { br#",{"metric":"# }.to_vec();
         put_json(&mut text, &labels);
@@ -88,7 +96,7 @@ pub async fn matrix(series: Matrix, warnings: &Warnings, meter: Meter) -> Result
         text
     });
     let (head, tail) = (br#"{"data":{"result":["#.to_vec(), br#"],"resultType":"matrix"}"#.to_vec());
-    let all = [head].into_iter().chain(series).chain([tail, end(warnings)]).map(Ok);
+    let all = [head].into_iter().chain(series).chain([tail, end(remarks)]).map(Ok);
     Ok((JSON, pieces::body(stream::iter(all), meter, |_| String::new()).await?).into_response())
 }
 
@@ -115,11 +123,16 @@ fn put_point(text: &mut Vec<u8>, at: Timestamp, value: f64) {
     text.extend(b"\"]");
 }
 
-fn end(warnings: &Warnings) -> Vec<u8> {
+fn end(Remarks { warnings, corrections }: &Remarks) -> Vec<u8> {
     let mut text = br#","status":"success""#.to_vec();
     if !warnings.is_empty() {
         text.extend(br#","warnings":"#);
         put_json(&mut text, &warnings.iter().map(|warning| warning.message.as_str()).collect::<Vec<_>>());
+    }
+    if !corrections.is_empty() {
+        let info = |of: &Mark| format!("`{}` of {} is corrected: {} ({})", of.metric, of.device_id, of.action, of.id);
+        text.extend(br#","infos":"#);
+        put_json(&mut text, &Vec::from_iter(corrections.iter().map(info)));
     }
     text.push(b'}');
     text

@@ -9,6 +9,7 @@ use millpond_core::{signal::Doubt, value::Quality};
 use millpond_query::{
     ApiError,
     budget::{Gauge, Meter},
+    corrected::Mark,
     historian::{Certainty, unmark},
     read::Cursor,
     warnings::Warnings,
@@ -55,6 +56,7 @@ struct Document {
     truncated: bool,
     bookmark: Bookmark,
     warnings: Warnings,
+    corrections: Vec<Mark>,
     is_ended: bool,
 }
 
@@ -63,6 +65,7 @@ pub async fn respond(
     metric: &str,
     series: Vec<Cursor>,
     warnings: Warnings,
+    corrections: Vec<Mark>,
     bookmark: Bookmark,
     meter: Meter,
 ) -> Result<Response, ApiError> {
@@ -85,6 +88,7 @@ pub async fn respond(
         truncated: false,
         bookmark,
         warnings,
+        corrections,
         is_ended: false,
     };
     document.respond(meter).await
@@ -186,6 +190,7 @@ impl Document {
         text.extend(are_many.then_some(b']'));
         put_field(text, "truncated", (are_many || self.truncated).then_some(self.truncated));
         put_field(text, "cursor", self.bookmark.text());
+        put_field(text, "corrections", Some(&self.corrections).filter(|marks| !marks.is_empty()));
         put_field(text, "warnings", Some(&self.warnings).filter(|warnings| !warnings.is_empty()));
         text.push(b'}');
         self.is_ended = true;

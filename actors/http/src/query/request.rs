@@ -13,6 +13,7 @@ use millpond_core::{
 use millpond_query::{
     Query, WHOLE_EVENTS,
     budget::Meter,
+    corrected::View,
     historian::{Fill, Grid, Interpolation, Length, Origin, Statistic, Steps},
     read::{Chart, Downsample, PAGE_BYTES, Plan, SERIES_MAX, is_of_events},
     series::By,
@@ -63,6 +64,7 @@ pub struct Parameters {
     max_gap: Option<Span>,
     #[serde(default)]
     previous: bool,
+    corrected: Option<bool>,
     order: Option<Order>,
     limit: Option<usize>,
     cursor: Option<String>,
@@ -116,9 +118,13 @@ pub fn plan(
         may_aggregate: asked.limit.is_none(),
     });
     let limit = (asked.limit.unwrap_or(QUERY_POINTS_DEFAULT).min(QUERY_POINTS_MAX) / metrics).max(1);
+    if asked.corrected.is_some() && asked.site.is_some() {
+        return Err(bad("`corrected` is not for the query of another `site`"));
+    }
+    let view = if asked.corrected == Some(false) { View::as_sent() } else { View::marking() };
     Ok(Plan {
         source: Arc::new(NodeSource::new(server, asked.site.clone())),
-        query: Query { tenant: asked.tenant.clone(), start, end, limit, meter, ..Query::default() },
+        query: Query { tenant: asked.tenant.clone(), start, end, limit, view, meter, ..Query::default() },
         page_bytes: PAGE_BYTES / metrics,
         newest_first: asked.order == Some(Order::Desc),
         with_previous: asked.previous,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use millpond_api::{Services, other_sites::Question};
 use millpond_core::{
+    correction::Added,
     signal::Meaning,
     time::{Span, Timestamp},
 };
@@ -54,6 +55,14 @@ impl Pages for NodeSource {
             next: found["next_ns"].as_i64().map(Timestamp),
             ..QueryAnswer::default()
         })
+    }
+
+    fn added(&self, device: &str, query: &Query) -> Vec<Added> {
+        match (&self.site, &self.node.cloud) {
+            (None, _) => self.node.queries.added(device, query),
+            (Some(site), Some(cloud)) => cloud.added_at(site, device, query),
+            (Some(_), None) => Vec::new(),
+        }
     }
 }
 

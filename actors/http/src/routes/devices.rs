@@ -169,12 +169,13 @@ pub(super) async fn latest(node: &Services, device: &str, meter: Meter) -> Resul
     let known = node.devices.device(device).await?.0;
     // Only the device's home node knows the time of its last event. Without that node, all times are searched.
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
+    let end = last.filter(|_| !node.corrections.concerns(device));
     let query = Query {
         device_id: device.to_owned(),
         metric: NEWEST_VALUES.to_owned(),
         tenant: known.get("tenant").and_then(Value::as_str).map(Into::into),
         start: Timestamp::MIN,
-        end: last.map_or(Timestamp::MAX, |last| Timestamp::from_millis(last.saturating_add(1))),
+        end: end.map_or(Timestamp::MAX, |last| Timestamp::from_millis(last.saturating_add(1))),
         limit: QUERY_POINTS_MAX,
         meter,
         ..Query::default()

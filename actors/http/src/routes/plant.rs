@@ -14,7 +14,7 @@ use millpond_core::{
     plant::{Every, PlantSpec},
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, Query, warnings::Warnings};
+use millpond_query::{ApiError, Query, corrected::View, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -111,7 +111,15 @@ async fn timeline(call: Call) -> Result<Timeline, Problem> {
     Ok(call
         .node()
         .plant
-        .timeline(Query { device_id, metric, start, end, meter: call.meter()?, ..Query::default() })
+        .timeline(Query {
+            device_id,
+            metric,
+            start,
+            end,
+            view: View::marking(),
+            meter: call.meter()?,
+            ..Query::default()
+        })
         .await?)
 }
 
@@ -127,7 +135,11 @@ async fn report(call: Call) -> Result<Report, Problem> {
         ((None, end), None) => plant.shifts.latest(by, end),
     };
     let places = call.who.places(call.server(), place)?;
-    Ok(call.node().plant.report(ReportQuery { places, start, end, by, meter: call.meter()? }).await?)
+    Ok(call
+        .node()
+        .plant
+        .report(ReportQuery { places, start, end, by, view: View::marking(), meter: call.meter()? })
+        .await?)
 }
 
 async fn report_table(call: Call) -> Result<impl IntoResponse, Problem> {
@@ -140,7 +152,8 @@ async fn report_table(call: Call) -> Result<impl IntoResponse, Problem> {
         (header::CONTENT_TYPE, "text/csv; charset=utf-8; header=present".to_owned()),
         (header::CONTENT_DISPOSITION, file),
     ];
-    Ok((headers, warning_headers(&report.warnings), table::report_as_csv(&call.node().plant.model(), &report, layout)))
+    let table = table::report_as_csv(&call.node().plant.model(), &report, layout);
+    Ok((headers, warning_headers(&report.warnings), crate::query::corrected_header(&report.corrections), table))
 }
 
 pub(super) fn routes() -> Vec<Route> {

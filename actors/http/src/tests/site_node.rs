@@ -169,6 +169,10 @@ impl DefinitionApi for MemorySite {
 
 #[async_trait]
 impl CloudApi for MemorySite {
+    fn added_at(&self, _: &str, _: &str, _: &millpond_query::Query) -> Vec<millpond_core::correction::Added> {
+        Vec::new()
+    }
+
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         self.called(format!("sites of {tenant:?}"));
         Ok(Sites { warnings: Default::default(), sites: vec![] })
@@ -195,7 +199,7 @@ impl CloudApi for MemorySite {
 
     async fn sql(&self, query: SqlQuery, _: millpond_query::budget::Meter) -> Result<SqlAnswer, ApiError> {
         self.called(format!("sql of {:?} {}", query.tenant, query.sql));
-        Ok(SqlAnswer { columns: vec![], rows: vec![], truncated: false })
+        Ok(SqlAnswer { columns: vec![], rows: vec![], truncated: false, corrected: false })
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use millpond_core::{
+    correction::Added,
     signal::{Counter, Datum, Doubt, Doubts, Kind, Meaning, Reason, Remains, Sample, Stay, Stays, Step},
     time::{Span, Timestamp},
 };
@@ -103,6 +104,18 @@ impl<'a> Fold<'a> {
             statistic if statistic.is_over_time() => Reader::Stays(Stays::new(meaning)),
             _ => Reader::Readings(None),
         })
+    }
+
+    /// Counts what corrections have added to a counter, before its first sample.
+    pub fn add_amounts(&mut self, Device(reader): Device, added: &[Added]) -> Result<Device, ApiError> {
+        let Reader::Counter { counter, decided } = reader else { return Ok(Device(reader)) };
+        for one in added {
+            let time = one.counts_at();
+            if (self.steps.start..self.end).contains(&time) {
+                self.put_in(self.steps.around(time), |open| open.cell.add(time, &Datum::Float(one.amount), 0))?;
+            }
+        }
+        Ok(Device(Reader::Counter { counter: Box::new(counter.settled_by(added)), decided }))
     }
 
     /// Adds the next sample, which may lie outside the range. Returns whether later ones of the device matter.
@@ -294,7 +307,15 @@ impl<'a> Fold<'a> {
     }
 
     fn put(&mut self, time: Timestamp, change: impl FnOnce(&mut Open) -> Result<(), ApiError>) -> Result<(), ApiError> {
-        let (begin, end) = self.enter(time)?;
+        let step = self.enter(time)?;
+        self.put_in(step, change)
+    }
+
+    fn put_in(
+        &mut self,
+        (begin, end): (Timestamp, Timestamp),
+        change: impl FnOnce(&mut Open) -> Result<(), ApiError>,
+    ) -> Result<(), ApiError> {
         let open = self.open.entry(begin).and_modify(|open| self.bytes -= open.bytes());
         let open = open.or_insert_with(|| Open::new(self.steps, end));
         change(open)?;

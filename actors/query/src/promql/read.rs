@@ -1,6 +1,7 @@
 //! Reads the values that a selector needs.
 
 use millpond_core::{
+    correction::Added,
     signal::{Counter, Meaning, Sample},
     time::{Span, Timestamp},
 };
@@ -90,6 +91,17 @@ impl Window {
                 let message = format!(
                     "`{}` of {device} has a glitch, a wrap or a dip, which PromQL takes for a restart: \
                      aggregate=increase of /v1/query counts otherwise",
+                    like.metric
+                );
+                all.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
+            }
+            let query = Query { view: like.view.unmarked(), ..self.query(like, QueryAggregate::Last) };
+            let is_within = |added: &Added| (query.start..query.end).contains(&added.time);
+            let mut devices = all.items.iter().map(|(device, _)| device);
+            if let Some(device) = devices.find(|device| source.added(device, &query).iter().any(is_within)) {
+                let message = format!(
+                    "a correction adds an amount to `{}` of {device}, and PromQL sees only readings: \
+                     aggregate=increase of /v1/query counts it",
                     like.metric
                 );
                 all.warnings.add([Warning::new(String::new(), Missing::Events, message)]);

@@ -35,8 +35,11 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -
         let mut fold = Fold::new(steps, members.len(), limit, &plan.query.meter.part());
         let mut reader = SampleReader::new(&*plan.source, steps.now);
         for name in &members {
-            let mut device = fold.begin_device(plan.source.meaning(name, &plan.query.metric));
             let query = Query { device_id: name.clone(), start: steps.start, end: steps.end, ..plan.query.clone() };
+            let mut device = fold.begin_device(plan.source.meaning(name, &query.metric));
+            if steps.statistic == Statistic::Increase {
+                device = fold.add_amounts(device, &plan.source.added(name, &query))?;
+            }
             let fed = reader.each(&query, context_of(steps), &mut |sample| fold.add(&mut device, sample)).await;
             if is_one { fed } else { unless_unknown(fed) }?;
             fold.end_device(device)?;

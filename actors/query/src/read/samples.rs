@@ -112,6 +112,7 @@ impl<'a> SampleReader<'a> {
 
     /// The first samples of a query that suffice for a context, the nearest first.
     async fn beside(&mut self, query: Query, context: Context) -> Result<Vec<Sample>, ApiError> {
+        let query = Query { view: query.view.unmarked(), ..query };
         let mut limit = CONTEXT_SIZES[0];
         loop {
             let mut page = self.page(Query { limit, meter: query.meter.part(), ..query.clone() }).await?;

@@ -97,7 +97,8 @@ pub async fn nearest(
         Side::Before(time) => (reach(time, -1).unwrap_or(Timestamp::MIN), time, true),
         Side::From(time) => (time, reach(time, 1).unwrap_or(Timestamp::MAX), false),
     };
-    let query = Query { start, end, newest_first, limit: 1, ..plan.values_of(device) };
+    let query =
+        Query { start, end, newest_first, limit: 1, view: plan.query.view.unmarked(), ..plan.values_of(device) };
     let is_usable = |value: &serde_json::Value| usable_for.is_none_or(|of| of.usable(value.clone()).is_some());
     let mut readings = Cursor::open(&plan.source, query.clone()).await?;
     if readings.points.front().is_some_and(|(_, value)| !is_usable(value)) {

@@ -37,14 +37,16 @@ impl<'a> Summaries<'a> {
     ///
     /// # Errors
     /// When the journal cannot be read.
-    pub fn describe(&self, query: &Query, coarse: &mut Coarse) -> Result<(), ApiError> {
+    pub fn describe(&self, query: &Query, devices: &[String], coarse: &mut Coarse) -> Result<(), ApiError> {
         for (head, numbers) in &self.heads {
             let (min, max) = head.times_of(*numbers);
             for (importance, part) in head.parts().filter(|_| min < query.end) {
                 let mut has_metric = head.parts().all(|(_, other)| other.resolution == part.resolution);
                 if !has_metric {
                     let layer = (importance, Layer::Extremes);
-                    self.read(head, layer, query, &mut |device, _, _, _| has_metric |= device == query.device_id)?;
+                    self.read(head, layer, query, &mut |device, _, _, _| {
+                        has_metric |= devices.iter().any(|of| of == device)
+                    })?;
                 }
                 if has_metric {
                     widen(coarse, part.resolution.into(), (min.max(query.start), max.min(query.end)));
@@ -83,14 +85,15 @@ impl<'a> Summaries<'a> {
                     if at < query.start || at >= query.end {
                         return;
                     }
+                    // A correction must see how far it reaches.
+                    let last = if sink.uneven().is_empty() { at.0 } else { time.saturating_add(layer.step()).0 - 1 };
+                    let of = |value: f64| Aggregate { last: (last, value), ..Aggregate::of(at.0, value) };
                     if are_extremes {
-                        sink.aggregates(device, &[Aggregate { max: b, ..Aggregate::of(at.0, a) }]);
+                        sink.aggregates(device, &[Aggregate { max: b, ..of(a) }]);
                     } else if within.start <= time && time.saturating_add(layer.step()) <= within.end {
                         let (metric, values, count) = (&query.metric, Values::F64(&[a / b]), u64::from(b as u32));
                         match query.aggregate {
-                            Some(_) => {
-                                sink.aggregates(device, &[Aggregate { sum: a, count, ..Aggregate::of(at.0, a / b) }])
-                            }
+                            Some(_) => sink.aggregates(device, &[Aggregate { sum: a, count, ..of(a / b) }]),
                             None => sink.run(&Run {
                                 device,
                                 metric,

@@ -51,6 +51,7 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::Note => check(note()),
             Kind::Ended => check(ranges()),
             Kind::Reported => check(reported()),
+            Kind::Correction => check(correction()),
         }
     }
     check(births());
@@ -192,4 +193,13 @@ prop_compose! {
         }
         alert
     }
+}
+
+fn correction() -> impl Strategy<Value = correction::Row> {
+    (0..3u8, 0..3i64).prop_map(|(kind, at)| {
+        let id = "a".to_owned();
+        let undone = correction::Signature { at, ..Default::default() };
+        let entry = if kind == 0 { correction::Entry::Erased { id } } else { correction::Entry::Undone { id, undone } };
+        correction::Row { site: String::new(), entry }
+    })
 }

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     ReadError, Reader,
+    backdated::Extent,
     fault::Fault,
     held::Held,
     index::{Facts, IndexRow},
@@ -30,6 +31,7 @@ use crate::{
 
 /// So many readers can follow different segments without decoding them again and again.
 const RESTORED_MAX: usize = 2;
+const APART_SEGMENTS_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
@@ -52,6 +54,20 @@ pub(crate) struct Segment {
     pub events: u64,
     pub bytes: u64,
     pub facts: Facts,
+}
+
+impl Segment {
+    pub fn extent(&self) -> Extent {
+        Extent { times: self.times, events: self.events, written_ms: self.newest_ms }
+    }
+}
+
+impl Catalog {
+    /// Whether backdated events get segments of their own. Between live ones they make many, and each commit of the
+    /// sealer lists them all.
+    pub(super) fn keeps_apart(&self) -> bool {
+        self.segments.len() < APART_SEGMENTS_MAX
+    }
 }
 
 /// What the readers of a file remember.
@@ -86,6 +102,8 @@ pub struct Sealed {
     pub hours: Option<Reach>,
     /// Some aggregates are of events that are deleted.
     pub has_only_copies: bool,
+    /// How many numbers lie in the gaps that the deletion of backdated events has left.
+    pub in_gaps: u64,
 }
 
 /// The aggregates of one resolution.
@@ -139,6 +157,7 @@ impl Reader {
             minutes: reach(Tier::Minutes),
             hours: reach(Tier::Hours),
             has_only_copies: catalog.tiers.rollups.iter().any(|rollup| rollup.is_only_copy),
+            in_gaps: catalog.tiers.gaps.iter().map(|(first, last)| last - first + 1).sum(),
         })
     }
 

@@ -34,8 +34,10 @@ pub struct Listing {
     rollups: Vec<Rollup>,
     /// The latest time of a deleted event that is in a rollup.
     horizon: Option<i64>,
-    /// The file has all records of events from here on.
+    /// The file has all records of events from here on, except for those in the gaps.
     first: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    gaps: Vec<(u64, u64)>,
 }
 
 /// Whose file a listing describes.
@@ -68,6 +70,8 @@ enum Step {
     /// The replica has the records of these rollups again.
     Rebuild(Vec<u64>),
     Exclusions(Vec<(Seq, Bytes)>),
+    /// The origin has deleted these records between others.
+    Gaps(RangeSet),
 }
 
 impl Reader {
@@ -84,6 +88,7 @@ impl Reader {
             rollups: catalog.tiers.rollups.iter().filter(|rollup| !damaged.contains(&rollup.id)).map(aged).collect(),
             horizon: catalog.tiers.horizons.into_iter().max().flatten(),
             first: reader.oldest_event()?,
+            gaps: catalog.tiers.gaps.clone(),
         })
     }
 
@@ -114,6 +119,9 @@ impl Reader {
         let deleted = held.class_floor(Class::Raw).0;
         let mut whole = held.offered(Track::Raw);
         whole.remove(0, listing.first.saturating_sub(1));
+        let gaps: RangeSet =
+            listing.gaps.iter().copied().filter(|(first, last)| first <= last && *last < u64::MAX).collect();
+        let whole = whole.without(&gaps);
 
         let mut wanted = Wanted::default();
         let is_whole = |rollup: &Rollup| rollup.records.iter().all(|(first, last)| whole.covers(*first, *last));
@@ -131,7 +139,10 @@ impl Reader {
                 let replaced = || own.iter().filter(|own| is_replaced_by(own, theirs));
                 let is_needed = match source {
                     Source::Origin => theirs.is_only_copy || theirs.first() <= deleted,
-                    Source::Replica => theirs.is_only_copy && !is_whole_here(theirs, &own, oldest_event),
+                    Source::Replica => {
+                        let has_gap = gaps.iter().any(|(first, last)| theirs.overlaps(first, last));
+                        theirs.is_only_copy && (has_gap || !is_whole_here(theirs, &own, oldest_event))
+                    }
                 };
                 let is_here =
                     replaced().any(|own| own.is_only_copy && (source == Source::Replica || is_same(own, theirs)));
@@ -153,6 +164,11 @@ impl Reader {
                 own.push(rollup.clone());
                 wanted.rollups.push(Copying(Step::Rollup { rollup, horizon, content: Vec::new() }));
             }
+        }
+        // Last, so that their aggregates are here.
+        let known: RangeSet = catalog.tiers.gaps.iter().copied().collect();
+        if source == Source::Origin && !known.includes(&gaps) {
+            wanted.rollups.push(Copying(Step::Gaps(gaps)));
         }
         Ok(wanted)
     }
@@ -198,8 +214,9 @@ impl Copying {
         !part.is_empty() && content.len() as u64 <= rollup.bytes
     }
 
-    pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Fault> {
+    pub(crate) fn write(&self, txn: &WriteTransaction, usage: &mut crate::Usage) -> Result<(), Fault> {
         match &self.0 {
+            Step::Gaps(gaps) => crate::backdated::delete_within(txn, usage, gaps),
             Step::Exclusions(records) => {
                 records.iter().try_for_each(|(record, payload)| excluded::keep_payload(txn, *record, payload))
             }

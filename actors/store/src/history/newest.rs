@@ -38,7 +38,8 @@ impl Search<'_> {
         let mut without = search.without.clone();
         for rollup in search.catalog.tiers.of(Tier::Hours).filter(|of| overlaps(of.times, &range) && search.may_use(of))
         {
-            let is_enough = rollup.times.1 < range.end && search.is_current(rollup);
+            let is_even = !sink.uneven().iter().any(|uneven| overlaps(rollup.times, uneven));
+            let is_enough = is_even && rollup.times.1 < range.end && search.is_current(rollup);
             if is_enough || rollup.is_only_copy {
                 let (hidden, order) = (&RangeSet::default(), rollup.first());
                 search.reader.in_rollup(rollup, |columns| {

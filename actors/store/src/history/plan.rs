@@ -83,7 +83,7 @@ pub(super) fn next<'a>(catalog: &'a Catalog, policy: &Policy, urge: Urge, skippe
     combined.or_else(|| {
         groups.find_map(|group| match state(&group[0]) {
             [true, true] => None,
-            [false, false] => grow(group, catalog.segments.last()?.newest_ms, policy, urge),
+            [false, false] => grow(group, catalog, policy, urge),
             [has_hours, _] => {
                 let count = to_roll(group, policy).unwrap_or(group.len());
                 Some(Job::RollUp(if has_hours { Tier::Minutes } else { Tier::Hours }, &group[..count]))
@@ -92,17 +92,21 @@ pub(super) fn next<'a>(catalog: &'a Catalog, policy: &Policy, urge: Urge, skippe
     })
 }
 
-fn grow<'a>(group: &'a [Segment], now_ms: i64, policy: &Policy, urge: Urge) -> Option<Job<'a>> {
+fn grow<'a>(group: &'a [Segment], catalog: &Catalog, policy: &Policy, urge: Urge) -> Option<Job<'a>> {
+    let now_ms = catalog.segments.last()?.newest_ms;
     let is_abandoned = now_ms.abs_diff(group.last()?.newest_ms) > policy.span_ms_max();
     for full in 0..=group.len() {
         if let Some(count) = to_roll(&group[..full], policy).or((full == group.len()).then_some(full)) {
             return Some(Job::RollUp(Tier::Hours, &group[..count]));
         }
         let (rest, mut weight, mut bytes) = (&group[full..], 0, 0);
+        let mut extent = rest[0].extent();
         let fits = |next: &&Segment| {
+            let is_apart = catalog.keeps_apart() && extent.is_apart_from(&next.extent());
+            extent = if next.first == rest[0].first { extent } else { extent.with(next.extent()) };
             (weight, bytes) = (weight + next.facts.weight as usize, bytes + next.bytes);
             let span = next.newest_ms.abs_diff(rest[0].facts.oldest_ms);
-            weight <= WEIGHT_MAX && bytes <= policy.bytes_max() && span <= policy.span_ms_max()
+            !is_apart && weight <= WEIGHT_MAX && bytes <= policy.bytes_max() && span <= policy.span_ms_max()
         };
         let count = rest.iter().take_while(fits).count();
         let is_full = count < rest.len() || is_abandoned;

@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     CommitError, ReadError, Reader,
+    backdated::Extent,
     fault::Fault,
     file::{File, State},
     held::Held,
@@ -149,12 +150,14 @@ impl Sealer {
         let ranges: Vec<_> = open.flat_map(|(first, last)| self.skipped.0.gaps(*first, (end - 1).min(*last))).collect();
         for (first, last) in ranges {
             let mut begun: Option<(u64, i64)> = None;
+            let mut extent: Option<Extent> = None;
             for entry in index.range((Class::Raw as u8, first)..=(Class::Raw as u8, last))? {
                 let (key, row) = entry?;
                 let (key, row) = (key.value().1, IndexRow::decode(row.value())?);
                 if let Some((first, written_ms)) = begun
                     && (replaces.1 >= self.policy.bytes_max()
                         || row.written_ms.abs_diff(written_ms) > self.policy.span_ms_max()
+                        || catalog.keeps_apart() && extent.is_some_and(|of| of.is_apart_from(&Extent::of(&row)))
                         || held.as_ref().is_some_and(|held| !held.track(Track::Raw).covers(first, key)))
                 {
                     break;
@@ -171,6 +174,7 @@ impl Sealer {
                     }
                 }
                 begun.get_or_insert((key, row.written_ms));
+                extent = Some(extent.map_or(Extent::of(&row), |before| before.with(Extent::of(&row))));
                 replaces = (replaces.0 + 1, replaces.1 + value.value().len() as u64);
             }
             if !builder.is_empty() {
@@ -199,6 +203,34 @@ fn decoded<'a>(
         if weight <= room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     read.ok()?.is_continue().then_some(records)
+}
+
+/// About how many bytes these events take once they are sealed.
+pub fn sealed_bytes(batches: &[Batch]) -> u64 {
+    let size = |batch: &Batch| {
+        let mut builder = Builder::default();
+        let payload = millpond_core::block::encoded(batch);
+        let (min_time, max_time) = batch.time_range();
+        let record = RecordRef {
+            incarnation: Default::default(),
+            seq: Seq(1),
+            kind: millpond_core::record::RecordKind::Events,
+            hlc: Default::default(),
+            rows: batch.rows() as u32,
+            min_time,
+            max_time,
+            written_ms: 0,
+            behind_s: 0,
+            clock: Default::default(),
+            boot: 0,
+            payload: &payload,
+        };
+        if Builder::accepts(&record, batch) {
+            builder.add(&record, batch);
+        }
+        builder.finish(Default::default()).map_or(payload.len(), |value| value.len()) as u64
+    };
+    batches.iter().map(size).sum()
 }
 
 fn merge(reader: &Reader, segments: &[Segment]) -> Result<What, Fault> {

@@ -102,13 +102,17 @@ impl Search<'_> {
             return Ok(self.readings(metric, sink.range(), self.without, sink)?);
         };
         let fits = |length: i64| steps.length.is_none_or(|step| step.0 % length == 0);
-        for (range, tier, is_whole, is_old) in self.divide(sink.range(), fits(HOUR)) {
+        let divided = |(range, is_even): (Range<i64>, bool)| {
+            self.divide(range, is_even && fits(HOUR)).into_iter().map(move |part| (part, is_even))
+        };
+        let parts = Vec::from_iter(by_evenness(sink.range(), sink.uneven()).into_iter().flat_map(divided));
+        for ((range, tier, is_whole, is_old), is_even) in parts {
             let mut without = self.without.clone();
             for rollup in self.catalog.tiers.of(tier).filter(|rollup| overlaps(rollup.times, &widened(&range, rollup)))
             {
-                let is_exact = is_whole && fits(rollup.length) && self.is_current(rollup);
+                let is_exact = is_even && is_whole && fits(rollup.length) && self.is_current(rollup);
                 if (is_exact || is_old && rollup.is_only_copy) && self.may_use(rollup) {
-                    self.aggregates(rollup, metric, steps.part, &range, sink)?;
+                    self.aggregates(rollup, metric, steps.part, is_even, &range, sink)?;
                     rollup.records.iter().for_each(|(first, last)| without.insert(*first, *last));
                 }
             }
@@ -269,6 +273,7 @@ impl Search<'_> {
         rollup: &Rollup,
         metric: &str,
         part: Part,
+        is_part_enough: bool,
         range: &Range<i64>,
         sink: &mut dyn Sink,
     ) -> Result<(), Fault> {
@@ -285,7 +290,7 @@ impl Search<'_> {
                     })?;
                 }
                 for page in columns.pages(&table, is_wanted)? {
-                    let all = rollup::aggregates(columns, &page, rollup.length, Some(part))?;
+                    let all = rollup::aggregates(columns, &page, rollup.length, is_part_enough.then_some(part))?;
                     for (device, rows) in columns.devices(&page)?.iter().filter(|(device, _)| self.wants(device)) {
                         let own = &all[rows];
                         let own = &own[own.partition_point(|one| one.first.0 < range.start)..];
@@ -492,6 +497,21 @@ impl<'a> Rows<'a> {
         }
         Ok(())
     }
+}
+
+/// The parts of a range, each with whether it lies outside the `uneven` ones.
+fn by_evenness(range: Range<i64>, uneven: &[Range<i64>]) -> Vec<(Range<i64>, bool)> {
+    let mut parts = Vec::new();
+    let mut start = range.start;
+    for next in uneven.iter().filter(|next| next.start < range.end && range.start < next.end) {
+        let inside = next.start.max(start)..next.end.min(range.end);
+        parts.push((start..inside.start, true));
+        start = inside.end;
+        parts.push((inside, false));
+    }
+    parts.push((start..range.end, true));
+    parts.retain(|(part, _)| !part.is_empty());
+    parts
 }
 
 fn common(range: &Range<i64>, sink: &dyn Sink) -> Range<i64> {

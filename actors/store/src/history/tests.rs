@@ -1,5 +1,6 @@
 //! A sealed journal is compared with one that has the same commits and is never sealed.
 
+mod backdated;
 mod copies;
 mod faults;
 mod format;

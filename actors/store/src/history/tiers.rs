@@ -8,12 +8,13 @@
 //! 3, record u64             an exclusion that has outlived its record (excluded.rs)
 //! ```
 
-use millpond_core::{ranges::RangeSet, record};
+use millpond_core::{ids::Seq, ranges::RangeSet, record};
 use redb::{ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{catalog, rollup::HOUR, stored::PIECE_BYTES};
 use crate::{
+    backdated::Extent,
     entries,
     fault::Fault,
     layout::u64_at,
@@ -42,6 +43,9 @@ pub(crate) struct Tiers {
     pub(super) outlive: bool,
     /// By tier, the latest event time for which it has something that nothing finer has.
     pub(super) horizons: [Option<i64>; 2],
+    /// The records of events that are deleted although earlier ones are not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) gaps: Vec<(u64, u64)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -69,6 +73,14 @@ impl Rollup {
 
     pub fn first(&self) -> u64 {
         self.records.first().map_or(0, |(first, _)| *first)
+    }
+
+    pub fn extent(&self) -> Extent {
+        Extent { times: self.times, events: self.events, written_ms: self.written_ms.1 }
+    }
+
+    fn age_ms(&self) -> i64 {
+        self.extent().age_ms()
     }
 
     pub fn overlaps(&self, first: u64, last: u64) -> bool {
@@ -191,7 +203,8 @@ pub(crate) fn limit(txn: &WriteTransaction, too_old_ms: i64, bytes_max: u64) -> 
         Tiers::change(txn, |tiers| {
             tiers.delete(txn, false, |rollup| rollup.written_ms.0 < too_old_ms)?;
             while tiers.bytes() > bytes_max {
-                let oldest = tiers.of(Tier::Minutes).chain(tiers.of(Tier::Hours)).next().map(|rollup| rollup.id);
+                let oldest = |tier| tiers.of(tier).min_by_key(|rollup| rollup.age_ms()).map(|rollup| rollup.id);
+                let oldest = oldest(Tier::Minutes).or(oldest(Tier::Hours));
                 tiers.delete(txn, false, |rollup| Some(rollup.id) == oldest)?;
             }
             bytes = tiers.bytes();
@@ -217,6 +230,28 @@ pub(crate) fn segments_deleted(txn: &WriteTransaction, segments: &[((u64, u64), 
         let outlive = tiers.outlive;
         tiers.delete(txn, false, |rollup| rollup.is_only_copy && !outlive)
     })
+}
+
+/// Records of events were deleted between others. `oldest` is the first one that remains.
+pub(crate) fn add_gaps(
+    txn: &WriteTransaction,
+    more: impl Iterator<Item = (u64, u64)>,
+    oldest: Seq,
+) -> Result<(), Fault> {
+    Tiers::change(txn, |tiers| {
+        let all: RangeSet = tiers.gaps.iter().copied().chain(more).collect();
+        tiers.gaps = all.iter().filter(|(_, last)| *last >= oldest.0).collect();
+        Ok(())
+    })
+}
+
+/// Whether records of events from `oldest` on are deleted.
+pub(crate) fn has_gaps(txn: &redb::ReadTransaction, oldest: Seq) -> Result<bool, Fault> {
+    let Some(rows) = crate::verify::state_table(txn, Table::History)? else { return Ok(false) };
+    let Some(row) = rows.get(&LIST[..])? else { return Ok(false) };
+    let tiers: Tiers =
+        decode(Some(entries::read_value(row.value(), Table::History, &LIST, &txn.open_table(PIECES)?)?))?;
+    Ok(tiers.gaps.iter().any(|(_, last)| *last >= oldest.0))
 }
 
 /// The records from `first` to `last` are no longer those that were rolled up.

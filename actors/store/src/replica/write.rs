@@ -19,7 +19,7 @@ use crate::{
     held::Held,
     layout::Author,
     packing,
-    retention::{self, Receipts},
+    retention::{self, Oldest, Receipts},
     transaction,
     usage::Usage,
 };
@@ -77,12 +77,12 @@ pub(super) fn write(
     let none = [Seq(u64::MAX); 4];
     if let Some(limits) = &commit.retain {
         let keep_from = commit.keep_from.unwrap_or(none);
-        retention::retain(txn, &mut state.usage, limits, commit.now_ms, keep_from, &mut receipts)?;
+        retention::retain(txn, &mut state.usage, limits, commit.now_ms, keep_from, Oldest::ByArrival, &mut receipts)?;
     }
     if let Some(max_bytes) = commit.raw_bytes_max {
         let mut limits = Retention::default();
         limits.rules[Class::Raw as usize].max_bytes = max_bytes;
-        retention::retain(txn, &mut state.usage, &limits, commit.now_ms, none, &mut receipts)?;
+        retention::retain(txn, &mut state.usage, &limits, commit.now_ms, none, Oldest::ByArrival, &mut receipts)?;
     }
     committed.dropped = receipts.into_fresh();
     committed.dropped.iter().for_each(|range| now.give_up(range));

@@ -249,7 +249,7 @@ impl Target<'_> {
         for values in known {
             let now = cut.count(class, values.first, values.last)?;
             let is_same = match values.first < oldest {
-                true => !now.has_segments,
+                true => !(now.has_segments || class == Class::Raw && cut.has_gaps(oldest)?),
                 false => (now.values, now.bytes) == (values.values, values.piece.bytes),
             };
             if is_same && cut.has(class, values.end())? {

@@ -50,6 +50,10 @@ pub fn of(plant: &Plant, spec: &ReportSpec, report: &Report, site: &str, console
             letter.part("p", &format!("≈ {}: {why}.", row.label));
         }
     }
+    for of in &report.corrections {
+        let device = plant.label(&of.device_id);
+        letter.part("p", &format!("Corrected: {} of {device}, from {} ({}).", of.metric, local(of.start), of.action));
+    }
     if !report.reasons.is_empty() {
         letter.part("h3", "Why machines stood still");
         let rows = report.reasons.iter().take(REASONS_MAX).map(|of| {

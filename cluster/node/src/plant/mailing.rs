@@ -117,7 +117,16 @@ impl Floor {
         receiver: &Receiver,
     ) -> Result<Mail, ApiError> {
         let places = spec.place.clone().map(|place| vec![place]);
-        let report = self.report(ReportQuery { places, start, end, by: spec.every, meter: Default::default() }).await?;
+        let report = self
+            .report(ReportQuery {
+                places,
+                start,
+                end,
+                by: spec.every,
+                view: millpond_query::corrected::View::marking(),
+                meter: Default::default(),
+            })
+            .await?;
         let settings = self.plane.settings.now();
         let site = settings.site().unwrap_or(&settings.name);
         let id = format!("report-{:x}-{}", device_hash(&format!("{site}/{}", spec.name)), end.as_millis());

@@ -2,6 +2,7 @@
 
 use millpond_api::queries::QueryApi;
 use millpond_core::{
+    correction::Added,
     plant::states::{Course, Stay},
     signal::{Counter, Kind, LastReading, Meaning, Sample, Stays, Step},
     time::Timestamp,
@@ -13,13 +14,14 @@ use millpond_query::{
 };
 
 pub struct Readings<'a> {
+    queries: &'a dyn QueryApi,
     reader: SampleReader<'a>,
     now: Timestamp,
 }
 
 impl<'a> Readings<'a> {
     pub fn new(queries: &'a dyn QueryApi, now: Timestamp) -> Readings<'a> {
-        Readings { reader: SampleReader::new(queries, now), now }
+        Readings { queries, reader: SampleReader::new(queries, now), now }
     }
 
     pub fn warnings(&mut self) -> &mut Warnings {
@@ -44,6 +46,11 @@ impl<'a> Readings<'a> {
         Ok(course)
     }
 
+    /// What corrections have added to a counter, at any time.
+    pub fn added(&self, query: &Query) -> Vec<Added> {
+        self.queries.added(&query.device_id, query)
+    }
+
     /// Shows `see` the steps in and around the range.
     pub async fn steps(
         &mut self,
@@ -51,7 +58,7 @@ impl<'a> Readings<'a> {
         meaning: Meaning,
         see: &mut (dyn FnMut(&Step) + Send),
     ) -> Result<Option<LastReading>, ApiError> {
-        let mut counter = Counter::new(meaning);
+        let mut counter = Counter::new(meaning).settled_by(&self.added(query));
         let mut steps = Vec::new();
         let mut add = |sample: Sample| {
             counter.add(&sample, &mut steps);

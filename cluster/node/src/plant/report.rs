@@ -21,7 +21,8 @@ const STOPS_MAX: usize = 500;
 /// The memory for one machine in one shift.
 const TOTALS_BYTES: usize = 1024;
 
-pub async fn of(floor: &Floor, ReportQuery { places, start, end, by, meter }: ReportQuery) -> Result<Report, ApiError> {
+pub async fn of(floor: &Floor, asked: ReportQuery) -> Result<Report, ApiError> {
+    let ReportQuery { places, start, end, by, view, meter } = asked;
     let plant = floor.model();
     let now = floor.plane.env.wall();
     let end = end.min(now).max(start);
@@ -38,7 +39,14 @@ pub async fn of(floor: &Floor, ReportQuery { places, start, end, by, meter }: Re
             && places.as_ref().is_none_or(|of| plant.is_in(&machine.name, of))
         {
             meter.add(shifts.len() * TOTALS_BYTES)?;
-            let query = Query { device_id: machine.name.clone(), start, end, meter: meter.part(), ..Query::default() };
+            let query = Query {
+                device_id: machine.name.clone(),
+                start,
+                end,
+                view: view.clone(),
+                meter: meter.part(),
+                ..Query::default()
+            };
             totals.insert(&*machine.name, survey.machine(machine, &shifts, &query).await?);
         }
     }
@@ -72,7 +80,7 @@ pub async fn of(floor: &Floor, ReportQuery { places, start, end, by, meter }: Re
     let mut reasons = Vec::from_iter(survey.reasons.into_iter().map(ranked));
     reasons.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
     let warnings = std::mem::take(survey.readings.warnings());
-    Ok(Report { whole, periods, stops: survey.stops, reasons, warnings })
+    Ok(Report { whole, periods, stops: survey.stops, reasons, corrections: view.marks(), warnings })
 }
 
 /// The rows, each with the machines that it adds up. Of a place with a lead, only that one counts.
@@ -145,6 +153,7 @@ impl Survey<'_> {
                 .readings
                 .steps(&of(metric), machine.meaning_of(metric), &mut |step| sheet.step(counted, step))
                 .await?;
+            self.readings.added(&of(metric)).into_iter().for_each(|added| sheet.add(counted, added));
             sheet.end_counter(counted, last);
         }
         let finished = sheet.finish();

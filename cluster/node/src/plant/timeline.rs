@@ -42,7 +42,9 @@ pub async fn of(floor: &Floor, mut query: Query) -> Result<Timeline, ApiError> {
         stays = thin(&stays, &states, 1 + 2 * range.as_millis() / STAYS_MAX as i64);
     }
     let warnings = std::mem::take(readings.warnings());
-    Ok(Timeline { states, stays, no_data_s, assumed_s: course.assumed_s(), doubts: course.doubts, thinned, warnings })
+    let assumed_s = course.assumed_s();
+    let corrections = query.view.marks();
+    Ok(Timeline { states, stays, no_data_s, assumed_s, doubts: course.doubts, thinned, corrections, warnings })
 }
 
 /// Joins the stays that lie within the same `part_ms`.

@@ -7,12 +7,12 @@ use millpond_actors::journal::{
     units::metric_units,
 };
 use millpond_api::{queries::QueryApi, rules::Preview};
-use millpond_core::time::Timestamp;
+use millpond_core::{correction::Added, time::Timestamp};
 use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer,
+    self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer, corrected,
     read::Pages,
     series::{Series, SeriesQuery, TypePatterns},
-    warnings::{Listed, Warnings},
+    warnings::{Listed, Missing, Warning, Warnings},
 };
 
 use super::is_of_another;
@@ -25,6 +25,14 @@ impl Pages for Combined {
         let mut answer = query::answer(&question, found);
         answer.warnings.add(warnings);
         Ok(answer)
+    }
+
+    fn added(&self, device: &str, question: &Query) -> Vec<Added> {
+        let mut all = self.cloud.as_ref().map(|cloud| cloud.added(None, device, question)).unwrap_or_default();
+        if !is_of_another(question.tenant.as_deref()) {
+            all.extend(corrected::added(self.plane.site.rows.corrections().own(), "", device, question));
+        }
+        all
     }
 }
 
@@ -82,11 +90,27 @@ impl Combined {
 
     /// Searches the events of this node and its site. They belong to the default tenant only.
     async fn search_own(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
-        let found = match self.with_peers() {
-            _ if is_of_another(question.tenant.as_deref()) => find(&[], question)?,
-            Some(site) => return site.search_site(question).await,
-            None => search(&self.plane.env, vec![Journal::whole(self.plane.reader.clone())], question).await?,
+        if is_of_another(question.tenant.as_deref()) {
+            return Ok((find(&[], question)?, Warnings::default()));
+        }
+        let selected = corrected::select(self.plane.site.rows.corrections().own(), "", question);
+        let question = &Query { overlay: selected.overlay.clone(), ..question.clone() };
+        let (mut found, mut warnings) = match self.with_peers() {
+            Some(site) => site.search_site(question).await?,
+            None => {
+                let journals = vec![Journal::whole(self.plane.reader.clone())];
+                (search(&self.plane.env, journals, question).await?, Warnings::default())
+            }
         };
-        Ok((found, Warnings::default()))
+        if let Some(values) = corrected::own_values(&selected, question)? {
+            query::join(&mut found, values);
+        }
+        if let Some(site) = self.with_peers().filter(|_| !question.overlay.is_empty()) {
+            for peer in site.peers_without_corrections().await? {
+                let message = format!("the events of {peer} are not corrected, because it runs an earlier version");
+                warnings.add([Warning::new(peer, Missing::Events, message)]);
+            }
+        }
+        Ok((found, warnings))
     }
 }

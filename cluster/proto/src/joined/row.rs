@@ -21,6 +21,7 @@ pub enum Kind {
     /// The ended births of one series.
     Ended = 8,
     Reported = 9,
+    Correction = 10,
 }
 
 impl Kind {

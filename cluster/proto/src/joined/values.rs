@@ -1,6 +1,6 @@
 //! The joins of the values that this crate and `core` define.
 
-use millpond_core::alert::Alert;
+use millpond_core::{alert::Alert, correction};
 
 use super::Join;
 use crate::{RangeSet, commands::Entry, twins::Reported};
@@ -8,6 +8,12 @@ use crate::{RangeSet, commands::Entry, twins::Reported};
 impl Join for Alert {
     fn join(&self, other: &Alert) -> Alert {
         self.joined(other)
+    }
+}
+
+impl Join for correction::Row {
+    fn join(&self, other: &correction::Row) -> correction::Row {
+        if other.rank() > self.rank() { other } else { self }.clone()
     }
 }
 

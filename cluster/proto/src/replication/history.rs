@@ -23,6 +23,9 @@ const PLAUSIBLE_MS: i64 = 1_577_836_800_000;
 pub struct Kept {
     /// By class, the last record that is deleted.
     pub deleted: [u64; 4],
+    /// How many later numbers lie in gaps: their events were older than those of earlier records.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub in_gaps: u64,
     /// The first record that the aggregates of hours have, if events are deleted that they have.
     pub aggregated: Option<u64>,
     /// By class. `None` for an origin of an earlier version.
@@ -77,6 +80,10 @@ pub enum Writer {
     Away,
     /// Its node is removed, or has another disk.
     Ended,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Kept {

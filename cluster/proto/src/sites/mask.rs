@@ -31,7 +31,9 @@ use bytes::Bytes;
 use millpond_core::{
     alert::Alert,
     block::Decoder,
+    correction::{Action, Correction},
     record::{self, Home, LeftOut, RecordKind},
+    signal::Datum,
     window::{LateEvent, Pane},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -142,6 +144,39 @@ impl Masking {
             RecordKind::Twin => list(record, |twin| self.twin(twin)),
             RecordKind::DropRange => Some(record),
         }
+    }
+
+    /// `None` if it would tell a value that a mask hides.
+    pub fn correction(&self, mut made: Correction) -> Option<Correction> {
+        let names = made.targets.iter().map(|target| &target.device).chain([&made.device]);
+        let act = names.map(|device| self.act(Who::Device(device), &made.metric)).max()?;
+        let round = |number: &mut f64, digits: i8| *number = millpond_core::value::rounded(*number, digits);
+        match (&mut made.action, act) {
+            (Action::Rename { to }, _) => *to = self.name(to).unwrap_or(to.clone()),
+            (_, Act::Drop) | (Action::Add { .. } | Action::Scale { .. }, Act::Token) => return None,
+            (_, Act::Keep) | (Action::Void | Action::Scale { .. }, _) => {}
+            (Action::Add { amount, .. }, Act::Round(digits)) => round(amount, digits.0),
+            (Action::Replace { values, .. }, Act::Round(digits)) => {
+                values.retain(|(_, value)| matches!(value, Datum::Float(_) | Datum::Integer(_)));
+                for (_, value) in values {
+                    match value {
+                        Datum::Float(number) => round(number, digits.0),
+                        Datum::Integer(whole) => *whole = millpond_core::value::rounded_integer(*whole, digits.0),
+                        Datum::Bool(_) | Datum::Text(_) => {}
+                    }
+                }
+            }
+            (Action::Replace { values, .. }, Act::Token) => {
+                values.retain(|(_, value)| matches!(value, Datum::Text(_)));
+                values
+                    .iter_mut()
+                    .for_each(|(_, value)| *value = Datum::Text(self.token(value.word().as_bytes()).into()));
+            }
+        }
+        for device in made.targets.iter_mut().map(|target| &mut target.device).chain([&mut made.device]) {
+            *device = self.name(device).unwrap_or(device.clone());
+        }
+        Some(made)
     }
 
     fn pane(&self, pane: Pane, by_device: &ByDevice) -> Masked<Pane> {

@@ -9,13 +9,17 @@
 //! device. If a window of the same name was grouped by type before, its old panes are treated according to its present
 //! definition.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use millpond_core::{
     alert::Alert,
     batch::Batch,
     block,
+    correction::{Book, Correction, Entry, Signature},
     planted::{self, Bug},
     record::{self, Class, Home, Homecoming, LeftOut, RecordKind, Track},
     rule::{Condition, RuleSpec},
@@ -188,6 +192,47 @@ impl Filter {
             }
         }
         Some(summary)
+    }
+
+    /// The permitted entries of a site's corrections. They go where the events go, and are masked like them.
+    pub fn corrections(&self, book: &Book) -> Vec<Entry> {
+        let permitted = book.all().filter_map(|(made, undone)| Some((self.correction(made)?, undone)));
+        let mut undoings = Vec::new();
+        let mut corrections = Vec::new();
+        for (made, undone) in permitted.take_while(|_| self.classes.contains(&Class::Raw)) {
+            if let Some(undone) = undone {
+                undoings.push(Entry::Undone { id: made.id.clone(), undone: self.signature(undone) });
+            }
+            corrections.push(Entry::Made(made));
+        }
+        // First, so that the cloud never applies what is undone.
+        undoings.append(&mut corrections);
+        undoings
+    }
+
+    fn correction(&self, made: &Arc<Correction>) -> Option<Arc<Correction>> {
+        if self.devices.is_none() && self.masking.is_none() {
+            return Some(made.clone());
+        }
+        let is_shared = |name: &str| self.devices.as_ref().is_none_or(|all| all.iter().any(|of| of.matches(name)));
+        let mut part = Correction { made: self.signature(&made.made), ..(**made).clone() };
+        part.targets.retain(|target| is_shared(&target.device));
+        // The cloud keeps a device under its old name if it may not know the new one.
+        if part.new_name().is_some_and(|to| !is_shared(to)) {
+            return None;
+        }
+        let stored_name = &part.targets.first()?.device;
+        if !is_shared(&part.device) {
+            part.device = stored_name.clone();
+        }
+        let part = self.masking.as_ref().map_or(Some(part.clone()), |masking| masking.correction(part))?;
+        part.problem().is_none().then(|| Arc::new(part))
+    }
+
+    /// People may have written a masked name or value into the reason.
+    fn signature(&self, signature: &Signature) -> Signature {
+        let reason = if self.masking.is_some() { String::new() } else { signature.reason.clone() };
+        Signature { reason, ..signature.clone() }
     }
 
     /// The permitted part of a record, if any.

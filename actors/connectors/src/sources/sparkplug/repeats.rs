@@ -61,6 +61,7 @@ async fn stored_millis(
         end: last.saturating_add(Span::from_millis(1)),
         limit: QUERY_POINTS_MAX,
         meter: Default::default(),
+        view: millpond_query::corrected::View::as_sent(),
         ..Query::default()
     };
     match node.services.queries.query(query).await {

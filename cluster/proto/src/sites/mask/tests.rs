@@ -364,3 +364,41 @@ fn a_mask_that_means_nothing_is_told() {
     ];
     assert!(bad.iter().all(|mask| mask.problem().is_some()));
 }
+
+/// A replacement of `metric` of `press`, as the cloud gets it.
+fn shared_correction(filter: &Filter, metric: &str) -> Option<std::sync::Arc<Correction>> {
+    use millpond_core::correction::{Book, Entry, Signature};
+    let mut book = Book::default();
+    book.add(Entry::Made(std::sync::Arc::new(Correction {
+        id: "x".into(),
+        device: "press".into(),
+        metric: metric.into(),
+        start: Timestamp(0),
+        end: Timestamp(9),
+        action: Action::Replace { values: vec![(Timestamp(1), Datum::Float(1.26))], unit: String::new() },
+        targets: book.targets("press", Timestamp(0)..Timestamp(9)),
+        order: 1,
+        made: Signature { reason: "press had 1.26".into(), ..Signature::default() },
+    })));
+    filter.corrections(&book).pop().and_then(|entry| if let Entry::Made(made) = entry { Some(made) } else { None })
+}
+
+#[test]
+fn a_correction_tells_nothing_that_a_mask_hides() {
+    let filter = filter(&[names("press"), round("force", 1), mask("*", "badge", How::Drop)]);
+    assert_eq!(shared_correction(&filter, "badge"), None);
+    let rounded = shared_correction(&filter, "force").expect("it is shared");
+    assert_eq!(rounded.values(), [(Timestamp(1), Datum::Float(1.3))]);
+    let text = format!("{rounded:?}");
+    assert!(!text.contains("press") && !text.contains("1.26"), "{text}");
+}
+
+#[test]
+fn a_correction_goes_only_where_its_events_go() {
+    let shares = |classes: &[Class], devices: &str| {
+        let terms = SharingPolicy { classes: classes.to_vec(), devices: vec![devices.into()], ..Default::default() };
+        shared_correction(&Filter::new(&terms, &Class::ALL, ByDevice::default()), "force").is_some()
+    };
+    assert!(shares(&[Class::Raw], "pr*"));
+    assert!(!shares(&[Class::Raw], "oven") && !shares(&[Class::Alert, Class::Pane, Class::State], "*"));
+}

@@ -1,0 +1,150 @@
+//! How a query meets the corrections of a site.
+//!
+//! The node that is asked selects the corrections. Their overlay goes to every search with the query, and their own
+//! values are one more partial result.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use millpond_core::{
+    correction::{Added, Book, Correction, Scope, Selected},
+    readings::Event,
+    time::Timestamp,
+    value::Quality,
+};
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{ApiError, Collector, PartialResult, Query, WHOLE_EVENTS, read::is_of_events, series};
+
+/// A response lists so many corrections.
+const LISTED_MAX: usize = 100;
+
+/// Which corrections a query sees. By default, those in force.
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    /// None of them: the readings are those that the devices have sent.
+    pub is_as_sent: bool,
+    /// Also this one, which is not stored.
+    pub trial: Option<Arc<Correction>>,
+    /// Gets the corrections that have changed values, by site and id. All parts of a query share it.
+    marks: Option<Arc<Mutex<BTreeMap<(String, String), Mark>>>>,
+}
+
+/// A correction that has changed a result.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "CorrectionMark")]
+pub struct Mark {
+    pub id: String,
+    pub action: &'static str,
+    pub device_id: String,
+    pub metric: String,
+    /// In epoch milliseconds.
+    pub start: i64,
+    pub end: i64,
+}
+
+/// It is no part of the question.
+impl PartialEq for View {
+    fn eq(&self, _: &View) -> bool {
+        true
+    }
+}
+
+impl View {
+    pub fn as_sent() -> View {
+        View { is_as_sent: true, ..View::default() }
+    }
+
+    /// A view that remembers which corrections were applied.
+    pub fn marking() -> View {
+        View { marks: Some(Arc::default()), ..View::default() }
+    }
+
+    #[must_use]
+    pub fn trying(self, trial: Arc<Correction>) -> View {
+        View { trial: Some(trial), ..self }
+    }
+
+    /// For readings outside the range of a result.
+    #[must_use]
+    pub fn unmarked(&self) -> View {
+        View { marks: None, ..self.clone() }
+    }
+
+    /// The first corrections that were applied so far.
+    pub fn marks(&self) -> Vec<Mark> {
+        self.marks.iter().flat_map(|marks| Vec::from_iter(marks.lock().values().cloned())).collect()
+    }
+
+    fn mark<'a>(&self, site: &str, applied: impl Iterator<Item = &'a Arc<Correction>>) {
+        let Some(marks) = &self.marks else { return };
+        let mut marks = marks.lock();
+        for of in applied.take(LISTED_MAX - marks.len()) {
+            let mark = Mark {
+                id: of.id.clone(),
+                action: of.action.name(),
+                device_id: of.device.clone(),
+                metric: of.metric.clone(),
+                start: of.start.as_millis(),
+                end: of.end.as_millis(),
+            };
+            marks.insert((site.to_owned(), of.id.clone()), mark);
+        }
+    }
+}
+
+/// The corrections of a site that a query needs. A trial belongs to the node's own site, whose name is empty.
+pub fn select(book: &Book, site: &str, query: &Query) -> Selected {
+    let trial = query.view.trial.as_ref().filter(|_| site.is_empty());
+    if query.view.is_as_sent || !book.has_any() && trial.is_none() {
+        return Selected::default();
+    }
+    let sought = series::sought(query);
+    let devices = sought.as_ref().map_or_else(|| Some(vec![query.device_id.clone()]), series::Sought::names);
+    let classes = sought.as_ref().map(series::Sought::classes);
+    let wants = |device: &str| classes.as_ref().map_or(device == query.device_id, |of| of.of(device).is_some());
+    let metric = Some(&*query.metric).filter(|metric| !is_of_events(metric));
+    let range = query.start.0..query.end.0;
+    let selected = book.select(&Scope { devices: devices.as_deref(), wants: &wants, metric, range, trial });
+    query.view.mark(site, selected.applied.iter());
+    selected
+}
+
+/// All amounts that were added to the query's metric of a device. Those outside its range may still end a doubt.
+pub fn added(book: &Book, site: &str, device: &str, query: &Query) -> Vec<Added> {
+    if !book.has_any() && query.view.trial.is_none() {
+        return Vec::new();
+    }
+    let view = query.view.unmarked();
+    let all = Query { device_id: device.to_owned(), metric: query.metric.clone(), view, ..Query::default() };
+    let added = select(book, site, &Query { start: Timestamp::MIN, end: Timestamp::MAX, ..all }).added;
+    let within = added.iter().filter(|(_, added, _)| (query.start..query.end).contains(&added.counts_at()));
+    query.view.mark(site, within.map(|(_, _, correction)| correction));
+    added.into_iter().map(|(_, added, _)| added).collect()
+}
+
+/// The part of a result that comes from the corrections' own values.
+///
+/// # Errors
+/// When the query contradicts itself or exceeds a limit.
+pub fn own_values(selected: &Selected, query: &Query) -> Result<Option<PartialResult>, ApiError> {
+    if !selected.has_values() {
+        return Ok(None);
+    }
+    let mut collector = Collector::new(&Query { overlay: Default::default(), ..query.clone() })?;
+    selected.each_run(collector.range(), &mut |run| {
+        if query.metric != WHOLE_EVENTS {
+            collector.add(run)?;
+        }
+        let rows = (0..run.times.len()).filter(|row| run.quality_of(*row) != Quality::Bad);
+        for row in rows.take_while(|_| query.metric == WHOLE_EVENTS) {
+            let cells = &[(run.metric, run.value(row))];
+            let time = Timestamp(run.times[row]);
+            let event = Event { device: run.device, time, seq: None, quality: Quality::Good, cells, order: 0 };
+            collector.add_event(&event)?;
+        }
+        Ok::<_, ApiError>(collector.range())
+    })?;
+    Ok(Some(collector.finish()))
+}
