@@ -286,7 +286,7 @@ fn each_node_has_a_correction_also_without_the_node_that_has_made_it() {
     correct_loads(&north, "prss", day);
     succeeds(&north, "device rename prss press");
     north.kill();
-    for node in [south, west] {
+    for node in [&south, &west] {
         node.wait_for("the corrected sum", |node| (load(node, day, "press") == CORRECTED).then_some(()));
     }
 }

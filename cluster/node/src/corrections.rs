@@ -1,6 +1,8 @@
 //! Makes and undoes the corrections of this site.
 
 mod preview;
+#[cfg(test)]
+mod tests;
 
 use std::{ops::Range, sync::Arc};
 

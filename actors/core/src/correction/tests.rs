@@ -162,6 +162,7 @@ fn only_hours_in_which_a_correction_begins_or_ends_are_uneven() {
     let mut book = Book::default();
     correct(&mut book, "x", "a", HOUR..5 * HOUR + 7, Action::Void);
     assert_eq!(select(&book, "a").overlay.uneven(), Vec::from_iter(Some(5 * HOUR..6 * HOUR)));
+    let mut book = Book::default();
     for hour in 0..500 {
         correct(&mut book, &hour.to_string(), "a", 3 * hour * HOUR + 1..3 * hour * HOUR + 2, Action::Void);
     }

@@ -40,6 +40,7 @@ async fn a_browser_logs_in_by_a_cookie_that_its_pages_cannot_read() {
         json!([
             "acknowledge",
             "command",
+            "correct",
             "overview",
             "plant",
             "stops",

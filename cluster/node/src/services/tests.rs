@@ -244,7 +244,7 @@ async fn answers_have_the_form_that_programs_know() {
     check(
         "journal",
         text(&backend.journal.journal().await.expect("the journal")),
-        r#"{"classes":{"alert":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"pane":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"raw":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"state":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_}},"dead_letters":1,"dead_letters_dropped":0,"file_bytes":_,"history":[{"bytes":_,"resolution":"raw","since":1760000000000}],"in_flight_bytes":_,"incarnation":_,"origin":_,"sealed":{"bytes":_,"events":_,"segments":0}}"#,
+        r#"{"classes":{"alert":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"pane":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"raw":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_},"state":{"bytes":_,"dropped_events":0,"dropped_records":0,"events":_,"first_seq":_,"last_seq":_,"records":_}},"dead_letters":1,"dead_letters_dropped":0,"file_bytes":_,"history":[{"bytes":_,"resolution":"raw","since":1760000000000}],"in_flight_bytes":_,"incarnation":_,"origin":_,"raw_max_bytes":4294967296,"sealed":{"bytes":_,"events":_,"segments":0}}"#,
     );
     node.close().await;
 }
