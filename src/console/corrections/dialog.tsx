@@ -105,7 +105,7 @@ export function CorrectionDialog({ subject, onClose }: { subject: Subject; onClo
         onChange={(action) => setDraft({ ...draft, action: action as ValueAction })}
       />
       <small>{t.corrections.about[action]}</small>
-      <div class="fields">
+      <div class="pairs">
         {action !== 'add' && time('start', t.corrections.fields.from)}
         {time('end', action === 'add' ? t.corrections.fields.at : t.corrections.fields.to)}
         {action === 'scale' && text('factor')}
@@ -113,7 +113,6 @@ export function CorrectionDialog({ subject, onClose }: { subject: Subject; onClo
         {action === 'add' && text('amount')}
         {action === 'replace' && text('value')}
       </div>
-      {body && <Changes url={`${url}/preview`} body={body} />}
       <Field label={t.corrections.reason}>
         <input
           required
@@ -123,6 +122,7 @@ export function CorrectionDialog({ subject, onClose }: { subject: Subject; onClo
           onInput={(event) => setReason(event.currentTarget.value)}
         />
       </Field>
+      {body && <Changes url={`${url}/preview`} body={body} />}
     </Dialog>
   );
 }

@@ -1,6 +1,6 @@
 // Leads from a doubted figure of a report to the correction that decides the doubt.
 import { useState } from 'preact/hooks';
-import { get, path } from '../api';
+import { path, request } from '../api';
 import { decimal, time } from '../format';
 import { useAction } from '../parts/action';
 import { Problem } from '../parts/basics';
@@ -34,7 +34,8 @@ async function subjectOf(device: string, doubts: Doubt[]): Promise<Subject | und
       step: '3650d',
       origin: 'start',
     };
-    const { points, doubts = [] } = await get<Increase>(path(['query'], asked));
+    // Its warning is the doubt itself, which the page shows already.
+    const { points, doubts = [] }: Increase = await (await request('GET', path(['query'], asked))).json();
     if (!doubts.some((doubt) => doubt.reason === reason)) continue;
     const counted = points.reduce((sum, [, amount]) => sum + amount, 0);
     const note = t.corrections.counted(decimal(counted), time(start), time(end));

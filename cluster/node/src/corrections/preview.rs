@@ -34,13 +34,17 @@ struct Figures {
 }
 
 pub async fn of(floor: &Floor, made: Arc<Correction>, meter: Meter) -> Result<CorrectionPreview, ApiError> {
-    let shifts = &floor.model().shifts;
-    let now = floor.plane.env.wall();
-    // The calendar cannot reach as far as a range can.
-    let day = |time: Timestamp| shifts.latest(Every::Day, time.clamp(Timestamp(0), now));
-    let first = made.start.saturating_sub(Span(1));
-    let start = day(first).0.min(first);
-    let end = day(made.end).1.max(made.end);
+    let plant = floor.model();
+    let midnight = |time: Timestamp| {
+        let local = plant.shifts.local(time);
+        let seconds = i64::from(local.hour()) * 3600 + i64::from(local.minute()) * 60 + i64::from(local.second());
+        time.saturating_sub(Span::from_secs(seconds)).saturating_sub(Span(local.subsec_nanosecond().into()))
+    };
+    // An amount at midnight counts for the day before.
+    let tick = Span(matches!(made.action, Action::Add { is_reading: false, .. }).into());
+    let start = midnight(made.start.saturating_sub(tick));
+    let last = made.end.saturating_sub(tick).saturating_sub(Span(1));
+    let end = midnight(midnight(last).saturating_add(Span::from_secs(26 * 3600))).max(made.end.saturating_sub(tick));
     let query =
         Query { device_id: made.device.clone(), metric: made.metric.clone(), limit: 1, meter, ..Query::default() };
     let within = Query { start: made.start, end: made.end, ..query.clone() };
@@ -101,7 +105,7 @@ impl Figures {
         let added = readings.added(query).into_iter().filter(|of| (query.start..query.end).contains(&of.counts_at()));
         let value = Some(total.amount + added.map(|added| added.amount).sum::<f64>());
         self.all.push(("increase", PreviewedFigure { value, is_doubted: !total.doubts.is_empty() }));
-        self.is_counter = rises > RISES_PER_DOUBT * doubted;
+        self.is_counter = rises > RISES_PER_DOUBT * doubted.max(1);
         Ok(())
     }
 
