@@ -248,7 +248,11 @@ fn an_import_that_does_not_fit_says_so_and_never_costs_recent_events() {
     assert!(code == Some(65) && said.contains("retention.raw.max_bytes"), "{said}");
     assert_eq!(node.get("/v1/journal")["classes"]["raw"]["events"], 1440);
     succeeds(&node, &format!("import {} --force", file.display()));
-    assert!(node.get("/v1/journal")["classes"]["raw"]["dropped_events"].as_u64() > Some(0));
+    // Retention is applied with a commit.
+    node.wait_for("the import to be deleted", |node| {
+        assert_eq!(node.post("/v1/telemetry", "application/json", r#"{"device":"oven","heat":1}"#), Some(200));
+        (node.get("/v1/journal")["classes"]["raw"]["dropped_events"].as_u64() > Some(0)).then_some(())
+    });
     assert_eq!(query(&node, day, "device_id=press&metric=load")["points"].as_array().map(Vec::len), Some(1440));
 }
 

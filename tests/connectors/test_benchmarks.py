@@ -35,6 +35,9 @@ class Benchmarks(Case):
         lines = script("connectors/alert_latency.py", "paths", "--alerts=20", wrapper=UNSHARE).splitlines()
         self.assertEqual([line.split(":")[0] for line in lines], ["both paths", "path 1 is cut meanwhile", "path 2 is cut meanwhile"])
 
+    def test_corrected(self) -> None:
+        self.assertEqual(script("peers/corrected.py", MILLPOND, "--corrections=200", "--turns=1").count("times the CPU"), 4)
+
     def test_fleet_queries(self) -> None:
         lines = script("peers/fleet_queries.py", MILLPOND, "victoria-metrics", "--devices=20", "--minutes=10").splitlines()
         for server in ("millpond", "victoria"):

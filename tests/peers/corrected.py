@@ -75,10 +75,11 @@ def filled(program: pathlib.Path, corrections: int) -> Iterator[Node]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=pathlib.Path)
+    parser.add_argument("--corrections", type=int, default=10_000)
     parser.add_argument("--turns", type=int, default=15)
     arguments = parser.parse_args()
     program = arguments.program.resolve()
-    with filled(program, 10_000) as corrected, filled(program, 0) as plain:
+    with filled(program, arguments.corrections) as corrected, filled(program, 0) as plain:
         for name, path in QUERIES.items():
             ratios = [corrected.cost_ns(path, 100) / plain.cost_ns(path, 100) for _ in range(arguments.turns)]
             print(f"{name}: {statistics.median(ratios):.2f} times the CPU ({min(ratios):.2f} to {max(ratios):.2f})")
