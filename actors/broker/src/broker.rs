@@ -68,6 +68,8 @@ pub struct Broker {
     ids_known_since: Option<Stamp>,
     /// That becomes the next claim.
     has_new_doubt: bool,
+    /// Its disk had no facts at the start.
+    began_empty: bool,
     counts: Counts,
     effects: Vec<Effect>,
 }
@@ -80,6 +82,7 @@ impl Broker {
             tables.add(*stamp, fact);
         }
         let may_have_forgotten = stored.is_restored || stored.vector.heads().any(|head| head.log.node != log.node);
+        let began_empty = stored.vector.is_empty();
         Broker {
             settings,
             time,
@@ -98,6 +101,7 @@ impl Broker {
             vetting: BTreeSet::new(),
             ids_known_since: None,
             has_new_doubt: may_have_forgotten,
+            began_empty,
             counts: Counts::default(),
             effects: Vec::new(),
         }

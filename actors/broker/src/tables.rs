@@ -139,6 +139,19 @@ impl Tables {
         Some((item, published, grant.filter(|grant| grant.qos.min(published.qos) > 0)?))
     }
 
+    /// The other items that stand for the same message. A session gets only one of them.
+    ///
+    /// For a deal, these are the group's deals of its message and of that one's twins, done or not.
+    pub fn twins(&self, item: Stamp) -> Vec<Stamp> {
+        let Some(deal) = self.groups.deal(item) else { return self.messages.twins(item) };
+        let deals = self.with_twins(deal.message).flat_map(|message| self.groups.deals(message, &deal.filter));
+        deals.filter(|other| *other != item).collect()
+    }
+
+    pub fn with_twins(&self, message: Stamp) -> impl Iterator<Item = Stamp> {
+        self.messages.twins(message).into_iter().chain([message])
+    }
+
     /// Whether an item is a deal for a group that the client has left. Another member must get that.
     pub fn has_left_group(&self, client: &Client, item: Stamp) -> bool {
         self.groups.deal(item).is_some_and(|deal| self.groups.options(&deal.filter, client).is_none())

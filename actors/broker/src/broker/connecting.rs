@@ -192,11 +192,15 @@ impl Broker {
         }
     }
 
-    /// Whether the client wants a session of which a node that is up may know more than this one.
+    /// Whether the client wants a session of which another node may know more, and has to wait for that node.
     fn lacks_session(&self, local: &Local) -> bool {
         let site = self.peers.site();
-        if local.is_clean || site.up.is_empty() {
+        if local.is_clean {
             return false;
+        }
+        if site.up.is_empty() {
+            // A new session would end the one that the peers have, and could not be copied.
+            return site.always_waits && self.began_empty && !self.peers.is_informed();
         }
         let claim = local.fact.claim;
         let session = self.tables.session_of(local.client());

@@ -15,7 +15,7 @@ use super::{
     local::{Flight, Local, Wait},
 };
 use crate::{
-    fact::{Cursor, Delivery, Part, Published, State, Step},
+    fact::{Cursor, Deal, Delivery, Part, Published, State, Step},
     interface::{ConnectionId, Effect, FromClient, Sending, Time},
     message::{Body, Client, Grant, Outgoing},
     planted::{self, Bug},
@@ -271,11 +271,17 @@ impl Broker {
 
     fn next(&self, local: &Local, first: Stamp) -> Next {
         let Some(session) = self.tables.session_of(local.client()) else { return Next::Wait };
-        let twins = self.tables.messages.twins(first);
-        if twins.iter().any(|twin| session.has_received(*twin)) {
+        let twins = self.tables.twins(first);
+        let deal = self.tables.groups.deal(first);
+        let is_done =
+            |twin: Stamp| session.has_received(twin) || deal.is_some() && self.tables.groups.deal(twin).is_none();
+        if twins.iter().copied().any(is_done) {
             return Next::Skip(first);
         }
-        if twins.iter().any(|twin| session.taken.contains(*twin)) {
+        let is_sent = |deal: &Arc<Deal>| {
+            self.tables.with_twins(deal.message).any(|message| local.sent_deals.has(message, &deal.filter))
+        };
+        if twins.iter().any(|twin| session.taken.contains(*twin)) || deal.is_some_and(is_sent) {
             return Next::Wait;
         }
         let item = twins.into_iter().find(|twin| local.reserved.contains_key(twin)).unwrap_or(first);
@@ -335,7 +341,9 @@ impl Broker {
     }
 
     fn finish(&mut self, local: &mut Local, item: Stamp) {
-        self.finish_deal(item);
+        if let Some(deal) = local.sent_deals.remove(item).or_else(|| self.tables.groups.deal(item).cloned()) {
+            self.finish_deal(item, &deal);
+        }
         self.tables.dequeue(local.client(), item);
         if let Some(session) = self.tables.sessions.get_mut(local.client()) {
             session.acknowledged.insert(item, ());
@@ -424,6 +432,11 @@ impl Broker {
     /// Returns the packet identifier. A new message needs [`may_send`](Self::may_send).
     fn send(&mut self, local: &mut Local, item: Option<Stamp>, mut outgoing: Outgoing) -> u16 {
         let qos = outgoing.message.qos;
+        if let Some(item) = item
+            && let Some(deal) = self.tables.groups.deal(item)
+        {
+            local.sent_deals.insert(item, deal.clone());
+        }
         if let Some(item) = item
             && let Some((stamp, delivery)) = local.reserved.remove(&item)
         {
@@ -538,7 +551,7 @@ impl Broker {
         delivery.step == Step::Sent
             && knows_last_use
             && session.waiting.contains(item)
-            && !self.tables.messages.twins(item).into_iter().chain([item]).any(is_under_way)
+            && !self.tables.twins(item).into_iter().chain([item]).any(is_under_way)
     }
 
     /// Replaces the fact `earlier`.

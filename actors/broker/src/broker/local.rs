@@ -1,14 +1,14 @@
 //! A connection at this node.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
 use millpond_core::{ids::Origin, limits::MQTT_INFLIGHT_OUT_MAX, time::Mono};
 
 use crate::{
-    fact::{Author, Connection, Delivery, State},
+    fact::{Author, Connection, Deal, Delivery, State},
     interface::{Answer, Connect, ConnectionId, FromClient, Sending},
     message::{Body, Client},
     stamp::{Stamp, Vector},
@@ -42,6 +42,7 @@ pub struct Local {
     pub is_woken: bool,
     /// By packet identifier.
     pub flights: BTreeMap<u16, Flight>,
+    pub sent_deals: SentDeals,
     /// That of the last message of QoS 1.
     pub last_id: u16,
     /// Items that an earlier connection has sent at QoS 1, with their identifiers.
@@ -62,6 +63,28 @@ pub struct Local {
     pub is_loading: bool,
     /// How often the session has advanced since its last cursor.
     pub progress: usize,
+}
+
+/// The deals that are on their way to the client. A deputy that takes the client for absent retracts them meanwhile.
+#[derive(Debug, Default)]
+pub struct SentDeals {
+    by_stamp: BTreeMap<Stamp, Arc<Deal>>,
+    messages: BTreeSet<(Stamp, Arc<str>)>,
+}
+
+impl SentDeals {
+    pub fn insert(&mut self, stamp: Stamp, deal: Arc<Deal>) {
+        self.messages.insert((deal.message, deal.filter.clone()));
+        self.by_stamp.insert(stamp, deal);
+    }
+
+    pub fn remove(&mut self, stamp: Stamp) -> Option<Arc<Deal>> {
+        self.by_stamp.remove(&stamp).inspect(|deal| _ = self.messages.remove(&(deal.message, deal.filter.clone())))
+    }
+
+    pub fn has(&self, message: Stamp, filter: &Arc<str>) -> bool {
+        self.messages.contains(&(message, filter.clone()))
+    }
 }
 
 /// A new subscription whose retained messages are not all sent.
@@ -132,6 +155,7 @@ impl Local {
             is_woken: false,
             flights: BTreeMap::new(),
             last_id: 0,
+            sent_deals: SentDeals::default(),
             resends: BTreeMap::new(),
             reserved: BTreeMap::new(),
             cleared: BTreeMap::new(),

@@ -181,9 +181,9 @@ impl Broker {
     }
 
     /// Notes that a group is done with the message of a deal.
-    pub(super) fn finish_deal(&mut self, stamp: Stamp) {
-        if let Some(deal) = self.tables.groups.deal(stamp).cloned() {
-            self.add(Fact::Deal(Arc::new(Deal { message: deal.message, filter: deal.filter.clone(), member: None })));
+    pub(super) fn finish_deal(&mut self, stamp: Stamp, deal: &Deal) {
+        self.add(Fact::Deal(Arc::new(Deal { message: deal.message, filter: deal.filter.clone(), member: None })));
+        if self.tables.groups.deal(stamp).is_some() {
             self.retract([stamp]);
         }
     }

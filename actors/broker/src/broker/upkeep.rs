@@ -205,11 +205,11 @@ impl Broker {
                 continue;
             }
             for stamp in self.tables.groups.dealt_to(&filter, &member) {
-                let Some(message) = self.tables.groups.deal(stamp).map(|deal| deal.message) else { continue };
-                if self.deal(message, &filter, None) {
+                let Some(deal) = self.tables.groups.deal(stamp).cloned() else { continue };
+                if self.deal(deal.message, &filter, None) {
                     self.retract([stamp]);
-                } else if stable.covers(message) {
-                    self.finish_deal(stamp);
+                } else if stable.covers(deal.message) {
+                    self.finish_deal(stamp, &deal);
                 }
             }
         }

@@ -56,6 +56,11 @@ impl Groups {
         self.open.get(&stamp)
     }
 
+    /// The deals of a message to a group, done or not.
+    pub fn deals(&self, message: Stamp, filter: &Filter) -> impl Iterator<Item = Stamp> + use<'_> {
+        self.dealt.get(&(message, filter.clone())).into_iter().flatten().copied()
+    }
+
     /// The members that have open deals.
     pub fn hands(&self) -> Vec<(Filter, Client)> {
         self.hands.keys().cloned().collect()
@@ -67,10 +72,8 @@ impl Groups {
 
     /// Open deals of messages that another member has finished meanwhile.
     pub fn needless(&self) -> Vec<Stamp> {
-        let is_finished = |deal: &Deal| {
-            let mut all = self.dealt.get(&(deal.message, deal.filter.clone())).into_iter().flatten();
-            all.any(|other| !self.open.contains_key(other))
-        };
+        let is_finished =
+            |deal: &Deal| self.deals(deal.message, &deal.filter).any(|other| !self.open.contains_key(&other));
         self.open.iter().filter(|(_, deal)| is_finished(deal)).map(|(stamp, _)| *stamp).collect()
     }
 

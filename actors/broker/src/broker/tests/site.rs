@@ -121,3 +121,108 @@ fn a_backlog_of_many_frames_arrives_whole() {
     bench.wait(1);
     assert_eq!(bench.got(1).len(), 20);
 }
+
+#[test]
+fn a_member_gets_a_message_once_that_two_nodes_have_dealt_to_it() {
+    let mut bench = Bench::new(2);
+    bench.connect(1, 1, lasting("worker"));
+    bench.subscribe(1, 1, "$share/g/jobs", at_qos(2));
+    bench.lose(1, 1);
+    bench.connect(1, 2, clean("planner"));
+    bench.publish(1, 2, message("jobs", "1", 2));
+    bench.wait(2);
+
+    deal_again(&mut bench.nodes[0]);
+    bench.wait(2);
+    bench.connect(1, 3, lasting("worker"));
+    bench.wait(2);
+    let [(id, ..)] = bench.got(3)[..] else { panic!("it must get the message once") };
+    bench.send(1, 3, FromClient::PubRec(id));
+    bench.send(1, 3, FromClient::PubComp(id));
+    bench.wait(2);
+    assert!(bench.got(3).is_empty());
+    assert_eq!(bench.nodes[1].tables.groups.hands(), []);
+}
+
+#[test]
+fn a_message_on_its_way_is_not_sent_again_when_the_deputy_deals_it_anew() {
+    let mut bench = Bench::new(2);
+    bench.connect(1, 1, lasting("worker"));
+    bench.subscribe(1, 1, "$share/g/jobs", at_qos(2));
+    bench.connect(1, 2, clean("planner"));
+    bench.publish(1, 2, message("jobs", "1", 2));
+    bench.wait(2);
+    let [(id, ..)] = bench.got(1)[..] else { panic!("it must get the message") };
+
+    let first = deal_again(&mut bench.nodes[0]);
+    bench.nodes[0].retract([first]);
+    bench.wait(2);
+    bench.send(1, 1, FromClient::PubRec(id));
+    bench.send(1, 1, FromClient::PubComp(id));
+    bench.wait(2);
+    assert!(bench.got(1).is_empty());
+    assert_eq!(bench.nodes[1].tables.groups.hands(), []);
+}
+
+#[test]
+fn a_group_gets_a_message_once_that_its_publisher_has_resent_at_another_node() {
+    let mut bench = Bench::new(3);
+    let sees = |bench: &mut Bench, node: usize, up: &[usize]| {
+        let members = (0..3).filter(|peer| *peer != node).map(origin).collect();
+        let up = up.iter().copied().filter(|peer| *peer != node).map(origin).collect();
+        bench.feed(node, Input::Site(Site { members, up, copies: 1, always_waits: true }));
+    };
+    (0..3).for_each(|node| sees(&mut bench, node, &[0, 1, 2]));
+    bench.connect(2, 1, lasting("worker"));
+    bench.subscribe(2, 1, "$share/g/jobs", at_qos(2));
+    bench.connect(0, 2, lasting("planner"));
+    bench.wait(2);
+    bench.silent = Some(0);
+    bench.publish(0, 2, message("jobs", "1", 2));
+
+    (1..3).for_each(|node| sees(&mut bench, node, &[1, 2]));
+    bench.connect(1, 3, lasting("planner"));
+    let again =
+        Publish { id: 1, is_resent: true, message: message("jobs", "1", 2), fingerprint: 1, is_telemetry: false };
+    bench.send(1, 3, FromClient::Publish(again));
+    bench.wait(2);
+    let [(id, ..)] = bench.got(1)[..] else { panic!("it must get the message") };
+    bench.send(2, 1, FromClient::PubRec(id));
+    bench.send(2, 1, FromClient::PubComp(id));
+
+    bench.silent = None;
+    (1..3).for_each(|node| sees(&mut bench, node, &[0, 1, 2]));
+    bench.wait(5);
+    assert!(bench.got(1).is_empty());
+    assert_eq!(bench.nodes[2].tables.groups.hands(), []);
+}
+
+/// Deals the only open message once more. Returns its first deal.
+fn deal_again(deputy: &mut Broker) -> Stamp {
+    let (filter, member) = deputy.tables.groups.hands().remove(0);
+    let first = deputy.tables.groups.dealt_to(&filter, &member)[0];
+    let message = deputy.tables.groups.deal(first).unwrap().message;
+    assert!(deputy.deal(message, &filter, None));
+    first
+}
+
+#[test]
+fn a_node_with_an_empty_disk_keeps_the_sessions_of_peers_that_are_down() {
+    let mut bench = Bench::new(2);
+    bench.connect(1, 1, lasting("screen"));
+    bench.lose(1, 1);
+    let log = LogId { node: origin(0), lineage: 2, start: 1 };
+    bench.nodes[0] = Broker::start(settings(), Box::new(Unlimited), log, Stored::default(), bench.time);
+    let site = Site { members: [origin(1)].into(), copies: 1, always_waits: true, ..Site::default() };
+    bench.silent = Some(1);
+    bench.feed(0, Input::Site(site.clone()));
+    bench.connect(0, 2, lasting("screen"));
+    bench.wait(5);
+    assert_eq!(bench.closed, [(2, Closing::Unavailable)]);
+
+    bench.silent = None;
+    bench.feed(0, Input::Site(Site { up: [origin(1)].into(), ..site }));
+    bench.connect(0, 3, lasting("screen"));
+    bench.wait(2);
+    assert_eq!(bench.answers.last(), Some(&(3, Answer::ConnAck { is_present: true })));
+}
