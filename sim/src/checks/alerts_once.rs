@@ -43,7 +43,7 @@ pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: 
     let peers = Peers::of(node, evidence);
     said.compared(journal.alerts.len() as u64);
     life_cycles(journal, peers.as_ref(), said);
-    table(journal, peers.as_ref(), said);
+    table(journal, &Peers::before(node), peers.as_ref(), said);
     let repeated = deliveries(node, journal, evidence, said);
     breaks(node, journal, peers.as_ref(), evidence, said);
     repeated
@@ -84,7 +84,7 @@ fn life_cycles(journal: &Journal, peers: Option<&Peers>, said: &mut Findings) {
     said.tell(&two_open, "alerts began while another of the same rule and device was open");
 }
 
-fn table(journal: &Journal, peers: Option<&Peers>, said: &mut Findings) {
+fn table(journal: &Journal, earlier: &Peers, peers: Option<&Peers>, said: &mut Findings) {
     let known: BTreeMap<&str, &Alert> = journal.alerts.iter().map(|alert| (&*alert.id, alert)).collect();
     let (mut otherwise, mut two_open, mut open) = (Tally::default(), Tally::default(), BTreeMap::new());
     for alert in &journal.alert_table {
@@ -93,7 +93,7 @@ fn table(journal: &Journal, peers: Option<&Peers>, said: &mut Findings) {
         {
             two_open.add(|| format!("{} and {}", name(other), name(alert)));
         }
-        let is_of_peer = || peers.is_some_and(|peers| peers.may_have_journaled(alert));
+        let is_of_peer = || peers.into_iter().chain([earlier]).any(|others| others.may_have_journaled(alert));
         match known.get(&*alert.id) {
             Some(journaled) if journaled.state == alert.state => {}
             // An alert that was withdrawn here may have fired at a node that had other events.

@@ -14,10 +14,8 @@ fn action(mut fields: Json) -> Result<(Action, std::ops::Range<Timestamp>), ApiE
 fn values_are_sorted_and_keep_their_types() {
     let (found, range) =
         action(json!({"action": "replace", "end": 2000, "values": [[1500.001, "off"], [1000, 7]]})).unwrap();
-    let values = vec![
-        (Timestamp::from_millis(1000), Datum::Float(7.0)),
-        (Timestamp(1_500_001_000), Datum::Text("off".into())),
-    ];
+    let values =
+        vec![(Timestamp::from_millis(1000), Datum::Float(7.0)), (Timestamp(1_500_001_000), Datum::Text("off".into()))];
     assert_eq!(found, Action::Replace { values, unit: String::new() });
     assert_eq!(range, Timestamp::from_millis(1000)..Timestamp::from_millis(2000));
 }

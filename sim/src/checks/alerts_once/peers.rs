@@ -71,6 +71,16 @@ impl Peers {
         Some(peers)
     }
 
+    /// The journals that the node itself had before it was restored.
+    pub fn before(node: &NodeEvidence) -> Peers {
+        let mut earlier = Peers::default();
+        let own = node.copies.iter().filter(|copy| copy.journal_id.0 == node.journal_id.0);
+        for replica in own.flat_map(|copy| &copy.replica) {
+            earlier.read(&replica.reader());
+        }
+        earlier
+    }
+
     pub fn alerts(&self) -> impl Iterator<Item = &Alert> {
         self.alerts.values()
     }

@@ -175,11 +175,13 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     for (device, readings) in sources {
         let Some((_, _, every)) = pollers(site, *device).next() else { continue };
         let (name, slot) = (&witness.devices[*device as usize].name, every.min(SLOT_MAX).0);
+        let mut with_lost_disk = Vec::new();
         for pair in readings.windows(2).filter(|pair| pair[0].time.0 / slot == pair[1].time.0 / slot) {
             let losses = faults::disk_losses(site.evidence, site.any_node());
             let loss = losses.last().filter(|_| pair.iter().any(|reading| reading.is_of_lost));
             let excused = loss.map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name()));
             twice.add_unless(excused, || format!("{name} at {}", stamp(pair[0].time)));
+            with_lost_disk.extend(excused);
         }
         said.compared(readings.len() as u64);
         for reading in readings {
@@ -191,7 +193,9 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
         let queries = witness.queries.iter().filter(|query| query.device == *device && query.repeated > 0);
         for query in queries {
             let apart = were_apart(first, site.evidence, (query.asked, query.answered));
-            repeated.add_unless(apart.map(|fault| Excuse::PolledByTwo.by(fault)), || {
+            // A response has the slots twice that the journals have twice, and no more.
+            let in_journals = with_lost_disk.get(query.repeated - 1).copied();
+            repeated.add_unless(apart.map(|fault| Excuse::PolledByTwo.by(fault)).or(in_journals), || {
                 format!("{name} at {} after {}", query.node, at(query.asked))
             });
         }
