@@ -87,7 +87,7 @@ pub struct Args {
     /// Why they are replaced. Default: the name of the file
     #[arg(long, requires = "replace")]
     reason: Option<String>,
-    /// Import the file although the node has no room to keep it
+    /// Import the file although the node lacks the space to keep it
     #[arg(long)]
     force: bool,
     #[command(flatten)]

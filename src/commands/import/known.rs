@@ -145,7 +145,8 @@ impl<'a> Known<'a> {
         if answer["points"].as_array().is_none_or(Vec::is_empty) && !answer["corrections"].is_array() {
             return Ok(Presence::Nothing);
         }
-        let (name, unit) = (&self.metrics.all[metric].0, &self.metrics.units[metric]);
+        let name = &self.metrics.all[metric].0;
+        let unit = &self.metrics.units[metric];
         if unit.is_empty() {
             return Ok(Presence::Values);
         }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 const HOUR: i64 = 3_600_000_000_000;
-/// A search begins anew for each uneven range, so close ones are joined beyond this number.
+/// Each uneven range needs a search of its own, so close ones are joined beyond this number.
 const UNEVEN_MAX: usize = 32;
 
 /// By site, and by the name under which a device's readings are stored. The site of the journal that is searched has

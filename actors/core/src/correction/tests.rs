@@ -19,7 +19,8 @@ type Reading = (i64, f64, bool);
 /// Makes a correction as a node with this book would.
 pub fn made(book: &Book, id: &str, device: &str, range: Range<i64>, action: Action) -> Entry {
     let metric = if matches!(action, Action::Rename { .. }) { "" } else { "m" }.to_owned();
-    let (start, end) = (Timestamp(range.start), Timestamp(range.end));
+    let start = Timestamp(range.start);
+    let end = Timestamp(range.end);
     Entry::Made(Arc::new(Correction {
         id: id.to_owned(),
         device: device.to_owned(),

@@ -32,7 +32,10 @@ pub async fn events(
     warnings: &mut Warnings,
 ) -> Result<(u64, u64), HttpError> {
     let bar = ProgressBar::new_spinner().with_message(format!("events of {device}"));
-    let (mut start, mut copied, mut rejected, mut limit) = (ALL.0, 0, 0, PAGE_EVENTS);
+    let mut start = ALL.0;
+    let mut copied = 0;
+    let mut rejected = 0;
+    let mut limit = PAGE_EVENTS;
     let mut at_start: BTreeSet<String> = BTreeSet::new();
     loop {
         let (events, truncated) = page(client, device, (start, ALL.1), limit, warnings).await?;
