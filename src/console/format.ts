@@ -26,6 +26,7 @@ const clock = new Intl.DateTimeFormat(locale, {
   second: '2-digit',
   hourCycle: 'h23',
 });
+const hourAndMinute = new Intl.DateTimeFormat(locale, { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' });
 const dayAndClock = new Intl.DateTimeFormat(locale, {
   day: 'numeric',
   month: 'short',
@@ -102,10 +103,13 @@ export function duration(ms: number): string {
 /** The largest unit: `3 min`. */
 export const roughly = (ms: number): string => duration(ms).split(' ').slice(0, 2).join(' ');
 
+const isToday = (ms: number): boolean => new Date(ms).toDateString() === new Date().toDateString();
+
 /** The time of day, with the date unless it is today. */
-export function time(ms: number): string {
-  return new Date(ms).toDateString() === new Date().toDateString() ? clock.format(ms) : dayAndClock.format(ms);
-}
+export const time = (ms: number): string => (isToday(ms) ? clock : dayAndClock).format(ms);
+
+/** The same without seconds. */
+export const shortTime = (ms: number): string => (isToday(ms) ? hourAndMinute : dayAndClock).format(ms);
 
 export const dateTime = (ms: number): string => dayAndClock.format(ms);
 export const day = (ms: number): string => new Date(ms).toLocaleDateString(locale, { day: 'numeric', month: 'short' });

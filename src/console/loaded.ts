@@ -14,13 +14,14 @@ export interface Loaded<T> {
   error: ApiError | undefined;
   /** `data` is the answer to the present request, not to an earlier one. */
   isCurrent: boolean;
-  reload: () => void;
+  /** Ends when the node has responded. */
+  reload: () => Promise<void>;
 }
 
 /** Loads a path of the API; `null` loads nothing. `everyMs` is the time between an answer and the next request. */
 export function useLoaded<T>(url: string | null, everyMs = 0): Loaded<T> {
   const [answer, setAnswer] = useState<{ data?: T; error?: ApiError; url?: string }>({});
-  const reload = useRef(() => {});
+  const reload = useRef(async () => {});
   const isLoggedOut = needsLogin.value;
   useEffect(() => {
     if (url === null) {

@@ -2,6 +2,8 @@
 
 import { render } from 'preact';
 import { useErrorBoundary } from 'preact/hooks';
+import { startPage } from './operate/places';
+import { Operate } from './pages/operate';
 import { PlantPage } from './pages/plant';
 import { Reports } from './pages/reports';
 import { Setup } from './pages/setup';
@@ -28,20 +30,23 @@ import { Empty, Loading, Problem } from './parts/basics';
 import { Frame, viewOf } from './parts/frame';
 import { LoginAgain, LoginPage } from './parts/login';
 import { href, route } from './router';
-import { isLimited, openSession, session } from './session';
+import { openSession, session } from './session';
 import './parts/parts.css';
 import './pages/pages.css';
 import './styles.css';
 import './plant/plant.css';
+import './operate/operate.css';
 import './setup/setup.css';
 import { t } from './texts';
 
 function Page() {
-  const [page, name, ...more] = route.value.path;
-  if (page === 'plant' || (page === undefined && isLimited())) return <PlantPage name={name} />;
+  const [page = startPage(), name, ...more] = route.value.path;
+  if (page === undefined) return <Loading />;
+  if (page === 'operate') return <Operate name={name} />;
+  if (page === 'plant') return <PlantPage name={name} />;
   if (page === 'reports') return <Reports />;
   if (page === 'setup') return <Setup key={route.value.params.get('new')} kind={name} name={more[0]} />;
-  if (page === undefined || page === 'overview') return <Overview />;
+  if (page === 'overview') return <Overview />;
   if (page === 'devices') return name === undefined ? <Devices /> : <DevicePage key={name} device={name} />;
   if (page === 'alerts') return <Alerts />;
   if (page === 'explore') return <Explore />;

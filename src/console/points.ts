@@ -49,3 +49,19 @@ export function withGaps(points: [number, number | null][]): [number, number | n
 /** A number of a chart, without digits that are too small to see in it. `span` is what the chart covers. */
 export const rounded = (value: number, span: number): number =>
   span > 0 ? Number(value.toFixed(Math.min(Math.max(2 - Math.floor(Math.log10(span)), 0), 12))) : value;
+
+/** In seconds. */
+const TICK_STEPS = [1, 5, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200];
+const DAY_MS = 86_400_000;
+
+/** At most about `count` times that are round on the local clock, which is `offsetAt` milliseconds ahead of UTC. */
+export function ticksOf(from: number, to: number, count: number, offsetAt: (ms: number) => number) {
+  const least = (to - from) / Math.max(count, 1);
+  const step =
+    TICK_STEPS.map((step) => step * 1000).find((step) => step >= least) ?? Math.ceil(least / DAY_MS) * DAY_MS;
+  const times = new Set<number>();
+  for (let local = Math.ceil((from + offsetAt(from)) / step) * step; local <= to + offsetAt(to); local += step) {
+    times.add(local - offsetAt(local - offsetAt(local)));
+  }
+  return { step, times: [...times].filter((ms) => ms >= from && ms <= to) };
+}

@@ -17,13 +17,14 @@ export type Lines = {
   corrections?: Points['corrections'];
 };
 
-/** The values of a metric of a device. Peaks stay visible in every range. */
+/** The values of a metric of a device. With `wantsBand`, peaks stay visible in every range. */
 export async function deviceLines(
   device: string,
   metric: string,
   from: number,
   to: number,
   signal?: AbortSignal,
+  wantsBand = true,
 ): Promise<Lines> {
   const range = { device_id: device, metric, start: Math.round(from), end: Math.round(to) };
   const load = async (how: Record<string, string | number>) =>
@@ -34,10 +35,10 @@ export async function deviceLines(
     if (!answer.truncated) return { lines, hasBand: false, quality: answer.quality, corrections: answer.corrections };
   }
   const step = stepOf(from, to, STEPS);
-  const names = ['mean', 'max', 'min'];
+  const names = wantsBand ? ['mean', 'max', 'min'] : ['mean'];
   const answers = await Promise.all(names.map((aggregate) => load({ aggregate, step })));
   const lines = answers.map((answer, at) => ({ name: names[at] ?? '', points: withGaps(numbers(answer)) }));
-  return { lines, hasBand: true, corrections: answers[0]?.corrections };
+  return { lines, hasBand: wantsBand, corrections: answers[0]?.corrections };
 }
 
 /** A query as a table, with the time zone and the decimal mark of the browser. */

@@ -1,5 +1,6 @@
 // All texts of the console. A translation is another object of the same type.
 import { corrections } from './corrections/texts';
+import { operate } from './operate/texts';
 import { plant } from './plant/texts';
 import { setup } from './setup/texts';
 import type { DefinitionKind } from './types';
@@ -22,12 +23,14 @@ const aggregates: Record<string, string> = {
 
 export const t = {
   corrections,
+  operate,
   plant,
   setup,
   // The frame, and words that many pages use.
   pages: {
     overview: 'Overview',
     plant: 'Plant',
+    operate: 'Operate',
     reports: 'Reports',
     setup: 'Setup',
     devices: 'Devices',

@@ -7,7 +7,8 @@ const { deltaOf, parsedObject, patchOf } = await import(`${units}/device/patch.m
 const { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, written } = await import(
   `${units}/definitions/text.mjs`
 );
-const { numbers, rounded, stepOf, withGaps } = await import(`${units}/points.mjs`);
+const { numbers, rounded, stepOf, ticksOf, withGaps } = await import(`${units}/points.mjs`);
+const { chosenOf, pinOf, recent } = await import(`${units}/operate/choice.mjs`);
 
 test('a patch has only what differs, and null for removed keys', () => {
   const before = { speed: 4, mode: 'auto', light: { red: 1, green: 2 } };
@@ -91,4 +92,35 @@ test('a bad reading interrupts a line', () => {
   const points = ['text', 180, -999, true].map((value, time) => [time, value]);
   const drawn = numbers({ points, quality: { uncertain: [1], bad: [2] } });
   assert.deepEqual(drawn.flat(), [1, 180, 2, null, 3, 1]);
+});
+
+test('the times of an axis are round on the local clock', () => {
+  const hour = 3_600_000;
+  const { step, times } = ticksOf(0, 8 * hour, 4, () => 5.5 * hour);
+  assert.equal(step, 2 * hour);
+  assert.deepEqual(times, [0.5 * hour, 2.5 * hour, 4.5 * hour, 6.5 * hour]);
+});
+
+const stop = (start, end, more = {}) => ({ device_id: 'press', start, end, reason: null, ...more });
+
+test('a present stop comes before a newer one that has ended, also while it is short', () => {
+  const present = stop(20_000, 90_000, { is_short: true });
+  const ended = stop(30_000, 40_000);
+  const others = [stop(50_000, 51_000, { is_short: true }), stop(0, 5000)];
+  assert.deepEqual(recent([ended, present, ...others], 10_000, 90_000), [present, ended]);
+});
+
+test('an explained stop stays chosen for a minute, or until a new stop begins', () => {
+  const older = stop(0, 1000);
+  const explained = stop(2000, 3000, { reason: 'Jam' });
+  const newer = stop(5000, 6000);
+  const pin = pinOf(explained, 4000);
+  assert.equal(chosenOf([explained, older], pin, 6000), explained);
+  assert.equal(chosenOf([explained, older], pin, 65_000), older);
+  assert.equal(chosenOf([newer, explained, older], pin, 6000), newer);
+});
+
+test('a new stop does not replace one that the operator is about to explain', () => {
+  const touched = stop(0, 1000);
+  assert.equal(chosenOf([stop(5000, 6000), touched], pinOf(touched, 4000), 6000), touched);
 });

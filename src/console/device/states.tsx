@@ -1,8 +1,8 @@
 // A state over time: when it had which value, and for how long.
 import { Applied } from '../corrections/list';
-import { dateTime, duration, SECOND, time } from '../format';
+import { duration, SECOND, time } from '../format';
 import { Empty, Loading, Name, Problem } from '../parts/basics';
-import { colorOf, Strip, useTimeline } from '../plant/strip';
+import { colorOf, folded, Strip, TimeAxis, useTimeline } from '../plant/strip';
 import type { Range } from '../range';
 import { t } from '../texts';
 
@@ -13,25 +13,25 @@ export function States({ device, metric, range }: { device: string; metric: stri
   const { data, error } = useTimeline(device, metric, range);
   if (error || !data) return error ? <Problem error={error} /> : <Loading />;
   if (data.stays.length === 0) return <Empty title={t.chart.empty}>{t.chart.emptyHelp}</Empty>;
+  const states = folded(data.states).filter(({ kind }) => kind !== 'no_data');
+  const unknown = data.states.filter(({ kind }) => kind === 'no_data');
+  const noDataS = unknown.reduce((sum, { seconds }) => sum + seconds, data.no_data_s);
   return (
     <>
       <Strip timeline={data} {...range} label={t.chart.label(metric, device)} />
-      <div class="strip-ends">
-        <small>{dateTime(range.from)}</small>
-        <small>{dateTime(range.to)}</small>
-      </div>
+      <TimeAxis from={range.from} to={range.to} />
       <ul class="badges">
-        {data.states.slice(0, STATES_SHOWN).map((state) => (
+        {states.slice(0, STATES_SHOWN).map((state) => (
           <li key={state.value} class="share">
             <i style={{ backgroundColor: colorOf(state) }} />
             <Name text={state.label} /> <small>{duration(state.seconds * SECOND)}</small>
           </li>
         ))}
-        {data.states.length > STATES_SHOWN && <li>{t.plant.more(data.states.length - STATES_SHOWN)}</li>}
-        {data.no_data_s >= 1 && (
+        {states.length > STATES_SHOWN && <li>{t.plant.more(states.length - STATES_SHOWN)}</li>}
+        {noDataS >= 1 && (
           <li class="share">
             <i class="no_data" />
-            {t.plant.times.no_data} <small>{duration(data.no_data_s * SECOND)}</small>
+            {t.plant.times.no_data} <small>{duration(noDataS * SECOND)}</small>
           </li>
         )}
       </ul>

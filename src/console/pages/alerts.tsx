@@ -47,7 +47,7 @@ export function Alerts() {
     if (isOld) old.reload();
   };
   // An alert that is no longer open is in the history.
-  useEffect(() => resolved.reload(), [openTotal]);
+  useEffect(() => void resolved.reload(), [openTotal]);
   return (
     <>
       <h1>{t.pages.alerts}</h1>

@@ -1,6 +1,7 @@
 // The dashboards: of the site, of each place and machine, and further ones.
 import { useState } from 'preact/hooks';
 import { isReachable } from '../api';
+import { canOperate } from '../operate/places';
 import { Dialog, Field, useAction } from '../parts/action';
 import { Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
@@ -47,6 +48,11 @@ export function PlantPage({ name = SITE }: { name: string | undefined }) {
               {machineOf(name) && (
                 <a class="button" href={href(['devices', name])}>
                   {t.plant.details}
+                </a>
+              )}
+              {partOf(name) && canOperate(name) && (
+                <a class="button" href={href(['operate', name])}>
+                  {t.operate.link}
                 </a>
               )}
               {partOf(name) && (

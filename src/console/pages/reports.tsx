@@ -1,55 +1,149 @@
-// The figures of lines and machines in any range, and the reasons of their stops.
-import { path } from '../api';
+// The figures of lines and machines in any range, and the reasons of their stops. A cloud has those of its sites.
+import { type Params, path } from '../api';
 import { Applied } from '../corrections/list';
-import { count, decimalMark, MINUTE, SECOND, timeZone } from '../format';
+import { count, decimalMark, duration, MINUTE, SECOND, timeZone } from '../format';
 import { useLoaded } from '../loaded';
+import { canOperate } from '../operate/places';
 import { Choice, Field } from '../parts/action';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
-import { Approximations, Bars, FigureTable, nameOf, TimeTable } from '../plant/figures';
-import { parts, plant } from '../plant/model';
+import { Bars } from '../plant/bars';
+import { ALL_SITES, Approximations, FigureTable, figureOf, nameOf, TimeTable } from '../plant/figures';
+import { marksOf } from '../plant/marks';
+import { hasProducts, machinesIn, parts, plant, plantError } from '../plant/model';
+import { Outside, Revisions, Standing, Waterfall } from '../plant/sections';
 import { Ranking, Stops } from '../plant/stops';
-import type { Figure, Report } from '../plant/types';
-import { route, setParams } from '../router';
+import type { Figure, Figures, Report } from '../plant/types';
+import { href, route, setParams } from '../router';
+import { can, session } from '../session';
 import { t } from '../texts';
+import type { CloudSite } from '../types';
 
 /** As a field of the type `datetime-local` has it. */
 const local = (ms: number) => new Date(ms - new Date(ms).getTimezoneOffset() * MINUTE).toISOString().slice(0, 16);
 
+/** What the address asks for. A cloud without machines of its own compares its sites. */
+function viewOf() {
+  const params = Object.fromEntries(route.value.params);
+  const isCloud = session.value?.node.is_cloud ?? false;
+  const hasOwnPlant = !isCloud || plant.value?.machines.length !== 0;
+  const { site = hasOwnPlant ? '' : ALL_SITES, product = '', from = '', to = '', by = 'shift' } = params;
+  const place = site ? '' : (params.place ?? '');
+  const last = params.last ?? (site && !from ? '7d' : '');
+  const figure = (params.figure ?? 'oee') as Figure;
+  return { isCloud, hasOwnPlant, site, place, product, last, from, to, by, figure };
+}
+
+type View = ReturnType<typeof viewOf>;
+
+/** Changes parameters of the present report. */
+const linkWith = (changes: Record<string, string>) =>
+  href(['reports'], { ...Object.fromEntries(route.value.params), ...changes });
+
 export function Reports() {
-  const { place = '', last = '', from, to, by = 'shift', figure = 'oee' } = Object.fromEntries(route.value.params);
-  const asked = { place, last, by: last || from ? by : '', start: from, end: to };
+  const view = viewOf();
+  const { site, place, product, last, from, to, by } = view;
+  const isLive = !last && !from;
+  const range = { site, place, last, start: from, end: to };
+  const asked = { ...range, product, by: isLive ? '' : by };
+  const everyMs = isLive ? 10 * SECOND : 0;
+  const awaitsModel = view.isCloud && can('plant') && !plant.value && !plantError.value;
   const { data, error, isCurrent, reload } = useLoaded<Report>(
-    path(['plant', 'report'], asked),
-    last || from ? 0 : 10 * SECOND,
+    awaitsModel ? null : path(['plant', 'report'], asked),
+    everyMs,
   );
-  const range = { from: Number(from) || data?.start, to: Number(to) || data?.end };
-  const pick = (key: string, ms: number) =>
-    ms > 0 && setParams({ last: '', from: String(range.from ?? ''), to: String(range.to ?? ''), [key]: String(ms) });
+  const knowsProducts = site || product || machinesIn(place).some(hasProducts) || data?.rows.some((row) => row.product);
+  const ofProducts = { ...range, by: 'product' };
+  const products = useLoaded<Report>(knowsProducts ? path(['plant', 'report'], ofProducts) : null, everyMs);
+  const names = products.data?.periods.map(({ label }) => label) ?? [];
   const zone = plant.value?.time_zone ?? 'UTC';
-  const ranked = data?.reasons.map((of) => ({
-    ...of,
-    name: of.is_given ? of.reason : t.plant.unexplained(of.reason),
-    note: `${count(of.stops)} × ·`,
-  }));
-  const states = Object.entries(data?.rows[0]?.states ?? {}).map(([name, seconds]) => ({ name, seconds }));
+  const hasFigures = site === ALL_SITES ? (data?.rows.length ?? 0) > 1 : data?.rows.some((row) => row.is_machine);
   return (
     <>
-      <h1>{t.pages.reports}</h1>
+      <div class="title">
+        <h1>{t.pages.reports}</h1>
+        {!site && canOperate(place) && (
+          <a class="button end" href={href(place ? ['operate', place] : ['operate'])}>
+            {t.operate.link}
+          </a>
+        )}
+      </div>
+      <Filters view={view} report={data} products={names} asked={asked} />
+      {!site && plant.value && zone !== timeZone && <p class="type">{t.plant.zone(zone)}</p>}
+      <Problem error={error ?? products.error} />
+      {!data || !isCurrent ? (
+        !error && <Loading />
+      ) : !hasFigures ? (
+        <Empty title={site ? t.plant.noShifts : t.plant.noFigures} />
+      ) : (
+        <>
+          <Totals view={view} report={data} />
+          {products.data && products.isCurrent && !product && names.some(Boolean) && (
+            <Products report={products.data} asked={ofProducts} />
+          )}
+          <Details view={view} report={data} onChange={reload} />
+        </>
+      )}
+    </>
+  );
+}
+
+const Select = (props: { label: string; of: string; value: string; options: [string, string][] }) => (
+  <Field label={props.label}>
+    <select value={props.value} onChange={(event) => setParams({ [props.of]: event.currentTarget.value })}>
+      {props.options.map(([name, label]) => (
+        <option key={name} value={name}>
+          {label}
+        </option>
+      ))}
+    </select>
+  </Field>
+);
+
+const Csv = ({ asked }: { asked: Params }) => (
+  <a
+    class="button"
+    download
+    href={path(['plant', 'report.csv'], { ...asked, decimal: decimalMark, certainty: 'true' })}
+  >
+    <Icon name="download" />
+    CSV
+  </a>
+);
+
+/** Each name once, as its own label. */
+const optionsOf = (names: string[]) =>
+  [...new Set(names)].filter(Boolean).map((name): [string, string] => [name, name]);
+
+function Filters(props: { view: View; report: Report | undefined; products: string[]; asked: Params }) {
+  const { isCloud, hasOwnPlant, site, place, product, last, from, to } = props.view;
+  const sites = useLoaded<{ sites: CloudSite[] }>(isCloud ? '/v1/cloud/sites' : null);
+  const siteNames = [...(sites.data?.sites.map((of) => of.site) ?? []), site].filter((name) => name !== ALL_SITES);
+  const siteOptions: [string, string][] = [[ALL_SITES, t.plant.allSites], ...optionsOf(siteNames)];
+  if (hasOwnPlant) siteOptions.unshift(['', t.plant.ownPlant]);
+  const products = optionsOf([...props.products, product]);
+  const range = { from: Number(from) || props.report?.start, to: Number(to) || props.report?.end };
+  const pick = (key: string, ms: number) =>
+    ms > 0 && setParams({ last: '', from: String(range.from ?? ''), to: String(range.to ?? ''), [key]: String(ms) });
+  return (
+    <>
       <div class="inline">
-        <Field label={t.plant.fields.place}>
-          <select value={place} onChange={(event) => setParams({ place: event.currentTarget.value })}>
-            {[['', t.plant.site], ...parts()].map(([name, label]) => (
-              <option key={name} value={name}>
-                {label}
-              </option>
-            ))}
-          </select>
-        </Field>
+        {isCloud && <Select label={t.plant.ofSite} of="site" value={site} options={siteOptions} />}
+        {!site && (
+          <Select label={t.plant.fields.place} of="place" value={place} options={[['', t.plant.site], ...parts()]} />
+        )}
+        {products.length > 0 && (
+          <Select
+            label={t.plant.product}
+            of="product"
+            value={product}
+            options={[['', t.plant.allProducts], ...products]}
+          />
+        )}
         <Choice
           label={t.range.label}
           value={from ? 'own' : last}
-          options={Object.entries(t.plant.ranges)}
+          options={Object.entries(t.plant.ranges).filter(([length]) => length || !site)}
           onChange={(last) => setParams({ last, from: '', to: '' })}
         />
         {(['from', 'to'] as const).map((key) => (
@@ -61,59 +155,110 @@ export function Reports() {
             />
           </Field>
         ))}
-        <a
-          class="button"
-          download
-          href={path(['plant', 'report.csv'], { ...asked, decimal: decimalMark, certainty: 'true' })}
-        >
-          <Icon name="download" />
-          CSV
-        </a>
+        <Csv asked={props.asked} />
       </div>
-      {plant.value && zone !== timeZone && <p class="type">{t.plant.zone(zone)}</p>}
-      <Problem error={error} />
-      {!data || !isCurrent ? (
-        !error && <Loading />
-      ) : !data.rows.some((row) => row.is_machine) ? (
-        <Empty title={t.plant.noFigures} />
-      ) : (
-        <>
-          <Card title={nameOf(data) || t.plant.machines}>
-            <FigureTable rows={data.rows} />
-            <Approximations rows={data.rows} />
-            <Applied marks={data.corrections} />
-          </Card>
-          <Card title={t.plant.timeInStates}>
-            <TimeTable rows={data.rows} />
-          </Card>
-          {(last || from) && (
-            <section class="card periods">
-              <header>
-                <Choice
-                  label={t.plant.fields.figure}
-                  value={figure}
-                  options={Object.entries(t.plant.figures)}
-                  onChange={(figure) => setParams({ figure })}
-                />
-                <Choice
-                  label={t.plant.fields.by}
-                  value={by}
-                  options={Object.entries(t.plant.every)}
-                  onChange={(by) => setParams({ by })}
-                />
-              </header>
-              <Bars periods={data.periods} figure={figure as Figure} place={place} />
-            </section>
-          )}
-          <div class="columns">
-            <div class="stack">
-              <Ranking title={t.plant.ranking} rows={ranked ?? []} />
-              <Ranking title={t.plant.states} rows={states.sort((a, b) => b.seconds - a.seconds)} />
-            </div>
-            <Stops report={data} onChange={reload} />
-          </div>
-        </>
+      <Problem error={sites.error} />
+    </>
+  );
+}
+
+/** A site leads to its report. The cloud has no dashboards of its machines. */
+function rowLinks({ site }: View): { linkOf?: (row: Figures) => string } {
+  if (!site) return {};
+  return { linkOf: ({ name }) => (site === ALL_SITES && name ? linkWith({ site: name }) : '') };
+}
+
+function Totals({ view, report }: { view: View; report: Report }) {
+  const { site, figure } = view;
+  const [all, ...sites] = report.rows;
+  const title = site === ALL_SITES ? t.plant.allSites : t.plant.machines;
+  const compared = sites.map((row) => ({ name: row.label, size: row[figure] ?? 0, text: figureOf(row, figure) }));
+  return (
+    <>
+      <Card title={nameOf(report) || title} actions={<Standing report={report} />}>
+        <FigureTable rows={report.rows} outside={all?.pieces_outside} {...rowLinks(view)} />
+        <Approximations rows={report.rows} site={site} />
+        <Applied marks={report.corrections} />
+      </Card>
+      {site === ALL_SITES && (
+        <Ranking
+          title={t.plant.bySite(t.plant.figures[figure])}
+          rows={compared.sort((a, b) => b.size - a.size)}
+          shown={Infinity}
+        />
       )}
+      {all?.losses && all.losses.planned_s > 0 && <Waterfall losses={all.losses} />}
+    </>
+  );
+}
+
+function Products({ report, asked }: { report: Report; asked: Params }) {
+  const rows = report.periods.flatMap(({ label, rows }) => {
+    const row = rows.find(({ name }) => name === report.rows[0]?.name);
+    return row ? [{ ...row, name: label, label: label || t.plant.noProduct, is_machine: true }] : [];
+  });
+  return (
+    <Card title={t.plant.byProduct} actions={<Csv asked={asked} />}>
+      <FigureTable rows={rows} linkOf={({ name }) => name && linkWith({ product: name })} />
+    </Card>
+  );
+}
+
+function Details({ view, report, onChange }: { view: View; report: Report; onChange: () => void }) {
+  const { site, place, product, last, from, by, figure } = view;
+  const reasons = (report.reasons ?? []).map(({ reason, is_given, stops, seconds }) => ({
+    name: is_given ? reason : t.plant.unexplained(reason),
+    size: seconds,
+    text: `${count(stops)} × · ${duration(seconds * SECOND)}`,
+  }));
+  const states = Object.entries(report.rows[0]?.states ?? {})
+    .map(([name, size]) => ({ name, size, text: duration(size * SECOND) }))
+    .sort((a, b) => b.size - a.size);
+  const rankings = [
+    reasons.length > 0 || !site ? <Ranking key="reasons" title={t.plant.ranking} rows={reasons} /> : null,
+    <Ranking key="states" title={t.plant.states} rows={states} />,
+  ];
+  return (
+    <>
+      <Card title={t.plant.timeInStates}>
+        <TimeTable rows={report.rows} {...rowLinks(view)} />
+      </Card>
+      {(last || from) && (
+        <section class="card periods">
+          <header>
+            <Choice
+              label={t.plant.fields.figure}
+              value={figure}
+              options={Object.entries(t.plant.figures)}
+              onChange={(figure) => setParams({ figure })}
+            />
+            <Choice
+              label={t.plant.fields.by}
+              value={by}
+              options={Object.entries(t.plant.every)}
+              onChange={(by) => setParams({ by })}
+            />
+          </header>
+          <Bars
+            report={report}
+            figure={figure}
+            marks={marksOf({ kind: 'bars', place, figure })}
+            params={{ site, place, product }}
+          />
+        </section>
+      )}
+      {report.outside?.length ? <Outside periods={report.outside} /> : null}
+      {report.revisions?.length ? <Revisions report={report} /> : null}
+      <div class="columns">
+        {site ? (
+          rankings
+        ) : (
+          <>
+            <div class="stack">{rankings}</div>
+            <Stops report={report} onChange={onChange} />
+          </>
+        )}
+      </div>
     </>
   );
 }

@@ -21,7 +21,22 @@ const NEW: Record<string, JsonObject> = {
   schemas: { version: 1 },
   reports: { decimal_comma: decimalMark === 'comma' },
 };
-const SUMMARY = ['kind', 'url', 'target', 'to', 'role', 'like', 'hours', 'first', 'last', 'expr', 'devices', 'every'];
+const SUMMARY = [
+  'kind',
+  'url',
+  'target',
+  'to',
+  'role',
+  'like',
+  'hours',
+  'dates',
+  'first',
+  'last',
+  'expr',
+  'devices',
+  'every',
+  'places',
+];
 
 export function Setup({ kind, name }: { kind: string | undefined; name: string | undefined }) {
   const fresh = route.value.params.get('new');

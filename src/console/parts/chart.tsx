@@ -23,6 +23,8 @@ interface ChartProps {
   onRange?: (from: number, to: number) => void;
   /** Values to mark, such as the limit of a rule. */
   limits?: number[];
+  /** The value to aim for. A chart that `fills` keeps it and the limits in view. */
+  target?: number | undefined;
   /** Times to mark, such as those of alerts. */
   spans?: Span[];
   height?: number;
@@ -63,7 +65,7 @@ export function Chart(props: ChartProps) {
 
   useEffect(() => {
     if (plot.current) show(plot.current, props);
-  }, [props.lines, props.from, props.to, props.limits, props.spans]);
+  }, [props.lines, props.from, props.to, props.limits, props.target, props.spans]);
 
   return <figure ref={element} class="chart" aria-label={props.label} />;
 }
@@ -115,18 +117,29 @@ function options(parent: HTMLElement, latest: { current: ChartProps }): uPlot.Op
     const label = hasBand ? (t.explore.aggregates[name] ?? name) : name;
     return { label, stroke, width: isEdge ? 0.5 : type / 8, scale: scaleOf(unit), points: { size: 4 }, value };
   });
+  const withMarks = (plot: uPlot, min: number | null, max: number | null) => {
+    const { limits = [], target } = latest.current;
+    const all = [min, max, target, ...limits].filter((value) => typeof value === 'number');
+    return all.length > 0 ? padded(plot, Math.min(...all), Math.max(...all)) : padded(plot, min, max);
+  };
+  const drawMarks = (plot: uPlot) => {
+    const { lines, limits = [], target } = latest.current;
+    const width = (type / 12) * devicePixelRatio;
+    markValues(plot, lines, limits, { color: color('critical'), width, dash: [6, 4] });
+    markValues(plot, lines, [target ?? []].flat(), { color: color('ok'), width: 1.5 * width, dash: [1, 2] });
+  };
   return {
     ...sizeOf(parent, latest.current),
     ms: 1,
     padding: [type, 2 * type, 0, 0],
-    scales: Object.fromEntries(units.map((scale) => [scale, { range: padded }])),
+    scales: Object.fromEntries(units.map((scale, at) => [scale, { range: at === 0 && fills ? withMarks : padded }])),
     axes: [
       {
         ...axis,
         size: 2 * type + 10,
         gap: type / 2,
         space: 6 * type,
-        values: (_, splits, __, ___, step) => splits.map((ms) => label(ms, step)),
+        values: (_, splits, __, ___, step) => splits.map((ms) => timeLabel(ms, step)),
       },
       ...units.slice(0, 2).map((scale, at): uPlot.Axis => {
         const isRight = at > 0;
@@ -170,7 +183,7 @@ function options(parent: HTMLElement, latest: { current: ChartProps }): uPlot.Op
         },
       ],
       drawClear: [(plot) => mark(plot, latest.current, color('mark'))],
-      draw: [(plot) => markLimits(plot, latest.current, color('critical'))],
+      draw: [drawMarks],
     },
   };
 }
@@ -196,7 +209,7 @@ const minutes = format({ hour: '2-digit', minute: '2-digit' });
 const seconds = format({ hour: '2-digit', minute: '2-digit', second: '2-digit' });
 
 /** The text of a position on the time axis. Midnight gets the date. */
-function label(ms: number, step: number): string {
+export function timeLabel(ms: number, step: number): string {
   const isMidnight = new Date(ms).setHours(0, 0, 0, 0) === ms;
   if (step >= DAY || isMidnight) return day.format(ms);
   if (step >= MINUTE) return minutes.format(ms);
@@ -215,16 +228,24 @@ function mark(plot: uPlot, { spans = [] }: ChartProps, color: string): void {
   ctx.restore();
 }
 
-function markLimits(plot: uPlot, { limits = [], lines }: ChartProps, color: string): void {
+interface Stroke {
+  color: string;
+  width: number;
+  /** In multiples of the width. */
+  dash: number[];
+}
+
+function markValues(plot: uPlot, lines: Series[], values: number[], { color, width, dash }: Stroke): void {
   const scale = scaleOf(lines[0]?.unit);
   // When a unit becomes known, a new plot with its scale follows.
   if (!plot.scales[scale]) return;
   const { ctx, bbox } = plot;
   ctx.save();
   ctx.strokeStyle = color;
-  ctx.setLineDash([6, 4]);
-  for (const limit of limits) {
-    const y = plot.valToPos(limit, scale, true);
+  ctx.lineWidth = width;
+  ctx.setLineDash(dash.map((length) => length * width));
+  for (const value of values) {
+    const y = plot.valToPos(value, scale, true);
     if (y < bbox.top || y > bbox.top + bbox.height) continue;
     ctx.beginPath();
     ctx.moveTo(bbox.left, y);

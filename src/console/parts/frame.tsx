@@ -5,6 +5,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { isReachable } from '../api';
 import { elsewhere } from '../failover';
 import { health, isOverviewRefused, overview } from '../node';
+import { canOperate, startPage } from '../operate/places';
 import { go, href, route } from '../router';
 import { can, isLimited, logOut, session } from '../session';
 import { OwnPassword } from '../setup/password';
@@ -23,6 +24,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
   const { user, anonymous, node } = session.value ?? { user: '', anonymous: true, node: undefined };
   const pages: IconName[] = isLimited() ? ['devices', 'alerts'] : [...PAGES];
   if (can('plant')) pages.splice(isLimited() ? 0 : 1, 0, 'plant', 'reports');
+  if (canOperate('')) pages.splice(pages.indexOf('reports'), 0, 'operate');
   if (can('sources')) pages.push('sources');
   if (can('sinks')) pages.push('sinks');
   if (node?.is_cloud) pages.push('cloud');
@@ -33,12 +35,12 @@ export function Frame({ children }: { children: ComponentChildren }) {
   const open = overview.value?.alerts.firing ?? 0;
   const content = useRef<HTMLElement>(null);
   useEffect(() => {
-    const [page = 'overview'] = path;
+    const [page = startPage()] = path;
     const name = page === 'devices' || page === 'rules' ? path[page === 'rules' ? 2 : 1] : undefined;
     const title = name ?? t.pages[page as keyof typeof t.pages];
     const alerts = open > 0 ? `(${open})` : '';
     document.title = [alerts, [title, node?.name].filter(Boolean).join(' · ')].join(' ').trim();
-  }, [viewOf(path), open]);
+  }, [viewOf(path), open, startPage()]);
   useEffect(() => content.current?.scrollTo(0, 0), [viewOf(path)]);
   useEffect(() => forgetWarnings, [viewOf(path)]);
   useEffect(() => {
@@ -53,7 +55,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
     return () => removeEventListener('keydown', press);
   }, []);
   return (
-    <div class="frame">
+    <div class={(path[0] ?? startPage()) === 'operate' ? 'frame touch' : 'frame'}>
       <button type="button" class="skip" onClick={() => content.current?.focus()}>
         {t.skip}
       </button>
@@ -122,9 +124,12 @@ export function Frame({ children }: { children: ComponentChildren }) {
 
 function PageLink({ page }: { page: IconName }) {
   const open = page === 'alerts' ? (overview.value?.alerts.firing ?? 0) : 0;
-  const isHere = (route.value.path[0] ?? 'overview') === page;
+  const isHere = (route.value.path[0] ?? startPage()) === page;
   return (
-    <a href={href(page === 'overview' ? [] : [page])} aria-current={isHere ? 'page' : undefined}>
+    <a
+      href={href(page === 'overview' && startPage() === page ? [] : [page])}
+      aria-current={isHere ? 'page' : undefined}
+    >
       <Icon name={page} />
       <span>{t.pages[page as keyof typeof t.pages]}</span>
       {open > 0 && <b title={t.openAlerts(open)}>{open > 99 ? '99+' : open}</b>}

@@ -3,6 +3,7 @@ const SHAPES = {
   overview: 'M3 3h6v7H3zM11 3h6v4h-6zM11 9h6v8h-6zM3 12h6v5H3z',
   devices: 'M5 5h10v10H5zM8 8h4v4H8zM8 2v3M12 2v3M8 15v3M12 15v3M2 8h3M2 12h3M15 8h3M15 12h3',
   plant: 'M3 17V8l4.5 3V8l4.5 3V3h5v14z',
+  operate: 'M3 4h14v12H3zM6.5 10l2.5 2.5 4.5-5',
   reports: 'M4 17v-6M8 17V4M12 17V8M16 17v-4',
   setup: 'M16.8 5.5a4 4 0 0 1-5.3 5L5.5 17 3 14.5l6.5-6a4 4 0 0 1 5-5.3L12 6l2 2z',
   key: 'M7 9.5a3.5 3.5 0 1 0 0 7a3.5 3.5 0 1 0 0-7M9.5 10.5L16 4M13.5 6.5L16 9',

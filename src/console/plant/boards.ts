@@ -28,16 +28,18 @@ export function useBoard(name: string, draft?: Dashboard): Dashboard | undefined
           .slice(0, STRIPS_MAX)
       : [],
   );
-  const devices = [machineOf(name)?.name, ...tiles.map(({ device }) => device), ...strips.map(({ name }) => name)];
+  const sources = [...tiles, ...tiles.flatMap(({ more = [] }) => more)];
+  const devices = [machineOf(name)?.name, ...sources.map(({ device }) => device), ...strips.map(({ name }) => name)];
   useValues([...new Set(devices.flatMap((device) => device ?? []))].slice(0, DEVICES_MAX));
   return found && { label, ...found };
 }
 
 function standard(place: string): Tile[] {
   const [machines, own, of] = [machinesIn(place), machineOf(place), place ? { place } : {}];
-  const [states, counters, cycles] = (['state', 'pieces', 'cycle'] as const).map(
+  const [states, counters] = (['state', 'pieces'] as const).map(
     (key) => machines.filter((machine) => machine[key]).length,
   );
+  const cycles = machines.some((machine) => machine.cycle ?? machine.cycles);
   const figures: Figure[] = cycles ? ['oee', 'availability', 'performance', 'pieces'] : [];
   if (!cycles && states) figures.push('availability');
   if (!cycles && counters) figures.push('pieces');

@@ -1,15 +1,20 @@
-// The figures of a report, as a table and as bars.
+// The figures of a report, as tables.
 import type { ComponentChildren } from 'preact';
 import { CorrectDoubt } from '../corrections/doubt';
 import { day, decimal, duration, percent, SECOND } from '../format';
 import { href } from '../router';
 import { t } from '../texts';
-import type { Figure, Figures, Period } from './types';
+import { isCount, marksIn } from './marks';
+import type { Figure, Figures, Marks, Period, StateKind } from './types';
+
+export const ALL_SITES = '*';
 
 const FIGURES = Object.keys(t.plant.figures) as Figure[];
 const TIMES = Object.keys(t.plant.times) as (keyof typeof t.plant.times)[];
 
-export const isCount = (figure: Figure): boolean => figure === 'pieces' || figure === 'scrap';
+/** Idle time is shown without setup, so that the kinds add up. */
+const secondsOf = (row: Figures, kind: StateKind): number =>
+  kind === 'idle' ? row.idle_s - secondsOf(row, 'setup') : (row[`${kind}_s`] ?? 0);
 
 export function figureOf(row: Figures | undefined, figure: Figure, digits = 1): string {
   const value = row?.[figure] ?? null;
@@ -18,25 +23,26 @@ export function figureOf(row: Figures | undefined, figure: Figure, digits = 1): 
 }
 
 /** The label of a period, with its date as the browser writes it. */
-export const nameOf = ({ label }: Period): string =>
+export const nameOf = ({ label }: Pick<Period, 'label'>): string =>
   label.replace(/^\d+-\d+-\d+/, (date) => day(Date.parse(`${date}T12:00`)));
 
 /** Less than a hundredth of the time changes no figure much. */
 export const lacking = (row: Figures | undefined): string =>
-  row && row.no_data_s * 100 > TIMES.reduce((sum, kind) => sum + row[`${kind}_s`], 0)
+  row && row.no_data_s * 100 > TIMES.reduce((sum, kind) => sum + secondsOf(row, kind), 0)
     ? t.plant.without(duration(row.no_data_s * SECOND))
     : '';
 
 /** What the reader of a row's figures must know. */
 export const caveat = (row: Figures | undefined): string => lacking(row) || (row?.approximate ?? '');
 
-export const Approximations = ({ rows }: { rows: Figures[] }) => (
+/** The readings of a site cannot be corrected from the figures that its cloud has. */
+export const Approximations = ({ rows, site }: { rows: Figures[]; site: string }) => (
   <>
     {rows
-      .filter((row) => row.is_machine && row.approximate)
+      .filter((row, at) => (site === ALL_SITES ? at > 0 : row.is_machine) && row.approximate)
       .map((row) => (
         <div key={row.name} class="type">
-          ≈ {row.label}: {row.approximate}. <CorrectDoubt row={row} />
+          ≈ {row.label}: {row.approximate}. {!site && <CorrectDoubt row={row} />}
         </div>
       ))}
   </>
@@ -53,9 +59,37 @@ export const Legend = () => (
   </ul>
 );
 
+/** Explains the lines of a target and of limits, after the entries in `children`. */
+export function MarkLegend(props: { marks: Marks; write: (mark: number) => string; children?: ComponentChildren }) {
+  return (
+    <ul class="badges legend">
+      {props.children}
+      {marksIn(props.marks).map(({ key, kind, value }) => (
+        <li key={key} class="share">
+          <i class={`${kind}-line`} />
+          {t.plant.marks[kind](props.write(value))}
+        </li>
+      ))}
+    </ul>
+  );
+}
+
 type Column = [title: string, cell: (row: Figures) => ComponentChildren];
 
-const Table = ({ rows, columns }: { rows: Figures[]; columns: Column[] }) => (
+interface TableProps {
+  rows: Figures[];
+  /** Where the label of a row leads. An empty address gives no link. */
+  linkOf?: (row: Figures) => string;
+}
+
+const dashboardOf = (row: Figures) => href(['plant', row.name]);
+
+const Table = ({
+  rows,
+  linkOf = dashboardOf,
+  columns,
+  children,
+}: TableProps & { columns: Column[]; children?: ComponentChildren }) => (
   <div class="scrolls">
     <table class="figure-table">
       <thead>
@@ -71,9 +105,7 @@ const Table = ({ rows, columns }: { rows: Figures[]; columns: Column[] }) => (
       <tbody>
         {rows.map((row) => (
           <tr key={row.name} class={row.is_machine ? '' : 'sum'} title={row.approximate}>
-            <th scope="row">
-              <a href={href(['plant', row.name])}>{row.label}</a>
-            </th>
+            <th scope="row">{linkOf(row) ? <a href={linkOf(row)}>{row.label}</a> : row.label}</th>
             {columns.map(([title, cell]) => (
               <td key={title} class="number" data-title={title}>
                 {cell(row)}
@@ -81,13 +113,13 @@ const Table = ({ rows, columns }: { rows: Figures[]; columns: Column[] }) => (
             ))}
           </tr>
         ))}
+        {children}
       </tbody>
     </table>
   </div>
 );
 
-const timeOf = (row: Figures, kind: (typeof TIMES)[number]) =>
-  row[`${kind}_s`] < 1 ? '–' : duration(row[`${kind}_s`] * SECOND);
+const timeOf = (seconds: number) => (seconds >= 1 ? duration(seconds * SECOND) : '–');
 
 const shares = (row: Figures) => (
   <div class="shares">
@@ -95,52 +127,42 @@ const shares = (row: Figures) => (
       <span
         key={kind}
         class={kind}
-        style={{ flexGrow: String(row[`${kind}_s`]) }}
-        title={`${t.plant.times[kind]} ${timeOf(row, kind)}`}
+        style={{ flexGrow: String(secondsOf(row, kind)) }}
+        title={`${t.plant.times[kind]} ${timeOf(secondsOf(row, kind))}`}
       />
     ))}
   </div>
 );
 
-export const FigureTable = ({ rows }: { rows: Figures[] }) => (
+/** `outside` is the number of pieces outside all shifts. */
+export const FigureTable = ({ outside, ...props }: TableProps & { outside?: number | undefined }) => (
   <Table
-    rows={rows}
+    {...props}
     columns={[
       ...FIGURES.map((figure): Column => [t.plant.figures[figure], (row) => figureOf(row, figure)]),
       [t.time, shares],
     ]}
-  />
+  >
+    {outside ? (
+      <tr class="outside">
+        <th scope="row" colSpan={FIGURES.indexOf('pieces') + 1}>
+          {t.plant.outside}
+        </th>
+        <td class="number">{decimal(outside)}</td>
+        <td colSpan={2} />
+      </tr>
+    ) : null}
+  </Table>
 );
 
-export const TimeTable = ({ rows }: { rows: Figures[] }) => (
-  <Table rows={rows} columns={TIMES.map((kind) => [t.plant.times[kind], (row) => timeOf(row, kind)])} />
-);
-
-/** They begin at 0. What does not fit scrolls, with the newest in view. A bar with much time without data is hatched. */
-export function Bars({ periods, figure, place }: { periods: Period[]; figure: Figure; place: string }) {
-  const top = periods.reduce((top, { rows }) => Math.max(top, rows[0]?.[figure] ?? 0), 1);
+export function TimeTable(props: TableProps) {
+  const columns = TIMES.map((kind): Column => [t.plant.times[kind], (row) => timeOf(secondsOf(row, kind))]);
+  const hasShortStops = props.rows.some((row) => row.short_stop_s > 0);
+  if (hasShortStops) columns.splice(1, 0, [t.plant.shortStops, (row) => timeOf(row.short_stop_s)]);
   return (
-    <div class="bars">
-      {[...periods].reverse().map((period) => {
-        const [row] = period.rows;
-        return (
-          <a
-            key={period.start}
-            title={caveat(row)}
-            href={href(['reports'], { place, from: String(period.start), to: String(period.end) })}
-          >
-            <div>
-              <span
-                class={lacking(row) ? 'no_data' : 'running'}
-                style={{ height: `${((row?.[figure] ?? 0) * 100) / top}%` }}
-              >
-                <b class="number">{figureOf(row, figure, 0)}</b>
-              </span>
-            </div>
-            <small>{nameOf({ ...period, label: period.label.replace(' ', '\n') })}</small>
-          </a>
-        );
-      })}
-    </div>
+    <>
+      <Table {...props} columns={columns} />
+      {hasShortStops && <p class="type">{t.plant.shortStopsHelp}</p>}
+    </>
   );
 }

@@ -94,7 +94,7 @@ export function Grid({
               )}
             </header>
             <div class="content">
-              <Content key={`${tile.device} ${tile.metric}`} tile={tile} />
+              <Content key={JSON.stringify([tile.device, tile.metric, tile.more])} tile={tile} />
             </div>
             {onChange && <span class="corner" onPointerDown={pull} />}
           </section>

@@ -19,6 +19,12 @@ export const heardAt = signal(Date.now());
 const offset = signal(0);
 export const nodeNow = computed(() => now.value + offset.value);
 
+/** The node's clock in its last response, and the browser's timer when that arrived. */
+let lastClock = { node: Date.now(), timer: performance.now() };
+
+/** For the time of an entry: exact to the millisecond, and never ahead of the node. */
+export const nodeTime = (): number => Math.floor(lastClock.node + performance.now() - lastClock.timer);
+
 export const readingsOf = (device: string): Reading[] =>
   values.value.find((of) => of.device_id === device)?.values ?? [];
 
@@ -28,6 +34,7 @@ export function useValues(devices: string[]): void {
   useEffect(() => {
     const take = (answer: Values) => {
       [values.value, valuesError.value, heardAt.value] = [answer.devices, undefined, Date.now()];
+      lastClock = { node: answer.now, timer: performance.now() };
       if (Math.abs(answer.now - nodeNow.peek()) > 5 * SECOND) offset.value = answer.now - Date.now();
     };
     return isLoggedOut

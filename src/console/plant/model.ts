@@ -5,7 +5,7 @@ import { fixed, MINUTE, parseDuration, scalar, unitOf } from '../format';
 import { polled } from '../loaded';
 import { can } from '../session';
 import type { Reading, Scalar } from '../types';
-import type { Machine, Place, Plant } from './types';
+import type { Machine, Place, Plant, Reason } from './types';
 
 const EVERY_MS = 5000;
 
@@ -51,6 +51,21 @@ export const parts = (): [string, string][] =>
   [...(plant.value?.places ?? []), ...(plant.value?.machines ?? [])]
     .map(({ name }): [string, string] => [name, [...around(name), name].map(labelOf).join(' / ')])
     .sort(([, a], [, b]) => a.localeCompare(b, undefined, { numeric: true }));
+
+/** The machine that sets the pace of a place. The lead of an area can be a line. */
+export function leadOf(name: string): Machine | undefined {
+  const { lead } = partOf(name) ?? {};
+  return machineOf(name) ?? (lead && around(lead).includes(name) ? leadOf(lead) : undefined);
+}
+
+/** The listed reasons that apply to a machine. */
+export function reasonsFor(device: string): Reason[] {
+  const own = [device, ...around(device)];
+  const applies = ({ places = [] }: Reason) => places.length === 0 || places.some((place) => own.includes(place));
+  return plant.value?.reasons?.filter(applies) ?? [];
+}
+
+export const hasProducts = (machine: Machine): boolean => Boolean(machine.product ?? machine.cycles);
 
 export const metricLabel = (device: string, metric: string): string =>
   machineOf(device)?.metrics?.[metric]?.label ?? metric;

@@ -2,33 +2,38 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { count, duration, SECOND } from '../format';
-import { useLoaded } from '../loaded';
 import { Dialog, Field } from '../parts/action';
 import { Card, Empty, Name, Time } from '../parts/basics';
 import { can } from '../session';
 import { t } from '../texts';
 import { labelOf } from './model';
+import { nameOfReason, ReasonButtons } from './reasons';
 import type { Report, Stop } from './types';
 
 const SHOWN = 10;
 
-export function Ranking({ title, rows }: { title: string; rows: { name: string; seconds: number; note?: string }[] }) {
-  const longest = Math.max(...rows.map(({ seconds }) => seconds));
+export interface Ranked {
+  name: string;
+  /** The length of its bar. */
+  size: number;
+  text: string;
+}
+
+export function Ranking({ title, rows, shown = SHOWN }: { title: string; rows: Ranked[]; shown?: number }) {
+  const longest = Math.max(...rows.slice(0, shown).map(({ size }) => size)) || 1;
   return (
     <Card title={title}>
       {rows.length === 0 && <Empty title={t.none} />}
       <ul class="ranking">
-        {rows.slice(0, SHOWN).map(({ name, seconds, note }) => (
+        {rows.slice(0, shown).map(({ name, size, text }) => (
           <li key={name}>
             <Name text={name} />
-            <small class="number">
-              {note} {duration(seconds * SECOND)}
-            </small>
-            <i class="running" style={{ width: `${(seconds * 100) / longest}%` }} />
+            <small class="number">{text}</small>
+            <i class="running" style={{ width: `${(size * 100) / longest}%` }} />
           </li>
         ))}
       </ul>
-      {rows.length > SHOWN && <p>{t.plant.more(rows.length - SHOWN)}</p>}
+      {rows.length > shown && <p>{t.plant.more(rows.length - shown)}</p>}
     </Card>
   );
 }
@@ -38,7 +43,11 @@ export function Stops({ report: { stops, reasons }, onChange }: { report: Report
   const [shown, setShown] = useState(SHOWN);
   const total = reasons.reduce((sum, { stops }) => sum + stops, 0);
   const give = async ({ device_id, start, end, reason }: Stop) => {
-    await send('POST', path(['devices', device_id, 'stops']), { start, end, reason: reason ?? '' });
+    await send('POST', path(['devices', device_id, 'stops']), {
+      start,
+      end,
+      reason: nameOfReason(device_id, reason ?? ''),
+    });
     onChange();
   };
   return (
@@ -61,6 +70,7 @@ export function Stops({ report: { stops, reasons }, onChange }: { report: Report
               <Name text={`${labelOf(one.device_id)}: ${one.reason ?? one.state}`} />
               <small>
                 <Time at={one.start} /> · {duration(one.seconds * SECOND)}
+                {one.is_short && ` · ${t.plant.shortStop}`}
                 {one.by && ` · ${one.by}`}
               </small>
             </span>
@@ -89,26 +99,14 @@ export function Stops({ report: { stops, reasons }, onChange }: { report: Report
               onInput={(event) => setStop({ ...stop, reason: event.currentTarget.value })}
             />
           </Field>
-          <Usual device={stop.device_id} onChoice={(reason) => setStop({ ...stop, reason })} />
+          <ReasonButtons
+            device={stop.device_id}
+            place={stop.device_id}
+            chosen={stop.reason}
+            onChoice={(reason) => setStop({ ...stop, reason })}
+          />
         </Dialog>
       )}
     </Card>
-  );
-}
-
-/** The reasons of the last week, so that one cause keeps one name. */
-function Usual({ device, onChoice }: { device: string; onChoice: (reason: string) => void }) {
-  const reasons = useLoaded<Report>(path(['plant', 'report'], { place: device, last: '7d' })).data?.reasons ?? [];
-  return (
-    <div class="buttons chips">
-      {reasons
-        .filter((of) => of.is_given)
-        .slice(0, SHOWN)
-        .map(({ reason }) => (
-          <button key={reason} type="button" onClick={() => onChoice(reason)}>
-            {reason}
-          </button>
-        ))}
-    </div>
   );
 }

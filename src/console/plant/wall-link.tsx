@@ -15,7 +15,8 @@ export function WallLink({ board, onCancel }: { board: Dashboard; onCancel: () =
   let isMade = false;
   const create = async () => {
     const { token, token_hash } = await send<{ token: string; token_hash: string }>('POST', '/v1/setup/secrets');
-    const shown = [...new Set(board.tiles.map(({ device, place }) => device ?? place ?? ''))];
+    const further = board.tiles.flatMap(({ more = [] }) => more.map(({ device }) => device));
+    const shown = [...board.tiles.map(({ device, place }) => device ?? place ?? ''), ...further];
     const places = partOf(board.name) && !shown.includes('') ? { places: [...new Set([board.name, ...shown])] } : {};
     const name = `wall-${token_hash.slice(0, 6)}`;
     await change('users', name, { role: 'viewer', token_hash, subscribe: [], ...places });

@@ -5,7 +5,7 @@ import { get, path, send } from '../api';
 import { problemsIn } from '../definitions/text';
 import { Choice, Dialog, Field, useAction } from '../parts/action';
 import { Copyable, Loading, Problem } from '../parts/basics';
-import { go } from '../router';
+import { go, href } from '../router';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
 import { Certificates } from './certificates';
@@ -23,6 +23,9 @@ interface Props {
   entry: Entry | undefined;
   first: JsonObject;
 }
+
+/** A copy is another device, with a name and a history of its own. */
+const copyOf = ({ name, label, from, ...rest }: JsonObject): JsonObject => rest;
 
 export function Editor({ root, kind, entries, entry, first }: Props) {
   const variants = useMemo(() => variantsOf(root, kind), []);
@@ -125,6 +128,11 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
           <button type="submit" name="check" disabled={isBusy}>
             {kind === 'computed' ? t.setup.preview : t.setup.check}
           </button>
+          {isSaved && kind === 'machines' && (
+            <a class="button" href={href(['setup', kind], { new: JSON.stringify(copyOf(value)) })}>
+              {t.setup.copyMachine}
+            </a>
+          )}
           {isSaved && entry?.from !== 'file' && (
             <button type="button" class="danger end" onClick={() => setDeleting(true)}>
               {t.delete}

@@ -13,10 +13,13 @@ export interface Entry {
 
 export const GROUPS = {
   in: ['sources', 'topics', 'device_types', 'schemas'],
-  plant: ['places', 'machines', 'computed', 'shifts', 'holidays'],
+  plant: ['places', 'machines', 'computed', 'shifts', 'holidays', 'reasons'],
   out: ['receivers', 'reports', 'sinks'],
   people: ['users', 'roles'],
 };
+
+/** Their edits hold from a date, so that earlier shifts keep their figures. */
+export const DATED = ['places', 'machines', 'shifts', 'holidays', 'reasons'];
 
 /** By kind, or by the key of a list. Required keys and those with a value are shown too. */
 export const FIRST: Record<string, string> = {
@@ -26,13 +29,14 @@ export const FIRST: Record<string, string> = {
   topics: 'preset pattern device metric',
   device_types: 'name devices schema',
   schemas: 'name version metrics',
-  metrics: 'label type unit decimals min max',
+  metrics: 'label type unit decimals min max target low high',
   states: 'label kind',
-  places: 'name label kind place lead',
-  machines: 'name label place state pieces scrap cycle max_gap metrics states',
+  places: 'name label kind place lead from',
+  machines: 'name label place state pieces scrap cycle target short_stop max_gap product from cycles metrics states',
   computed: 'name devices expr unit',
-  shifts: 'name label hours breaks days',
-  holidays: 'name first last',
+  shifts: 'name label hours breaks places dates from days',
+  holidays: 'name first last places',
+  reasons: 'name label kind places',
   receivers: 'name url format server port tls user password from to min_severity places',
   reports: 'name receiver every place after decimal_comma',
   sinks: 'name target topic table classes plant',

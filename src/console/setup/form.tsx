@@ -5,7 +5,7 @@ import { Field, IconButton } from '../parts/action';
 import { Icon } from '../parts/icon';
 import { t } from '../texts';
 import type { Json, JsonObject } from '../types';
-import { FIRST } from './entries';
+import { DATED, FIRST } from './entries';
 import { hintOf, type Schema } from './schema';
 import { listFor } from './suggestions';
 
@@ -154,7 +154,9 @@ function Input({
   };
   if (SECRETS.includes(of)) return <input {...text} type="password" autoComplete="new-password" />;
   if (schema.type === 'integer' || schema.type === 'number') return <input {...text} type="number" step="any" />;
-  if (within === 'holidays' && of !== 'name') return <input {...text} type="date" />;
+  const isDate = of === 'from' ? DATED.includes(within) : within === 'holidays' && (of === 'first' || of === 'last');
+  // A field for dates would hide a value that also has a time.
+  if (isDate && /^(\d+-\d+-\d+)?$/.test(written)) return <input {...text} type="date" />;
   return (
     <input
       {...text}

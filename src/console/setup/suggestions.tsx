@@ -15,6 +15,7 @@ const LISTS: Record<string, string> = {
   state: 'metrics',
   pieces: 'metrics',
   scrap: 'metrics',
+  product: 'metrics',
   expr: 'metrics',
   place: 'parts',
   places: 'parts',

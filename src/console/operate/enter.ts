@@ -1,0 +1,20 @@
+// Sends what an operator enters.
+import { path, request } from '../api';
+import { SECOND } from '../format';
+import { t } from '../texts';
+
+const WAIT_MS_MAX = 20 * SECOND;
+
+/** A failure always gets a message, also while the node cannot be reached. Each entry can be repeated safely. */
+export async function enter(device: string, what: 'stops' | 'scrap' | 'product', body: object): Promise<void> {
+  const waiting = new AbortController();
+  const timer = setTimeout(() => waiting.abort(), WAIT_MS_MAX);
+  try {
+    await request('POST', path(['devices', device, what]), body, waiting.signal);
+  } catch (error) {
+    const why = waiting.signal.aborted || !(error instanceof Error) ? t.operate.noResponse : error.message;
+    throw new Error(t.operate.notConfirmed(why.replace(/^./, (first) => first.toUpperCase())));
+  } finally {
+    clearTimeout(timer);
+  }
+}
