@@ -18,9 +18,9 @@ use crate::{
     },
 };
 
-const MINUTE: i64 = 60_000;
-const HOUR: i64 = 60 * MINUTE;
-const DAY: i64 = 24 * HOUR;
+pub const MINUTE: i64 = 60_000;
+pub const HOUR: i64 = 60 * MINUTE;
+pub const DAY: i64 = 24 * HOUR;
 
 pub const PRESS: &str = "[[plant.shifts]]\nname = 'early'\nhours = '06:00-14:00'\n
 [[plant.machines]]\nname = 'press'\nstate = 'state'\npieces = 'parts'\ncycle = '1m'\n";
@@ -31,7 +31,7 @@ pub fn midnight() -> i64 {
 }
 
 /// Exit code, stdout and stderr.
-fn millpond(node: &Node, words: &str) -> (Option<i32>, String, String) {
+pub fn millpond(node: &Node, words: &str) -> (Option<i32>, String, String) {
     let mut command = Command::new(MILLPOND);
     command.args(words.split(' ')).args(["--url", &format!("http://{}", node.http)]).stdin(Stdio::null());
     let done = command.output().expect("the program starts");
@@ -41,14 +41,14 @@ fn millpond(node: &Node, words: &str) -> (Option<i32>, String, String) {
 
 /// Returns the id.
 #[track_caller]
-fn correct(node: &Node, words: &str) -> String {
+pub fn correct(node: &Node, words: &str) -> String {
     let (code, made, said) = millpond(node, &format!("correct {words} --reason test --json"));
     assert_eq!(code, Some(0), "{said}");
     serde_json::from_str::<Value>(&made).expect("JSON")["id"].as_str().expect("an id").to_owned()
 }
 
 #[track_caller]
-fn succeeds(node: &Node, words: &str) -> String {
+pub fn succeeds(node: &Node, words: &str) -> String {
     let (code, shown, said) = millpond(node, words);
     assert_eq!(code, Some(0), "{said}");
     shown
@@ -100,12 +100,12 @@ const SENT: f64 = 2880.0;
 const CORRECTED: f64 = SENT - 20.0 + 480.0 - 10.0 + 100.0;
 
 /// Text that cannot be compressed.
-fn noise(seed: i64) -> String {
+pub fn noise(seed: i64) -> String {
     let mut dice = millpond_core::signal::generator::Dice(seed as u64 * 1000);
     (0..4).map(|_| format!("x{:x}", dice.below(u64::MAX))).collect()
 }
 
-fn lone_node(folder: &Path, config: &str) -> Node {
+pub fn lone_node(folder: &Path, config: &str) -> Node {
     Node::start(&folder.join("data"), Some(&write(folder, "edge.toml", config)), &[])
 }
 

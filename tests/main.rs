@@ -31,6 +31,7 @@ mod replay;
 mod same_answers;
 mod segments;
 mod setup;
+mod shifts;
 mod sim;
 mod site;
 mod sites;

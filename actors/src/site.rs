@@ -1,6 +1,7 @@
 //! What the mesh and the data plane tell each other about the site, without waiting for each other.
 
 mod corrections;
+mod ledger;
 pub mod logbook;
 pub mod rows;
 

@@ -324,7 +324,8 @@ impl Sites {
                     | Obey { .. }
                     | Stamps { .. }
                     | Instructions(_)
-                    | sites::Question::Corrections(_)),
+                    | sites::Question::Corrections(_)
+                    | sites::Question::Shifts(_)),
                 ),
             ) => intake.asked(site, from, question, more, replies),
             (Some(_), Ok(sites::Question::Firmware(body))) => self.respond_on_firmware(site.to_owned(), body, replies),

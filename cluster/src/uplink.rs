@@ -17,6 +17,7 @@ mod corrections;
 mod instructions;
 mod progress;
 pub(crate) mod read;
+mod shifts;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -144,7 +145,7 @@ impl UplinkActor {
 
 impl Drop for UplinkActor {
     fn drop(&mut self) {
-        self.sites.own.node.site.rows.set_refusal(&self.trusted.site, None);
+        self.sites.own.node.site.rows.forget_refusals(&self.trusted.site);
         // A cloud that is no longer trusted must not reappear in the list.
         if self.sites.state.lock().upward.contains_key(&self.trusted.site) {
             self.show_disconnected();
@@ -233,6 +234,9 @@ async fn deliver_over(
     let correcting = corrections::deliver(sites.clone(), trusted.clone(), link.clone());
     let correcting = session.clone().run_until_cancelled_owned(correcting);
     env.spawn(async { _ = correcting.await });
+    let reporting = shifts::deliver(sites.clone(), trusted.clone(), link.clone());
+    let reporting = session.clone().run_until_cancelled_owned(reporting);
+    env.spawn(async { _ = reporting.await });
     let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
     let least = bandwidth::unhurried(trusted, LOOK_EVERY);
     let beat = Arc::new(Mutex::new(Beat { since: sites.env.now(), pause_ms: 0 }));

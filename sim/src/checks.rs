@@ -213,6 +213,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 | Promise::NoSilentGaps
                 | Promise::HistoryHasCopies
                 | Promise::CorrectionsHold
+                | Promise::ShiftsAgree
                 | Promise::LikeOneNode
                 | Promise::LedgerCloses
                 | Promise::NobodyImpersonates

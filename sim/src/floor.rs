@@ -7,6 +7,7 @@ mod census;
 mod commander;
 mod corrector;
 mod firmware;
+pub mod foreman;
 mod line;
 mod mqtt_client;
 mod operator;
@@ -131,7 +132,10 @@ impl Floor {
             let to = operator.nodes.iter().filter_map(|node| addresses.get(node)).cloned().collect();
             env.spawn(operator::operate(env.clone(), self.clone(), operator.clone(), to));
             if operator.corrects {
-                corrector::start(env, self, scenario, operator, addresses);
+                corrector::start(env, self, operator, operator::Clients::of(env, scenario, operator, addresses));
+            }
+            if let Some(machine) = &operator.machine {
+                foreman::start(env, self, machine, operator, operator::Clients::of(env, scenario, operator, addresses));
             }
         }
         for (number, spec) in scenario.readers.iter().enumerate() {

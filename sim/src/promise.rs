@@ -53,6 +53,7 @@ pub enum Promise {
     Recovers,
     HistoryHasCopies,
     CorrectionsHold,
+    ShiftsAgree,
 }
 
 impl Promise {
@@ -115,6 +116,10 @@ impl Promise {
             Promise::CorrectionsHold => {
                 "each correction, rename and undoing that a node acknowledged is on all nodes of the site and of its \
                  cloud at the end, and each of them returns the readings and sums that a model makes of its corrections"
+            }
+            Promise::ShiftsAgree => {
+                "each finished shift is stored once at the end, has the figures of its events, and is the same with its \
+                 revisions on all nodes of the site and of its cloud"
             }
             Promise::KeepsToTerms => {
                 "a node that fetches another site's records has every part of them that the sharing policy permits, \

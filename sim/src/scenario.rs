@@ -272,6 +272,8 @@ pub struct MischiefSettings {
     pub malformed: f64,
     /// Greatest constant error of a device's clock, either way.
     pub clock_offset: Span,
+    /// How far the clocks of all devices are behind, besides that.
+    pub clock_behind: Span,
     /// Greatest drift of a device's clock, either way, in parts per million.
     pub clock_drift_ppm: f64,
     /// A device stamps one reading with a time far in the future.
@@ -470,7 +472,7 @@ impl Scenario {
             if let Some(node) = operator.nodes.iter().find(|name| !of_site(name)) {
                 return wrong(place + ".nodes", format!("there is no node `{node}` that belongs to a site"));
             }
-            let is_idle = operator.changes.is_empty() && !operator.corrects;
+            let is_idle = operator.changes.is_empty() && !operator.corrects && operator.machine.is_none();
             if operator.nodes.is_empty() || is_idle || operator.devices * operator.keys == 0 {
                 return wrong(place, "it has no node, or nothing to change".to_owned());
             }

@@ -38,6 +38,8 @@ struct Plant<'a> {
     of_copies: StdRng,
     /// For the operator who corrects.
     of_corrections: StdRng,
+    /// For the press that has shifts.
+    of_shifts: StdRng,
     given: Option<Given<'a>>,
     duration_s: i64,
     nodes: Vec<&'static str>,
@@ -60,6 +62,7 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
         rng,
         of_copies: StdRng::from_seed(seed_of(seed, "copies")),
         of_corrections: StdRng::from_seed(seed_of(seed, "corrections")),
+        of_shifts: StdRng::from_seed(seed_of(seed, "shifts")),
         given,
         nodes: NODES[..nodes].to_vec(),
         clouds: CLOUD_NODES[..clouds].to_vec(),
@@ -72,6 +75,7 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
         plant.draw_settings();
         plant.draw_definitions();
         plant.draw_connectors();
+        plant.draw_shifts();
     }
     plant.draw_nodes();
     plant.draw_clients();

@@ -9,6 +9,7 @@ mod other_sites;
 mod planted;
 mod queries;
 mod regressions;
+mod shifts;
 mod site;
 mod supervision;
 mod survivors;

@@ -31,6 +31,7 @@ pub struct Witness {
     /// The values of each replacement that was requested, by its id.
     pub replacements: BTreeMap<String, Vec<(i64, f64)>>,
     pub correction_looks: Vec<CorrectionLook>,
+    pub shift_looks: Vec<ShiftLook>,
     /// Malformed payloads that were acknowledged.
     pub malformed_acked: u64,
     /// Publishes that were refused (507, 503, or a connection closed on them) and had to be resent.
@@ -82,6 +83,17 @@ pub struct Device {
     pub fleet: String,
     /// By sequence number - 1.
     pub readings: Vec<Sent>,
+}
+
+/// The report by shift that a node has returned at the end.
+#[derive(Clone, Debug)]
+pub struct ShiftLook {
+    pub operator: String,
+    pub node: String,
+    /// Why it has returned none.
+    pub report: Result<serde_json::Value, String>,
+    /// By period: a report that is too short for the stored shift, and so comes from its events.
+    pub computed: Vec<Option<serde_json::Value>>,
 }
 
 #[derive(Clone, Debug)]

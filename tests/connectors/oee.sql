@@ -41,7 +41,14 @@ WITH held AS (
     FROM (FROM paced UNION ALL BY NAME FROM rested) GROUP BY shift, device
 ), sums AS (
     SELECT shift, device, sum(COLUMNS('_s$|pieces|scrap'))::DOUBLE FROM times LEFT JOIN counts USING (shift, device) GROUP BY CUBE (shift, device)
+), machines AS (
+    SELECT shift, device, running_s AS running, ideal_s AS ideal, ideal_s * (1 - scrap / nullif(pieces, 0)) AS good
+    FROM sums WHERE device IS NOT NULL AND running_s > 0 AND pieces IS NOT NULL
+), lines AS (
+    -- The line adds up the ideal times of its machines.
+    SELECT shift, sum(ideal) / sum(running) AS of_pace, sum(good) / nullif(sum(ideal), 0) AS of_scrap FROM machines GROUP BY shift
 )
-SELECT * EXCLUDE ideal_s, running_s / nullif(running_s + idle_s + fault_s, 0) AS availability, ideal_s / nullif(running_s, 0) AS performance,
-    1 - scrap / nullif(pieces, 0) AS quality, availability * performance * quality AS oee
-FROM sums;
+SELECT sums.* EXCLUDE ideal_s, running_s / nullif(running_s + idle_s + fault_s, 0) AS availability,
+    if(device IS NULL, of_pace, ideal_s / nullif(running_s, 0)) AS performance,
+    if(device IS NULL, of_scrap, 1 - scrap / nullif(pieces, 0)) AS quality, availability * performance * quality AS oee
+FROM sums LEFT JOIN lines ON lines.shift IS NOT DISTINCT FROM sums.shift;

@@ -39,6 +39,12 @@ rules = [{ name = "high", when = { type = "threshold", metric = "kw", op = ">", 
 """
 
 
+def set_shift(node: Node, name: str, start: float, end: float) -> None:
+    """It is backdated, since it may be over already."""
+    hours = "-".join(time.strftime("%H:%M:%S", time.gmtime(at)) for at in (start, end))
+    put(node, f"shifts/{name}", hours=hours, **{"from": "2020-01-01"})
+
+
 def token(node: Node) -> str:
     return (node.data / "admin.token").read_text().strip()
 
@@ -170,7 +176,7 @@ class Plant(Case):
 
     def test_a_report_comes_once_with_its_reasons_after_a_busy_server_and_the_death_of_its_sender(self) -> None:
         def end_shift(name: str, start: float, end: float) -> None:
-            put(nodes[0], f"shifts/{name}", hours="-".join(time.strftime("%H:%M:%S", time.gmtime(at)) for at in (start, end)))
+            set_shift(nodes[0], name, start, end)
 
         def fails() -> float:
             """Only shifts that end after the holder has begun get a report."""
@@ -199,6 +205,26 @@ class Plant(Case):
         end_shift("second", end, time.time() + 1)
         until("the next one", lambda: mailbox.about("second"))
         assert len(mailbox.about("first")) == 1
+
+    def test_the_next_mail_lists_a_revised_shift(self) -> None:
+        def is_stored() -> bool:
+            return bool(node.call(f"/v1/plant/report?start={start}&end={start + 600}")["is_stored"])
+
+        def next_mails() -> list[str]:
+            set_shift(node, "now", START / 1000, time.time() + 1)
+            return [text for mail in mailbox.about("now") if "Revised" in (text := mail.get_body(["plain"]).get_content())]
+
+        node, mailbox = Node(self, PLANT.replace("Europe/Berlin", "UTC")), Mailbox(self)
+        start = (START // 1000 - 30 * 3600) // 60 * 60
+        set_shift(node, "earlier", start, start + 600)
+        put(node, "receivers/office", **mailbox.receiver)
+        put(node, "reports/shift", receiver="office", after="0s")
+        node.call("/v1/telemetry", [{"device": "a", "ts": (start + at * 10) * 1000, "state": 1, "made": 4 * at, "bad": 0} for at in range(99)])
+        until("the stored shift", is_stored)
+        node.call("/v1/devices/a/scrap", {"pieces": 120, "at": (start + 60) * 1000})
+        until("its revision", is_stored)
+        text = until("the next mail", next_mails)[0]
+        assert "OEE before 100.0 %; OEE 50.0 %" in text and "an operator entered" in text, text
 
     def test_rules_mutes_receivers_sinks_and_rights_follow_places(self) -> None:
         def read(path: str, body: Any = None) -> Any:

@@ -21,7 +21,7 @@ use millpond_proto::{
         policy::{ByDevice, Filter, SharingPolicy},
         pull::{Pull, Step},
     },
-    uplink::corrections,
+    uplink::{corrections, shifts},
     wire::{self, Record, Run},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -36,6 +36,15 @@ fuzz_target!(|data: &[u8]| {
         let range = i64::MIN..i64::MAX;
         let selected = book.select(&Scope { devices: None, wants: &|_| true, metric: None, range, trial: None });
         assert!(selected.overlay.uneven().is_sorted_by_key(|range| range.start));
+    }
+    match millpond_core::record::decode(bytes) {
+        Ok(shifts::Request::Offer(blocks)) => _ = shifts::compare(&Default::default(), &blocks),
+        Ok(shifts::Request::Store(days)) => {
+            for day in days.iter().filter(|packed| packed.stops().is_none()).filter_map(|packed| packed.day()) {
+                assert!(day.shifts.iter().all(|worked| worked.standing < day.standings.len()));
+            }
+        }
+        Err(_) => {}
     }
     assert!(millpond_cluster::transport::datagrams_in(data).0.concat().len() < data.len());
     if let Some(terms) = stays_the_same::<SharingPolicy>(bytes) {
@@ -69,6 +78,7 @@ fuzz_target!(|data: &[u8]| {
             | Answer::Firmware(_)
             | Answer::Audit(_)
             | Answer::Corrections(_)
+            | Answer::Shifts(_)
             | Answer::Instructions(_)
             | Answer::Unknown,
         )

@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use millpond_core::{
     plant::{
         ComputedSpec, Every, Plant, StateKind,
-        figures::{Ratios, Totals},
+        totals::{Losses, Ratios, Totals},
     },
     signal::Doubts,
-    time::Timestamp,
+    time::{Span, Timestamp},
 };
 use millpond_query::corrected::{Mark, View};
 use millpond_query::{ApiError, Json, Query, budget::Meter, warnings::Warnings};
@@ -17,6 +17,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::notifications::Test;
+
+pub const ALL_SITES: &str = "*";
 
 #[async_trait]
 pub trait PlantApi: Send + Sync {
@@ -27,7 +29,15 @@ pub trait PlantApi: Send + Sync {
 
     async fn report(&self, asked: ReportQuery) -> Result<Report, ApiError>;
 
+    /// The same from the shifts that sites have delivered to this cloud. [`ALL_SITES`] compares them.
+    async fn report_of_sites(&self, site: &str, tenant: Option<&str>, asked: ReportQuery) -> Result<Report, ApiError>;
+
     async fn give_reason(&self, device: &str, reason: &StopReason, by: &str) -> Result<(), ApiError>;
+
+    /// These two return the entry with its time.
+    async fn choose_product(&self, device: &str, choice: ProductChoice, by: &str) -> Result<ProductChoice, ApiError>;
+
+    async fn enter_scrap(&self, device: &str, entry: ScrapEntry, by: &str) -> Result<ScrapEntry, ApiError>;
 
     /// Sends a report about its present or last period.
     async fn test_report(&self, name: &str) -> Result<Vec<Test>, ApiError>;
@@ -67,11 +77,54 @@ pub struct State {
 pub struct ReportQuery {
     /// `None`: the whole site.
     pub places: Option<Vec<String>>,
-    pub start: Timestamp,
+    pub start: Start,
     pub end: Timestamp,
-    pub by: Every,
+    pub by: By,
+    /// Only the times in which machines made this.
+    pub product: Option<String>,
     pub view: View,
     pub meter: Meter,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Start {
+    At(Timestamp),
+    /// That of the period which touches this time before the end.
+    Last(Span),
+    /// The report has only the period that contains the end, or else the last one.
+    Period,
+}
+
+/// What divides a report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum By {
+    #[default]
+    Shift,
+    Day,
+    Week,
+    Product,
+}
+
+impl By {
+    /// The periods to which a range is rounded.
+    pub fn every(self) -> Every {
+        match self {
+            By::Shift | By::Product => Every::Shift,
+            By::Day => Every::Day,
+            By::Week => Every::Week,
+        }
+    }
+}
+
+impl From<Every> for By {
+    fn from(every: Every) -> By {
+        match every {
+            Every::Shift => By::Shift,
+            Every::Day => By::Day,
+            Every::Week => By::Week,
+        }
+    }
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -80,6 +133,12 @@ pub struct Report {
     #[serde(flatten)]
     pub whole: Period,
     pub periods: Vec<Period>,
+    /// The pieces that were made outside all shifts, by day or week. They are in no other figure.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outside: Vec<Period>,
+    /// The newest 100 changes of its stored shifts, the newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub revisions: Vec<Revised>,
     /// The newest 500.
     pub stops: Vec<Stop>,
     /// Of all stops, the longest first.
@@ -97,8 +156,28 @@ pub struct Period {
     pub label: String,
     pub start: i64,
     pub end: i64,
-    /// First all that was asked for, then each line with its machines.
+    /// The number of revisions of its shifts.
+    pub revision: u64,
+    /// All its figures come from stored shifts.
+    pub is_stored: bool,
+    /// First all that was asked for, then each line with those of its machines that have shifts in the period.
     pub rows: Vec<Figures>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Revised {
+    pub device_id: String,
+    /// Its day and label.
+    pub shift: String,
+    pub start: i64,
+    pub end: i64,
+    pub revision: u32,
+    pub at: i64,
+    pub reason: String,
+    pub oee_before: Option<f64>,
+    pub oee: Option<f64>,
+    pub pieces_before: Option<f64>,
+    pub pieces: Option<f64>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -114,6 +193,14 @@ pub struct Figures {
     /// Why the figures may be wrong by one percent or more.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub approximate: Option<String>,
+    /// Made outside all shifts, and not among `pieces`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pieces_outside: Option<f64>,
+    /// The last one of a machine. Only for the whole range, like `losses`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub product: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub losses: Option<Losses>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -127,6 +214,9 @@ pub struct Stop {
     pub kind: StateKind,
     pub reason: Option<String>,
     pub by: Option<String>,
+    /// It is shorter than the machine's `short_stop`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_short: bool,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -144,8 +234,34 @@ pub struct RankedReason {
 pub struct StopReason {
     pub start: i64,
     pub end: i64,
-    /// Up to 200 characters. An empty one removes the reason.
+    /// A reason of the plant's list, or up to 200 characters. An empty one removes the reason.
     pub reason: String,
+    /// Splits the stop at `start` and `end`, so that the reason holds only between them. An `end` in the future is that of
+    /// the stop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub part: bool,
+}
+
+/// Holds until the next choice, or until the machine sends its product.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ProductChoice {
+    /// Up to 200 characters. An empty one means none.
+    pub product: String,
+    /// Default: now.
+    #[serde(default)]
+    pub at: Option<i64>,
+}
+
+/// Replaces the entry of the same login and time, so that a retry counts once.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ScrapEntry {
+    /// They are among the machine's pieces, and count besides its counter of scrap.
+    pub pieces: f64,
+    /// Default: now.
+    #[serde(default)]
+    pub at: Option<i64>,
 }
 
 #[derive(Debug, Default, Serialize, JsonSchema)]

@@ -1,20 +1,28 @@
 //! The model of a plant: its places and machines, computed metrics, shifts, dashboards and reports.
 
+pub mod calendar;
 mod check;
+pub mod clock;
 pub mod computed;
+pub mod day;
 pub mod figures;
-pub mod shifts;
+pub mod history;
+pub mod ledger;
+mod shifts;
 mod spans;
 mod spec;
 pub mod states;
+pub mod stops;
 #[cfg(test)]
 mod tests;
+pub mod totals;
+pub mod worked;
 
 use std::collections::BTreeMap;
 
 pub use spec::*;
 
-use self::{computed::Formula, shifts::Shifts};
+use self::{clock::Clock, computed::Formula};
 use crate::{problem::did_you_mean, signal::Meaning};
 
 /// Also ends a walk through places that are within each other.
@@ -24,7 +32,7 @@ const DEPTH_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub struct Plant {
     pub spec: PlantSpec,
-    pub shifts: Shifts,
+    pub clock: Clock,
     pub time_zone: Option<String>,
     machines: BTreeMap<String, usize>,
     places: BTreeMap<String, usize>,
@@ -35,7 +43,7 @@ pub struct Plant {
 impl Plant {
     pub fn new(spec: PlantSpec, time_zone: Option<String>) -> Plant {
         Plant {
-            shifts: Shifts::new(&spec, time_zone.as_deref()),
+            clock: Clock::new(time_zone.as_deref()),
             machines: spec.machines.iter().map(|machine| machine.name.clone()).zip(0..).collect(),
             places: spec.places.iter().map(|place| place.name.clone()).zip(0..).collect(),
             formulas: computed::in_order(&spec.computed),
@@ -108,8 +116,21 @@ impl Plant {
         let mut part = PlantSpec { reports: Vec::new(), computed: Vec::new(), ..self.spec.clone() };
         part.machines.retain(|machine| has(&machine.name));
         part.places.retain(|place| has(&place.name));
-        part.dashboards
-            .retain(|board| board.tiles.iter().flat_map(|tile| [&tile.device, &tile.place]).flatten().all(has));
+        let is_visible = |tile: &TileSpec| {
+            tile.device.iter().chain(&tile.place).chain(tile.more.iter().map(|series| &series.device)).all(has)
+        };
+        part.dashboards.retain(|board| board.tiles.iter().all(is_visible));
+        // What is meant for a place around the visible ones holds for these.
+        let narrow = |of: &mut Vec<String>| {
+            let within = Vec::from_iter(places.iter().filter(|place| self.is_in(place, of)).cloned());
+            let is_for_all = of.is_empty();
+            of.retain(|name| has(name) && !within.contains(name));
+            of.extend(within);
+            is_for_all || !of.is_empty()
+        };
+        part.shifts.retain_mut(|shift| narrow(&mut shift.places));
+        part.holidays.retain_mut(|holiday| narrow(&mut holiday.places));
+        part.reasons.retain_mut(|reason| narrow(&mut reason.places));
         part
     }
 }

@@ -143,6 +143,10 @@ pub enum Bug {
     AdmitEndedRows,
     /// Raises an alert again whose record it reads a second time, although it has ended and was forgotten.
     RaiseForgottenAlerts,
+    /// Stores late events without a mark, so that stored shifts stay as they are.
+    OverlookLateEvents,
+    /// Computes finished shifts with the newest version of a machine.
+    UndatedModel,
 }
 
 #[cfg(feature = "planted-bugs")]

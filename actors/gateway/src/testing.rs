@@ -28,7 +28,7 @@ use millpond_api::{
     other_sites::{OtherSiteApi, Question, Uplinks},
     overview::{Activity, Health, StatusApi},
     peers::{Peer, PeerApi, Responded},
-    plant::{ComputedPreview, PlantApi, Report, ReportQuery, StopReason, Timeline},
+    plant::{ComputedPreview, PlantApi, ProductChoice, Report, ReportQuery, ScrapEntry, StopReason, Timeline},
     queries::QueryApi,
     rules::Preview,
     setup::{self, SetupApi},
@@ -98,6 +98,18 @@ impl PlantApi for Unavailable {
     }
 
     async fn give_reason(&self, _: &str, _: &StopReason, _: &str) -> Result<(), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn report_of_sites(&self, _: &str, _: Option<&str>, _: ReportQuery) -> Result<Report, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn choose_product(&self, _: &str, _: ProductChoice, _: &str) -> Result<ProductChoice, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn enter_scrap(&self, _: &str, _: ScrapEntry, _: &str) -> Result<ScrapEntry, ApiError> {
         Err(ApiError::Unavailable)
     }
 

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::site::{
     logbook::NOTES,
-    rows::{CORRECTIONS, news, stored_key},
+    rows::{CORRECTIONS, PLANT, news, put_plant, stored_key},
 };
 
 /// The rows of one peer, in the order of their kinds.
@@ -65,6 +65,14 @@ impl<'a> Merge<'a> {
                     return Ok(());
                 }
                 self.puts.extend(news(&CORRECTIONS, self.reader, key, theirs)?.map(|row| CORRECTIONS.put(key, &row)));
+            }
+            Kind::Plant => {
+                let Some(theirs) = self.decode::<millpond_core::plant::ledger::Row>(value) else { return Ok(()) };
+                if theirs.key() != key {
+                    self.malformed += 1;
+                    return Ok(());
+                }
+                self.puts.extend(news(&PLANT, self.reader, key, theirs)?.as_ref().map(put_plant));
             }
             Kind::Receiver => {
                 let Some(theirs) = self.decode(value) else { return Ok(()) };

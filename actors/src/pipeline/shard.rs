@@ -18,6 +18,7 @@ pub mod core;
 mod crowd;
 mod doubted;
 pub mod gather;
+mod late;
 mod noisy;
 
 use std::{
@@ -153,6 +154,7 @@ pub struct State {
     noisy: NoisyDevices,
     doubted: Doubted,
     gather: Gather,
+    late: late::LateMarks,
     flush_sent: bool,
     /// Until then the journal would let a small unit wait, and later events would miss its commit.
     holds_until: Mono,
@@ -198,6 +200,7 @@ impl Actor for Shard {
             args,
             doubted: Doubted::default(),
             gather: Gather::default(),
+            late: late::LateMarks::default(),
             flush_sent: false,
             holds_until: Mono(0),
             due: None,
@@ -499,7 +502,8 @@ impl State {
         }
         let records: Vec<Append> = gather.pieces.iter().map(append_of).collect();
         let letters = gather.dead_letters.iter().map(|letter| Bytes::from(record::encode(letter))).collect();
-        let work = Work { records, dead_letters: letters, traces: gather.traces, ..Work::default() };
+        let puts = self.late.of(&gather.pieces, &self.args);
+        let work = Work { records, puts, dead_letters: letters, traces: gather.traces, ..Work::default() };
         if planted::is(Bug::AckBeforeCommit) {
             gather.tickets.drain(..).for_each(|(ticket, counts)| ticket.stored(counts));
         }

@@ -1,13 +1,15 @@
-//! Short notes that all nodes of a site keep: the reasons of stops, and how far reports were sent. Of two versions of a
+//! Short notes that all nodes of a site keep: what operators enter, and how far reports were sent. Of two versions of a
 //! note the greater one counts.
 
 use std::ops::ControlFlow;
 
+use millpond_core::plant::ledger;
 use millpond_proto::joined::Join;
 use millpond_query::ApiError;
 use millpond_store::{RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
+use super::rows::put_plant;
 use crate::{DataPlaneHandle, journal::read::unreadable};
 
 /// By subject, a slash, and key.
@@ -35,6 +37,19 @@ impl DataPlaneHandle {
     /// # Errors
     /// When the store cannot be read.
     pub async fn notes(&self, subject: &str, from: &str) -> Result<Vec<Note>, ApiError> {
+        self.notes_until(subject, from, |_| false).await
+    }
+
+    /// The same, up to and including the first note for which `is_last` holds.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn notes_until(
+        &self,
+        subject: &str,
+        from: &str,
+        is_last: impl Fn(&Note) -> bool + Send + Sync + 'static,
+    ) -> Result<Vec<Note>, ApiError> {
         let prefix = format!("{subject}/");
         let first = format!("{subject}/{from}");
         self.read(move |reader| {
@@ -43,8 +58,9 @@ impl DataPlaneHandle {
                 if !key.starts_with(prefix.as_bytes()) {
                     return ControlFlow::Break(());
                 }
+                let flow = if is_last(&note) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
                 notes.push(note);
-                ControlFlow::Continue(())
+                flow
             });
             read.map(|()| notes).map_err(unreadable)
         })
@@ -54,6 +70,15 @@ impl DataPlaneHandle {
     /// # Errors
     /// When it is not on disk.
     pub async fn write_note(&self, subject: &str, key: &str, note: &Note) -> Result<(), ApiError> {
-        self.commit_all(vec![NOTES.put(format!("{subject}/{key}").as_bytes(), note)]).await
+        self.write_notes(&[(format!("{subject}/{key}"), note.clone())], &[]).await
+    }
+
+    /// Writes notes by their whole keys, in one commit with rows of the plant.
+    ///
+    /// # Errors
+    /// When they are not on disk.
+    pub async fn write_notes(&self, notes: &[(String, Note)], rows: &[ledger::Row]) -> Result<(), ApiError> {
+        let notes = notes.iter().map(|(key, note)| NOTES.put(key.as_bytes(), note));
+        self.commit_all(notes.chain(rows.iter().map(put_plant)).collect()).await
     }
 }

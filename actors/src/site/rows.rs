@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use bytes::Bytes;
 use millpond_core::{
     correction::{self, Books},
+    plant::ledger::{self, Ledger},
     record,
     time::Span,
 };
@@ -25,14 +26,17 @@ const COURTESY: Span = Span::from_millis(250);
 /// By the number of the row's kind, and its key.
 const BIRTHS: Rows<Births> = Rows::new(RowKind::Births);
 pub const CORRECTIONS: Rows<correction::Row> = Rows::new(RowKind::Correction);
+/// Write them with [`put_plant`], which encodes by position.
+pub const PLANT: Rows<ledger::Row> = Rows::new(RowKind::Plant);
 
 pub struct SharedRows {
     env: Env,
     table: Mutex<Table>,
     /// Every query needs them, so they are in memory.
     corrections: RwLock<Books>,
-    /// Why clouds do not take them, by their names.
-    refusals: Mutex<BTreeMap<String, String>>,
+    ledger: RwLock<Ledger>,
+    /// What clouds do not take, and why. By the name of the cloud and the kind of rows.
+    refusals: Mutex<BTreeMap<(String, Kind), String>>,
     changed: Notify,
     confirmed: Notify,
 }
@@ -56,10 +60,16 @@ impl SharedRows {
             corrections.add(row);
             ControlFlow::Continue(())
         })?;
+        let mut ledger = Ledger::default();
+        PLANT.range(reader, b"", |_, row| {
+            ledger.add(row);
+            ControlFlow::Continue(())
+        })?;
         Ok(SharedRows {
             env: env.clone(),
             table: Mutex::new(table),
             corrections: RwLock::new(corrections),
+            ledger: RwLock::new(ledger),
             refusals: Mutex::default(),
             changed: Notify::new(),
             confirmed: Notify::new(),
@@ -71,18 +81,27 @@ impl SharedRows {
         self.corrections.read()
     }
 
-    pub fn set_refusal(&self, cloud: &str, why: Option<String>) {
+    /// The rows of the plant that are on disk.
+    pub fn ledger(&self) -> RwLockReadGuard<'_, Ledger> {
+        self.ledger.read()
+    }
+
+    pub fn set_refusal(&self, cloud: &str, kind: Kind, problem: Option<String>) {
         let mut refusals = self.refusals.lock();
-        refusals.remove(cloud);
-        if let Some(why) = why {
-            refusals.insert(cloud.to_owned(), why);
+        let key = (cloud.to_owned(), kind);
+        refusals.remove(&key);
+        if let Some(problem) = problem {
+            refusals.insert(key, problem);
         }
+    }
+
+    pub fn forget_refusals(&self, cloud: &str) {
+        self.refusals.lock().retain(|(of, _), _| of != cloud);
     }
 
     /// For health.
     pub fn refusals(&self) -> Vec<String> {
-        let problem = |(cloud, why)| format!("the cloud {cloud} shows values without their corrections: {why}");
-        self.refusals.lock().iter().map(problem).collect()
+        self.refusals.lock().iter().map(|((cloud, _), problem)| format!("the cloud {cloud} {problem}")).collect()
     }
 
     pub fn table(&self) -> MutexGuard<'_, Table> {
@@ -107,6 +126,11 @@ impl SharedRows {
                     && let Ok(row) = record::decode(value)
                 {
                     self.corrections.write().add(row);
+                }
+                if let Change::Row(Key { kind: Kind::Plant, .. }, Some(value)) = change
+                    && let Ok(row) = record::decode(value)
+                {
+                    self.ledger.write().add(row);
                 }
             }
             self.table().committed(changes);
@@ -163,7 +187,12 @@ fn stored_as(kind: Kind) -> RowKind {
         Kind::Ended => RowKind::Ended,
         Kind::Reported => RowKind::Reported,
         Kind::Correction => RowKind::Correction,
+        Kind::Plant => RowKind::Plant,
     }
+}
+
+pub fn put_plant(row: &ledger::Row) -> Put {
+    PLANT.kind.put(&row.key(), row.encode().into())
 }
 
 /// The key of a row in the joined table. The released kinds have their prefix in it.

@@ -52,6 +52,8 @@ pub enum RowKind {
     Mute,
     Note,
     Notification,
+    /// A version of the plant's model, a mark or a stored day.
+    Plant,
     /// A record that makes the data plane fail.
     Poison,
     Promise,
@@ -102,6 +104,7 @@ impl RowKind {
             RowKind::Mute => (Table::Meta, b"mute/"),
             RowKind::Note => (Table::Meta, b"logbook/"),
             RowKind::Notification => (Table::Outbox, b""),
+            RowKind::Plant => (Table::Meta, b"plant/"),
             RowKind::Poison => (Table::Meta, b"poison/"),
             RowKind::Promise => (Table::Meta, b"promise/"),
             RowKind::Receiver => (Table::Meta, b"receiver/"),

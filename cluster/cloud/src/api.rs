@@ -67,6 +67,7 @@ impl CloudApi for Cloud {
             rows_in_files_to_be_swept += self.forget_here(tenant, name).await?;
             of_all(self.peers().ask(FORGET, &Forget { tenant: tenant.to_owned(), device: name.clone() }).await?)?;
         }
+        self.erase_shifts(tenant, &names).await?;
         self.erase_corrections(tenant, &names).await?;
         Ok(Forgotten { device: device.to_owned(), tenant: tenant.to_owned(), rows_in_files_to_be_swept })
     }

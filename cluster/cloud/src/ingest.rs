@@ -124,6 +124,11 @@ pub(super) async fn answer(
                 replies.finish();
             }
         }
+        Question::Shifts(request) => {
+            if replies.send(wire::encode(&cloud.take_shifts(site, &request).await)).await.is_ok() {
+                replies.finish();
+            }
+        }
         Question::Obey { .. } => cloud.inner.control.clone().tell(site, from, more, replies).await,
         Question::Offers { .. } | Question::Range { .. } | Question::Firmware(_) | Question::Audit(_) => {
             if replies.send(wire::encode(&Answer::Unknown)).await.is_ok() {

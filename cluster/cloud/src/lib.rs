@@ -33,6 +33,7 @@ pub mod presence;
 mod query;
 mod rollouts;
 mod root;
+mod shifts;
 mod sinks;
 mod site;
 mod site_windows;

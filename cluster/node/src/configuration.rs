@@ -16,6 +16,7 @@
 mod change;
 mod merged;
 mod reload;
+mod versions;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -153,7 +154,8 @@ impl Configuration {
             tracing::error!(problem, "an entry of the configuration is not in effect");
         }
         state.merged = merged;
-        self.quarantine(&mut state.quarantine, &entries).await.is_ok()
+        let is_written = self.write_versions(|_| false).await.is_ok();
+        self.quarantine(&mut state.quarantine, &entries).await.is_ok() && is_written
     }
 
     /// A release does not end a later quarantine that the data of a device has caused.
@@ -342,6 +344,11 @@ impl ConfigurationApi for Configuration {
         if !is_dry_run {
             self.mesh.share(entries, definitions).await?;
             self.apply(&mut state, false).await;
+            let edited = applied.added.iter().chain(&applied.changed).chain(&applied.removed);
+            let edited = BTreeSet::from_iter(edited.map(String::as_str));
+            if let Err(error) = self.write_versions(|object| edited.contains(object)).await {
+                tracing::warn!(%error, "an edit of the plant is not dated yet; the site will retry");
+            }
             records.into_iter().for_each(|record| drop(self.audit.record(record, None)));
         }
         Ok(Applied { warnings: self.mesh.lagging_members().await?, ..applied })

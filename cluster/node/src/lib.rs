@@ -358,8 +358,10 @@ impl Parts {
         });
         site.serve(services::handlers().with(combined.clone()));
         site.serve(configuration::handlers().with(configuration.clone()));
-        let floor =
-            Arc::new(plant::Floor { plane: plane.clone(), queries: combined.clone(), unsent: Default::default() });
+        let floor = Arc::new(plant::Floor::new(plane.clone(), combined.clone(), cloud.clone()));
+        let storing = plant::store_shifts(floor.clone(), configuration.clone());
+        let storing = tasks.clone().run_until_cancelled_owned(storing);
+        env.spawn(async { _ = storing.await });
         let reporting = tasks.clone().run_until_cancelled_owned(floor.clone().send_reports());
         env.spawn(async { _ = reporting.await });
         let unheard = Arc::new(unheard::Unheard {

@@ -1,39 +1,79 @@
-//! The figures of the plant. They are computed from ordinary queries when they are asked for, so every node has the same,
-//! and late events and a corrected model count.
+//! The figures of the plant. One node stores each finished shift for the site. What is not stored, or is out of date, is
+//! computed from ordinary queries when it is asked for, so every node has the same figures.
+//!
+//! ```text
+//! readings ─┬─ survey ─┬─ days ─┬─ storing ─ shared rows ─ uplink ─ sites (in a cloud)
+//! entries ──┘          └────────┴─ report ─ sums ─ routes, mailing
+//! ```
 
+mod days;
+mod entries;
 mod letter;
 mod mailing;
 mod preview;
 pub mod readings;
 mod report;
+mod sites;
+mod storing;
+mod sums;
+mod survey;
 mod timeline;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_actors::{DataPlaneHandle, site::logbook::Note};
+use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     notifications::Test,
-    plant::{ComputedPreview, PlantApi, Report, ReportQuery, StopReason, Timeline},
+    plant::{ComputedPreview, PlantApi, ProductChoice, Report, ReportQuery, ScrapEntry, StopReason, Timeline},
     queries::QueryApi,
 };
-use millpond_core::{
-    plant::{ComputedSpec, Plant},
-    time::Timestamp,
-};
+use millpond_cloud::Cloud;
+use millpond_core::plant::{ComputedSpec, Plant, history::History};
 use millpond_query::{ApiError, Query, budget::Meter};
 use parking_lot::Mutex;
 
-const REASON_CHARS_MAX: usize = 200;
+pub use self::storing::store_shifts;
 
 pub struct Floor {
     pub plane: DataPlaneHandle,
     pub queries: Arc<dyn QueryApi>,
+    cloud: Option<Cloud>,
     /// Why reports are not sent, by their names.
-    pub unsent: Mutex<BTreeMap<String, String>>,
+    unsent: Mutex<BTreeMap<String, String>>,
+    /// Why the shifts of machines are not stored, by their names.
+    unstored: Mutex<BTreeMap<String, String>>,
+    history: Mutex<Option<Built>>,
+}
+
+/// A history, and what it was built from.
+struct Built {
+    history: Arc<History>,
+    plant: Arc<Plant>,
+    edits: u64,
+    corrections: u64,
 }
 
 impl Floor {
+    pub fn new(plane: DataPlaneHandle, queries: Arc<dyn QueryApi>, cloud: Option<Cloud>) -> Floor {
+        Floor { plane, queries, cloud, unsent: Mutex::default(), unstored: Mutex::default(), history: Mutex::default() }
+    }
+
+    fn history(&self) -> Arc<History> {
+        let plant = self.model();
+        let books = self.plane.site.rows.corrections();
+        let ledger = self.plane.site.rows.ledger();
+        let edits = ledger.edits;
+        let corrections = books.own().version();
+        let mut built = self.history.lock();
+        built.take_if(|of| !Arc::ptr_eq(&of.plant, &plant) || of.edits != edits || of.corrections != corrections);
+        let build = || {
+            let history = Arc::new(History::new(&ledger.versions, &plant, books.own(), self.plane.env.wall()));
+            Built { history, plant: plant.clone(), edits, corrections }
+        };
+        built.get_or_insert_with(build).history.clone()
+    }
+
     /// For health.
     pub fn problems(&self) -> Vec<String> {
         let (settings, plant) = (self.plane.settings.now(), self.model());
@@ -43,6 +83,9 @@ impl Floor {
         let mut problems = Vec::from_iter(
             self.unsent.lock().iter().map(|(name, why)| format!("the report {name} is not sent: {why}")),
         );
+        if let Some((machine, why)) = self.unstored.lock().first_key_value() {
+            problems.push(format!("the shifts of {machine} are not stored: {why}"));
+        }
         for (kind, name, places) in rules.chain(receivers) {
             problems.extend(
                 places.iter().filter_map(|place| Some(format!("{kind} {name}: {}", plant.knows(place).err()?))),
@@ -50,20 +93,6 @@ impl Floor {
         }
         problems.dedup();
         problems
-    }
-
-    /// Those that end after a time, in the order of their ends.
-    async fn reasons(&self, device: &str, after_ms: i64) -> Result<Vec<Note>, ApiError> {
-        // They were given under the name that the device had at that time.
-        let names = self.plane.site.rows.corrections().own().targets(device, Timestamp::MIN..Timestamp::MAX);
-        let from = format!("{:019}", after_ms.max(0));
-        let mut all = self.plane.notes(&format!("stops/{device}"), &from).await?;
-        for former in names.iter().filter(|target| target.device != device) {
-            let notes = self.plane.notes(&format!("stops/{}", former.device), &from).await?;
-            all.extend(notes.into_iter().filter(|note| note.start < former.end.as_millis()));
-        }
-        all.sort_by_key(|note| note.end);
-        Ok(all)
     }
 }
 
@@ -81,22 +110,20 @@ impl PlantApi for Floor {
         report::of(self, asked).await
     }
 
+    async fn report_of_sites(&self, site: &str, tenant: Option<&str>, asked: ReportQuery) -> Result<Report, ApiError> {
+        sites::report(self, site, tenant, asked).await
+    }
+
     async fn give_reason(&self, device: &str, reason: &StopReason, by: &str) -> Result<(), ApiError> {
-        let (&StopReason { start, end, .. }, now) = (reason, self.plane.env.wall().as_millis());
-        let text = Vec::from_iter(reason.reason.split_whitespace()).join(" ");
-        if self.model().machine(device).is_none() {
-            return Err(ApiError::NotFound(format!("the plant has no machine `{device}`")));
-        } else if !(0..end.min(now)).contains(&start) || text.chars().count() > REASON_CHARS_MAX {
-            let problem = format!(
-                "a reason has at most {REASON_CHARS_MAX} characters, and a `start` in the past and before its `end`"
-            );
-            return Err(ApiError::Invalid(problem));
-        }
-        // A correction counts, also when this node's clock is behind.
-        let version =
-            self.reasons(device, start).await?.iter().fold(now, |version, known| version.max(known.version + 1));
-        let note = Note { version, start, end: end.min(now), text, by: by.to_owned() };
-        self.plane.write_note(&format!("stops/{device}"), &format!("{:019}-{start}", note.end), &note).await
+        entries::give_reason(self, device, reason, by).await
+    }
+
+    async fn choose_product(&self, device: &str, choice: ProductChoice, by: &str) -> Result<ProductChoice, ApiError> {
+        entries::choose_product(self, device, choice, by).await
+    }
+
+    async fn enter_scrap(&self, device: &str, entry: ScrapEntry, by: &str) -> Result<ScrapEntry, ApiError> {
+        entries::enter_scrap(self, device, entry, by).await
     }
 
     async fn test_report(&self, name: &str) -> Result<Vec<Test>, ApiError> {

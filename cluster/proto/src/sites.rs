@@ -97,6 +97,8 @@ pub enum Question {
     Instructions(Bytes),
     /// A [`Request`](crate::uplink::corrections::Request). The response is [`Answer::Corrections`].
     Corrections(Bytes),
+    /// A [`Request`](crate::uplink::shifts::Request). The response is [`Answer::Shifts`].
+    Shifts(Bytes),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -118,6 +120,7 @@ pub enum Answer {
     Instructions(Bytes),
     Nodes(CloudNodes),
     Corrections(crate::uplink::corrections::Response),
+    Shifts(crate::uplink::shifts::Response),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -35,6 +35,7 @@ pub mod pace;
 pub mod progress;
 pub mod reports;
 pub mod rollout;
+pub mod shifts;
 pub mod takeover;
 #[cfg(test)]
 mod tests;

@@ -184,6 +184,7 @@ impl Taker {
                     | Answer::Firmware(_)
                     | Answer::Audit(_)
                     | Answer::Corrections(_)
+                    | Answer::Shifts(_)
                     | Answer::Instructions(_)
                     | Answer::Nodes(_),
                 )

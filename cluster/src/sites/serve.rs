@@ -106,6 +106,7 @@ impl Inner {
             | Question::Firmware(_)
             | Question::Audit(_)
             | Question::Corrections(_)
+            | Question::Shifts(_)
             | Question::Instructions(_) => self.refused(trusted),
         };
         drop(permit);

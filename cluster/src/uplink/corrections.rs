@@ -7,6 +7,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_proto::{
+    joined::Kind,
     sites::{
         Answer, Question,
         policy::{ByDevice, Filter},
@@ -44,10 +45,13 @@ pub(super) async fn deliver(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<
         match outcome {
             Ok(()) => {
                 delivered = version;
-                rows.set_refusal(&trusted.site, None);
+                rows.set_refusal(&trusted.site, Kind::Correction, None);
             }
             Err(Failure::NoResponse) => {}
-            Err(Failure::Refused(why)) => rows.set_refusal(&trusted.site, Some(why)),
+            Err(Failure::Refused(why)) => {
+                let problem = format!("shows values without their corrections: {why}");
+                rows.set_refusal(&trusted.site, Kind::Correction, Some(problem));
+            }
         }
         sites.env.sleep(bandwidth::unhurried(&trusted, pause)).await;
     }

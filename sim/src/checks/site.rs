@@ -15,6 +15,7 @@ mod ledger;
 mod like_one_node;
 mod lost;
 mod panes;
+mod shifts;
 mod survivors;
 mod twice;
 mod twins;
@@ -92,6 +93,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             Promise::HistoryHasCopies => copies::check(&site, &mut said),
             Promise::LikeOneNode => like_one_node::check(&site, &mut said),
             Promise::CorrectionsHold => corrections::check(&site, &mut said),
+            Promise::ShiftsAgree => shifts::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),
             Promise::NobodyImpersonates => ledger::nobody_impersonates(&site, &mut said),

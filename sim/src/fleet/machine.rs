@@ -88,7 +88,7 @@ impl Machine {
         let period = Span(spec.period.0.max(1));
         let slot = spec.start.saturating_add(Span((period.0 as f64 * noise.unit()) as i64));
         let clock = DeviceClock {
-            offset: Span((spec.clocks.offset_max.0 as f64 * noise.between(-1.0, 1.0)) as i64),
+            offset: Span((spec.clocks.offset_max.0 as f64 * noise.between(-1.0, 1.0)) as i64 - spec.clocks.behind.0),
             drift_ppm: spec.clocks.drift_ppm_max * noise.between(-1.0, 1.0),
             resolution: spec.clocks.resolution,
         };

@@ -122,6 +122,8 @@ impl FaultKind {
 pub struct Clocks {
     /// Greatest constant error, either way.
     pub offset_max: Span,
+    /// How far all of them are behind, besides that.
+    pub behind: Span,
     /// Greatest drift, either way, in parts per million.
     pub drift_ppm_max: f64,
     /// The resolution of timestamps; zero: nanoseconds.

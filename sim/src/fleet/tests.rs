@@ -31,7 +31,12 @@ fn any_spec() -> impl Strategy<Value = FleetSpec> {
                 repair: Span::from_secs(10),
                 ramp: Span::from_secs(4),
             }),
-            clocks: Clocks { offset_max: Span::from_secs(3), drift_ppm_max: 80.0, resolution: Span::from_millis(1) },
+            clocks: Clocks {
+                behind: Span::ZERO,
+                offset_max: Span::from_secs(3),
+                drift_ppm_max: 80.0,
+                resolution: Span::from_millis(1),
+            },
             ..FleetSpec::default()
         },
     )

@@ -11,9 +11,9 @@ use millpond_query::warnings::Warnings;
 use rand::RngExt;
 use serde_json::{Value, json};
 
-use super::{Floor, NodeAddresses, census::METRICS, rollout, true_time};
+use super::{Floor, census::METRICS, operator::Clients, true_time};
 use crate::{
-    scenario::{OperatorSpec, Scenario},
+    scenario::OperatorSpec,
     witness::{Corrected, CorrectedSeries, CorrectionLook, Point},
 };
 
@@ -31,25 +31,14 @@ struct Corrector {
     names: Vec<String>,
 }
 
-pub(super) fn start(
-    env: &Env,
-    floor: &Floor,
-    scenario: &Scenario,
-    spec: &OperatorSpec,
-    addresses: &BTreeMap<String, NodeAddresses>,
-) {
-    let client = |node: &String| Some((node.clone(), rollout::client(env, addresses.get(node)?)?));
+pub(super) fn start(env: &Env, floor: &Floor, spec: &OperatorSpec, clients: Clients) {
     let rng = env.rng(&format!("corrector/{}", spec.name));
     let corrector = Corrector { env: env.clone(), floor: floor.clone(), spec: spec.clone(), rng, names: Vec::new() };
-    let gets_events = |cloud: &&crate::scenario::NodeSpec| {
-        cloud.cloud && scenario.delivering_to(cloud).any(|(node, _)| node == spec.nodes[0])
-    };
-    let clouds = Vec::from_iter(scenario.nodes.iter().filter(gets_events).filter_map(|node| client(&node.name)));
-    env.spawn(corrector.run(spec.nodes.iter().filter_map(client).collect(), clouds));
+    env.spawn(corrector.run(clients));
 }
 
 impl Corrector {
-    async fn run(mut self, nodes: Vec<(String, HttpClient)>, clouds: Vec<(String, HttpClient)>) {
+    async fn run(mut self, Clients { nodes, clouds }: Clients) {
         for number in 0.. {
             self.env.sleep(self.spec.every.draw(&mut self.rng)).await;
             if self.floor.is_quiet() || nodes.is_empty() {

@@ -48,6 +48,29 @@ pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, addresse
     }
 }
 
+/// By name: the nodes of an operator, and those of the clouds that get their events.
+pub(super) struct Clients {
+    pub nodes: Vec<(String, HttpClient)>,
+    pub clouds: Vec<(String, HttpClient)>,
+}
+
+impl Clients {
+    pub fn of(
+        env: &Env,
+        scenario: &crate::scenario::Scenario,
+        spec: &OperatorSpec,
+        addresses: &std::collections::BTreeMap<String, NodeAddresses>,
+    ) -> Clients {
+        let client = |node: &String| Some((node.clone(), super::rollout::client(env, addresses.get(node)?)?));
+        let clouds = scenario.nodes.iter().filter(|node| node.cloud);
+        let clouds = clouds.filter(|cloud| scenario.delivering_to(cloud).any(|(node, _)| node == spec.nodes[0]));
+        Clients {
+            nodes: spec.nodes.iter().filter_map(client).collect(),
+            clouds: clouds.filter_map(|node| client(&node.name)).collect(),
+        }
+    }
+}
+
 /// Asks a node for its users or places, shortly before the end.
 async fn look(env: Env, floor: Floor, what: What, node: String, client: HttpClient) {
     floor.until_last_look(&env).await;

@@ -158,6 +158,7 @@ fn machines(spec: &FleetSpec, start: Timestamp) -> Machines {
         planned: planned.collect(),
         clocks: Clocks {
             offset_max: spec.mischief.clock_offset,
+            behind: spec.mischief.clock_behind,
             drift_ppm_max: spec.mischief.clock_drift_ppm,
             resolution: Span::from_millis(1),
         },

@@ -1,9 +1,11 @@
 //! Draws what the nodes compute and connect to, and what their clients do.
 
+use millpond_core::{plant::clock::Clock, time::Span};
 use rand::RngExt;
 use toml::{Table, Value, toml};
 
 use super::{Plant, range};
+use crate::{floor::foreman, world::clock::EPOCH};
 
 impl Plant<'_> {
     pub(super) fn draw_definitions(&mut self) {
@@ -51,6 +53,47 @@ impl Plant<'_> {
                 sinks = [{ name = "erp", kind = "webhook", target = "http://erp.example/events", classes = ["raw"] }]
             });
         }
+    }
+
+    /// A press with shifts of some seconds. It pauses, so that shifts are stored and then revised.
+    pub(super) fn draw_shifts(&mut self) {
+        if !self.of_shifts.random_bool(0.3) {
+            return;
+        }
+        let name = "shifts-press-0001";
+        let mut machine = foreman::press(1000);
+        machine["name"] = name.into();
+        let time = |seconds: i64| {
+            let time = EPOCH.saturating_sub(foreman::BEHIND).saturating_add(Span::from_secs(seconds));
+            Clock::default().local(time).time()
+        };
+        let shift = |start: i64| toml! { name = (format!("from-{start}")) hours = (format!("{}-{}", time(start), time(start + 12))) };
+        let shifts = Vec::from_iter((0..self.duration_s).step_by(15).map(shift));
+        self.config.extend(toml! {
+            plant = { machines = [(Value::try_from(machine).expect("it has only texts"))], shifts = shifts, reasons = [{ name = "tool", kind = "setup" }] }
+        });
+        let mut nodes = self.nodes.clone();
+        nodes.rotate_left(self.of_shifts.random_range(0..self.nodes.len()));
+        let jam = self.of_shifts.random_range(2..self.duration_s - 20);
+        let fleet = toml! {
+            name = "shifts"
+            node = (nodes[0])
+            others = (nodes[1..].to_vec())
+            keep_alive = true
+            devices = 1
+            dirt = 0.03
+            mischief = { clock_behind = (foreman::BEHIND.to_string()), silence = 0.05, silence_max = "15s" }
+            breaks = [{ device = name, fault = "jam", at = (format!("{jam}s")), repaired = (format!("{}s", jam + 18)) }]
+        };
+        self.add("fleet", fleet);
+        let foreman = toml! {
+            name = "foreman"
+            nodes = (self.nodes.clone())
+            changes = []
+            machine = name
+            every = (range(3000, 15_000))
+        };
+        self.add("operator", foreman);
     }
 
     pub(super) fn draw_clients(&mut self) {

@@ -172,6 +172,12 @@ impl Book {
         self.stored_names(device).any(|stored| self.in_force.contains_key(stored))
     }
 
+    /// The corrections and renames in force that may concern the readings under a name.
+    pub fn about(&self, device: &str) -> impl Iterator<Item = &Arc<Correction>> {
+        let names = Vec::from_iter(self.stored_names(device).filter_map(|stored| self.in_force.get(stored)));
+        names.into_iter().flat_map(BTreeMap::values).flat_map(BTreeMap::values)
+    }
+
     pub fn select(&self, scope: &Scope<'_>) -> Selected {
         let of_trial = scope.trial.iter().flat_map(|trial| &trial.targets).map(|target| &*target.device);
         let candidates: BTreeSet<&str> = match scope.devices {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{DEPTH_MAX, PlaceKind, Plant, PlantSpec, TileKind, shifts};
+use super::{DEPTH_MAX, PlaceKind, Plant, PlantSpec, TileKind, clock::Clock, shifts};
 use crate::{
     expr::Expr,
     limits::{DEVICE_NAME_BYTES_MAX, METRIC_NAME_BYTES_MAX},
@@ -11,6 +11,8 @@ use crate::{
 };
 
 const TILES_MAX: usize = 100;
+const MORE_SERIES_MAX: usize = 7;
+const SHORT_STOP_MAX: Span = Span::from_secs(3600);
 const UNIT_BYTES_MAX: usize = 32;
 const DAY: i64 = 86_400;
 
@@ -35,6 +37,21 @@ impl Check {
         }
     }
 
+    pub fn dated(&mut self, from: Option<&str>) {
+        let is_time = from.is_none_or(|from| Clock::default().parse(from).is_some());
+        self.that(is_time, "from", "write a day like 2027-03-01, or a time like 2027-03-01T06:00");
+    }
+
+    pub fn places(&mut self, plant: &Plant, places: &[String]) {
+        for unknown in places.iter().filter_map(|place| plant.knows(place).err()) {
+            self.that(false, "places", &unknown);
+        }
+    }
+
+    fn limits(&mut self, key: &str, low: Option<f64>, high: Option<f64>) {
+        self.that(low.zip(high).is_none_or(|(low, high)| low <= high), key, "must not be above `high`");
+    }
+
     pub fn that(&mut self, holds: bool, key: &str, otherwise: &str) {
         self.found.extend((!holds).then(|| SpecProblem::new(format!("{}.{key}", self.entry), otherwise)));
     }
@@ -49,8 +66,14 @@ impl PlantSpec {
     pub fn problems(&self, mails: &[&str]) -> Vec<SpecProblem> {
         let (plant, mut check) = (Plant::new(self.clone(), None), Check::default());
         plant.check_places(&mut check);
+        plant.check_machines(&mut check);
         plant.check_computed(&mut check);
-        shifts::check(self, &mut check);
+        shifts::check(&plant, &mut check);
+        for (at, reason) in self.reasons.iter().enumerate() {
+            check.entry("reasons", at, &reason.name);
+            check.dated(reason.from.as_deref());
+            check.places(&plant, &reason.places);
+        }
         for (at, board) in self.dashboards.iter().enumerate() {
             check.entry("dashboards", at, &board.name);
             check.that(board.tiles.len() <= TILES_MAX, "tiles", "a dashboard has at most 100");
@@ -59,6 +82,9 @@ impl PlantSpec {
                 check.that(tile.device.is_some() || tile.kind != TileKind::Chart, &key("device"), "a chart needs one");
                 check.that(tile.device.is_some() == tile.metric.is_some(), &key("metric"), "it belongs to a `device`");
                 check.that(tile.range.is_none_or(|range| range > Span::ZERO), &key("range"), "must be longer than 0s");
+                let more_max = if tile.kind == TileKind::Chart { MORE_SERIES_MAX } else { 0 };
+                check.that(tile.more.len() <= more_max, &key("more"), "only a chart has further metrics, at most 7");
+                check.limits(&key("low"), tile.low, tile.high);
             }
         }
         for (at, report) in self.reports.iter().enumerate() {
@@ -78,6 +104,7 @@ impl Plant {
     fn check_places(&self, check: &mut Check) {
         for (at, place) in self.spec.places.iter().enumerate() {
             check.entry("places", at, &place.name);
+            check.dated(place.from.as_deref());
             check.that(self.machine(&place.name).is_none(), "name", "a machine has this name");
             if let Some(area) = &place.place {
                 let is_area = self.place(area).is_some_and(|of| of.kind == PlaceKind::Area);
@@ -85,10 +112,14 @@ impl Plant {
             }
             check.that(self.around(&place.name).count() < DEPTH_MAX, "place", "it is within itself, or too deep");
             let has = |lead: &String| self.is_in(lead, std::slice::from_ref(&place.name));
-            check.that(place.lead.iter().all(has), "lead", "it must be one of the place's machines");
+            check.that(place.lead.iter().all(has), "lead", "it must be one of the place's machines or lines");
         }
+    }
+
+    fn check_machines(&self, check: &mut Check) {
         for (at, machine) in self.spec.machines.iter().enumerate() {
             check.entry("machines", at, &machine.name);
+            check.dated(machine.from.as_deref());
             if let Some(place) = &machine.place {
                 check.that(self.place(place).is_some(), "place", &format!("there is no line or area `{place}`"));
             }
@@ -96,11 +127,14 @@ impl Plant {
             check.that(machine.max_gap.is_none_or(|gap| gaps.contains(&gap)), "max_gap", "must be from 1s to 7d");
             check.that(machine.cycle.is_none_or(|cycle| cycle > Span::ZERO), "cycle", "must be longer than 0s");
             let is_counted = machine.pieces.is_some();
-            check.that(
-                machine.cycle.is_none() || is_counted && machine.state.is_some(),
-                "cycle",
-                "needs `pieces` and `state`",
-            );
+            let can_be_rated = is_counted && machine.state.is_some();
+            check.that(machine.cycle.is_none() || can_be_rated, "cycle", "needs `pieces` and `state`");
+            check.that(machine.cycles.is_empty() || can_be_rated, "cycles", "needs `pieces` and `state`");
+            check.that(machine.cycles.values().all(|cycle| *cycle > Span::ZERO), "cycles", "must be longer than 0s");
+            let is_short = |length: Span| (Span::ZERO..=SHORT_STOP_MAX).contains(&length);
+            check.that(machine.short_stop.is_none_or(is_short), "short_stop", "must be from 0s to 1h");
+            let is_percent = |target: f64| target > 1.0 && target <= 100.0;
+            check.that(machine.target.is_none_or(is_percent), "target", "write it in percent, such as 85");
             check.that(machine.scrap.is_none() || is_counted, "scrap", "needs `pieces`");
             for (name, metric) in &machine.metrics {
                 let gaps = Span::from_secs(1)..=Span::from_secs(400 * DAY);
@@ -112,6 +146,7 @@ impl Plant {
                 );
                 let is_rate = |rate: f64| rate.is_finite() && rate > 0.0;
                 check.that(metric.max_rate.is_none_or(is_rate), &key("max_rate"), "must be above 0");
+                check.limits(&key("low"), metric.low, metric.high);
             }
             check.that(machine.states.is_empty() || machine.state.is_some(), "states", "needs `state`");
         }

@@ -1,122 +1,55 @@
-//! Times in states, pieces and OEE. `docs/guides/shifts.md` has the formulas.
+//! From the readings of one machine to what it has done in each of some shifts.
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
-use serde::Serialize;
-
 use super::{
     MachineSpec, StateKind,
-    shifts::Shift,
+    calendar::Shift,
+    history::History,
     spans::Spans,
-    states::{Course, Stay},
+    states::Course,
+    stops::{Entries, Given, Stretch, stretches},
+    totals::{NOTICEABLE, Totals},
+    worked::{Ending, Part, Rank, STOPS_MAX, Stop, Worked},
 };
 use crate::{
     correction::Added,
     signal::{Doubt, Doubts, KNOWN_MIN, LastReading, Reason, Step},
-    time::Timestamp,
+    time::{Span, Timestamp},
+    value::rounded,
 };
 
-/// From this share of doubted pieces or unknown time on, figures are shown as approximate.
-const NOTICEABLE: f64 = 0.01;
+/// The shifts of one day have about this size at most, so that a day fits into one message.
+const DAY_BYTES_MAX: f64 = 96_000.0;
+const SHIFT_BYTES_MIN: usize = 4000;
+/// Longer labels and products are cut.
+const TEXT_BYTES_MAX: usize = 200;
 
-/// What can be added up over shifts and machines. The six times add up to the length of the shifts.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
-pub struct Totals {
-    pub running_s: f64,
-    pub idle_s: f64,
-    pub planned_stop_s: f64,
-    pub fault_s: f64,
-    /// Breaks, as far as the machine did not run.
-    pub break_s: f64,
-    pub no_data_s: f64,
-    /// Seconds by the label of the state.
-    pub states: BTreeMap<String, f64>,
-    /// `null` without a reading of the counter.
-    pub pieces: Option<f64>,
-    pub scrap: Option<f64>,
-    /// Where the readings cannot tell what has happened. Amounts are pieces.
-    #[serde(skip_serializing_if = "Doubts::is_empty")]
-    pub doubts: Doubts,
-    /// Of the machines with a cycle: the ideal time for their pieces, and the running time in which these were made.
-    #[serde(skip)]
-    ideal_s: f64,
-    #[serde(skip)]
-    paced_s: f64,
-    /// The length of the shifts, and the part of it that is neither missing nor assumed.
-    #[serde(skip)]
-    length_s: f64,
-    #[serde(skip)]
-    known_s: f64,
-    /// Pieces were made while the counter of scrap had no readings.
-    #[serde(skip)]
-    lacks_scrap: bool,
-}
-
-/// Parts of 1; `null` when there is nothing to divide by.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
-pub struct Ratios {
-    pub availability: Option<f64>,
-    pub performance: Option<f64>,
-    pub quality: Option<f64>,
-    pub oee: Option<f64>,
-    /// The share of the time that is neither missing nor assumed.
-    pub known: Option<f64>,
-}
-
-impl Totals {
-    pub fn add(&mut self, more: &Totals) {
-        let sum = |a: Option<f64>, b: Option<f64>| a.into_iter().chain(b).reduce(|a, b| a + b);
-        self.running_s += more.running_s;
-        self.idle_s += more.idle_s;
-        self.planned_stop_s += more.planned_stop_s;
-        self.fault_s += more.fault_s;
-        self.break_s += more.break_s;
-        self.no_data_s += more.no_data_s;
-        (self.pieces, self.scrap) = (sum(self.pieces, more.pieces), sum(self.scrap, more.scrap));
-        self.doubts.add_all(&more.doubts);
-        self.ideal_s += more.ideal_s;
-        self.paced_s += more.paced_s;
-        self.length_s += more.length_s;
-        self.known_s += more.known_s;
-        self.lacks_scrap |= more.lacks_scrap;
-        more.states.iter().for_each(|(state, seconds)| *self.states.entry(state.clone()).or_default() += seconds);
-    }
-
-    pub fn ratios(&self) -> Ratios {
-        let part = |part: f64, whole: f64| (whole > 0.0).then(|| part / whole);
-        let availability = part(self.running_s, self.running_s + self.idle_s + self.fault_s);
-        let performance = part(self.ideal_s, self.paced_s).filter(|_| self.pieces.is_some());
-        let inspected = self.pieces.filter(|_| !self.lacks_scrap);
-        let quality = inspected.and_then(|pieces| part((pieces - self.scrap.unwrap_or(0.0)).max(0.0), pieces));
-        let factors = [availability, performance, quality];
-        let oee = if factors.contains(&Some(0.0)) { Some(0.0) } else { factors.into_iter().product() };
-        Ratios { availability, performance, quality, oee, known: part(self.known_s, self.length_s) }
-    }
-
-    /// Why the figures may be wrong by one percent or more.
-    pub fn approximation(&self) -> Option<String> {
-        let noticeable = NOTICEABLE * self.pieces.unwrap_or(0.0);
-        if !self.doubts.is_empty() && self.doubts.amount().is_none_or(|amount| amount >= noticeable) {
-            return Some(Vec::from_iter(self.doubts.reasons().into_iter().map(Reason::explanation)).join("; "));
-        }
-        let unknown = 1.0 - self.ratios().known?;
-        (unknown >= NOTICEABLE).then(|| format!("{:.0} % of the time has no readings", unknown * 100.0))
-    }
-}
-
-/// The totals of one machine in each of some shifts. It takes the course of the state first, and then the counters.
+/// It takes the course of the state first, and then the counters.
 pub struct Sheet<'a> {
     machine: &'a MachineSpec,
+    /// As in the calendar.
     shifts: &'a [Shift],
-    totals: Vec<Totals>,
+    /// The shifts within the range, divided where the product changes.
+    runs: Vec<Shift>,
+    /// By run.
+    lines: Vec<Line>,
+    /// By shift.
+    results: Vec<Finished>,
     running: Spans,
     stopped: Spans,
     assumed: Vec<(Timestamp, Timestamp)>,
     pieces: Coverage,
     scrap: Coverage,
-    /// By shift: the most pieces of one step, which can belong to the other side of a border.
-    step_max: Vec<f64>,
+}
+
+/// One product in one shift, without interruption.
+struct Line {
+    shift: usize,
+    cycle_s: Option<f64>,
+    part: Part,
+    /// The most pieces of one step, which can belong to the other side of a border.
+    step_max: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,15 +65,13 @@ struct Coverage {
     last: Option<LastReading>,
     /// Without its gaps.
     known: Spans,
-    doubts: Doubts,
 }
 
-/// What a [`Sheet`] has found.
-pub struct Finished<'a> {
-    /// By shift.
-    pub totals: Vec<Totals>,
-    /// The doubts of the counters, with their metrics.
-    pub doubts: Vec<(&'a str, Doubts)>,
+/// What a [`Sheet`] has found for one shift.
+#[derive(Clone, Debug, Default)]
+pub struct Finished {
+    pub worked: Worked,
+    pub stops: Vec<Stop>,
 }
 
 /// The indexes of the shifts that overlap a range.
@@ -151,68 +82,184 @@ fn touched(shifts: &[Shift], start: Timestamp, end: Timestamp) -> std::ops::Rang
 
 /// The time of a shift between two others: in all, and within its breaks.
 fn overlap(shift: &Shift, start: Timestamp, end: Timestamp) -> (f64, f64) {
-    let (start, end) = (start.max(shift.start), end.min(shift.end));
+    let start = start.max(shift.start);
+    let end = end.min(shift.end);
     let seconds = |from: Timestamp, to: Timestamp| to.min(end).since(from.max(start)).as_secs_f64().max(0.0);
     (seconds(start, end), shift.breaks.iter().fold(0.0, |sum, (from, to)| sum + seconds(*from, *to)))
 }
 
+fn shortened(text: &str) -> &str {
+    let mut ends = (0..=TEXT_BYTES_MAX.min(text.len())).rev();
+    &text[..ends.find(|end| text.is_char_boundary(*end)).unwrap_or(0)]
+}
+
+impl Totals {
+    fn count(&mut self, counted: Counted) -> &mut f64 {
+        if counted == Counted::Pieces { &mut self.pieces } else { &mut self.scrap }.get_or_insert(0.0)
+    }
+
+    /// Returns the seconds that count. Those within breaks count only if the machine runs.
+    fn add_time(&mut self, kind: StateKind, is_short: bool, all: f64, in_breaks: f64) -> f64 {
+        let less = |whole: f64, part: f64| rounded((whole - part).max(0.0), 6);
+        let seconds = if kind == StateKind::Running { all } else { all - in_breaks };
+        match kind {
+            StateKind::NoData => return seconds,
+            StateKind::Running => {
+                self.running_s += all;
+                self.break_s = less(self.break_s, in_breaks);
+            }
+            _ if is_short => {
+                self.running_s += seconds;
+                self.short_stop_s += seconds;
+            }
+            StateKind::Idle => self.idle_s += seconds,
+            StateKind::Setup => {
+                self.idle_s += seconds;
+                self.setup_s += seconds;
+            }
+            StateKind::PlannedStop => self.planned_stop_s += seconds,
+            StateKind::Fault => self.fault_s += seconds,
+        }
+        self.no_data_s = less(self.no_data_s, all - in_breaks);
+        seconds
+    }
+}
+
 impl<'a> Sheet<'a> {
-    pub fn new(machine: &'a MachineSpec, shifts: &'a [Shift]) -> Sheet<'a> {
-        let empty = |shift: &Shift| {
-            let (all, break_s) =
-                if machine.state.is_some() { overlap(shift, shift.start, shift.end) } else { (0.0, 0.0) };
-            Totals { break_s, no_data_s: all - break_s, ..Totals::default() }
-        };
+    /// Each shift must overlap the range. `products` says from when the machine makes which.
+    pub fn new(
+        machine: &'a MachineSpec,
+        shifts: &'a [Shift],
+        range: std::ops::Range<Timestamp>,
+        products: &[(Timestamp, String)],
+    ) -> Sheet<'a> {
+        let mut runs = Vec::new();
+        let mut lines = Vec::new();
+        let mut results = Vec::new();
+        for (number, shift) in shifts.iter().enumerate() {
+            let shift = shift.cut(range.start, range.end);
+            let mut start = shift.start;
+            while start < shift.end {
+                let next = products.partition_point(|(since, _)| *since <= start);
+                let product = products[..next].last().map_or("", |(_, product)| product);
+                let run = shift.cut(start, products.get(next).map_or(shift.end, |(since, _)| *since));
+                let (all, break_s) = if machine.state.is_some() { overlap(&run, start, run.end) } else { (0.0, 0.0) };
+                let totals = Totals { break_s, no_data_s: all - break_s, ..Totals::default() };
+                let part = Part { product: shortened(product).to_owned(), totals, ranks: Vec::new() };
+                let cycle_s = machine.cycle_of(product).map(Span::as_secs_f64);
+                lines.push(Line { shift: number, cycle_s, part, step_max: 0.0 });
+                start = run.end;
+                runs.push(run);
+            }
+            let worked = Worked { label: shift.label, start: shift.start, end: shift.end, ..Worked::default() };
+            results.push(Finished { worked, stops: Vec::new() });
+        }
         Sheet {
             machine,
             shifts,
-            totals: shifts.iter().map(empty).collect(),
+            runs,
+            lines,
+            results,
             running: Spans::default(),
             stopped: Spans::default(),
             assumed: Vec::new(),
             pieces: Coverage::default(),
             scrap: Coverage::default(),
-            step_max: vec![0.0; shifts.len()],
         }
     }
 
-    /// Returns the seconds of each stay that count.
-    pub fn course(&mut self, course: &Course) -> Vec<f64> {
+    /// The course should reach beyond the shifts, as far as short stops and reasons do.
+    pub fn course(&mut self, course: &Course, entries: &Entries, history: &History) {
         self.assumed.clone_from(&course.assumed);
         for doubt in course.doubts.iter() {
-            for at in touched(self.shifts, Timestamp::from_millis(doubt.start), Timestamp::from_millis(doubt.end)) {
-                self.totals[at].doubts.add(*doubt);
+            for at in touched(&self.runs, Timestamp::from_millis(doubt.start), Timestamp::from_millis(doubt.end)) {
+                self.doubt(at, self.machine.state.as_deref(), *doubt);
             }
         }
-        course.stays.iter().map(|stay| self.stay(stay)).collect()
+        for stretch in stretches(self.machine, course, entries) {
+            match stretch.kind {
+                StateKind::Running => self.running.push(stretch.start, stretch.end),
+                StateKind::NoData => {}
+                _ => self.stopped.push(stretch.start, stretch.end),
+            }
+            // The shift that has counted the stop.
+            let mut counted_in = None;
+            for at in touched(&self.runs, stretch.start, stretch.end) {
+                self.add_stretch(at, &stretch, history, &mut counted_in);
+            }
+        }
     }
 
-    fn stay(&mut self, stay: &Stay) -> f64 {
-        let ((label, kind), mut counted) = (self.machine.meaning(&stay.value), 0.0);
-        let spans = if kind == StateKind::Running { &mut self.running } else { &mut self.stopped };
-        spans.push(stay.start, stay.end);
-        let first = self.shifts.partition_point(|shift| shift.end <= stay.start);
-        for (shift, totals) in
-            self.shifts[first..].iter().take_while(|of| of.start < stay.end).zip(&mut self.totals[first..])
-        {
-            let (all, in_breaks) = overlap(shift, stay.start, stay.end);
-            let seconds = if kind == StateKind::Running { all } else { all - in_breaks };
-            let less = |whole: f64, part: f64| crate::value::rounded((whole - part).max(0.0), 6);
-            totals.no_data_s = less(totals.no_data_s, all - in_breaks);
-            match kind {
-                StateKind::Running => {
-                    (totals.running_s, totals.break_s) = (totals.running_s + all, less(totals.break_s, in_breaks));
-                }
-                StateKind::Idle => totals.idle_s += seconds,
-                StateKind::PlannedStop => totals.planned_stop_s += seconds,
-                StateKind::Fault => totals.fault_s += seconds,
-            }
-            if seconds > 0.0 {
-                *totals.states.entry(label.to_owned()).or_default() += seconds;
-            }
-            counted += seconds;
+    fn add_stretch(&mut self, at: usize, stretch: &Stretch<'_>, history: &History, counted_in: &mut Option<usize>) {
+        let Line { shift: number, part, .. } = &mut self.lines[at];
+        let shift = &self.shifts[*number];
+        let start = stretch.start.max(self.runs[at].start);
+        let end = stretch.end.min(self.runs[at].end);
+        let given = stretch.reason(shift.start, shift.end);
+        let given_kind = given.and_then(|given| history.kind_of(&given.text, shift.end));
+        let kind = given_kind.unwrap_or(stretch.kind);
+        let is_short = stretch.is_short && given_kind.is_none();
+        let (all, in_breaks) = overlap(&self.runs[at], start, end);
+        let seconds = part.totals.add_time(kind, is_short, all, in_breaks);
+        let label = shortened(stretch.label);
+        if seconds > 0.0 && kind != StateKind::NoData {
+            part.totals.add_state(label, seconds);
         }
-        counted
+        if stretch.is_stop() {
+            let (reason, by) = given.map(|Given { text, by, .. }| (text.clone(), by.clone())).unzip();
+            let stop = Stop {
+                start,
+                end,
+                seconds: if shift.label.is_some() { seconds } else { 0.0 },
+                state: label.to_owned(),
+                kind,
+                reason,
+                by,
+                product: part.product.clone(),
+                is_short,
+                is_continued: stretch.start < start,
+            };
+            self.add_stop(at, stop, stretch.start, counted_in);
+        }
+        if seconds > 0.0 && !stretch.is_explained && given_kind.is_none() {
+            self.lines[at].part.totals.weights.unexplained_s += seconds;
+            self.doubt(at, self.machine.state.as_deref(), Doubt::new(Reason::Unexplained, start, end, Some(0.0)));
+        }
+    }
+
+    fn add_stop(&mut self, at: usize, stop: Stop, began: Timestamp, counted_in: &mut Option<usize>) {
+        let Line { shift, part, .. } = &mut self.lines[at];
+        let Finished { worked, stops } = &mut self.results[*shift];
+        let is_continued = began < worked.start;
+        if stop.seconds > 0.0 {
+            let is_new = counted_in.replace(*shift) != Some(*shift);
+            part.add_rank(Rank {
+                reason: stop.reason.as_ref().unwrap_or(&stop.state).clone(),
+                is_given: stop.reason.is_some(),
+                stops: is_new.into(),
+                seconds: stop.seconds,
+                is_continued: is_new && is_continued,
+            });
+        }
+        if stop.end == worked.end && *counted_in == Some(*shift) {
+            worked.ending = Ending::Counted;
+        } else if stop.end == worked.end && is_continued {
+            worked.ending = Ending::AsBefore;
+        }
+        if stops.len() == 2 * STOPS_MAX {
+            stops.drain(..STOPS_MAX);
+        }
+        stops.push(stop);
+    }
+
+    fn doubt(&mut self, at: usize, metric: Option<&str>, doubt: Doubt) {
+        self.lines[at].part.totals.doubts.add(doubt);
+        let by_metric = &mut self.results[self.lines[at].shift].worked.doubts;
+        let metric = metric.unwrap_or("product");
+        match by_metric.iter_mut().find(|(of, _)| of == metric) {
+            Some((_, doubts)) => doubts.add(doubt),
+            None => by_metric.push((metric.to_owned(), Doubts::of(doubt))),
+        }
     }
 
     /// Adds the next step of a counter. One across a gap is spread over the time in which the machine may have run.
@@ -222,20 +269,20 @@ impl<'a> Sheet<'a> {
         if !step.is_gap {
             coverage.known.push(step.start, step.end);
         }
-        let may_have_run =
-            |from: Timestamp, to: Timestamp| to.since(from).as_secs_f64() - self.stopped.seconds_within(from, to);
-        for at in touched(self.shifts, step.start, step.end) {
-            let shift = &self.shifts[at];
-            let mut share = step.share_by(shift.start, shift.end, &may_have_run);
-            let totals = &mut self.totals[at];
+        let metric = if counted == Counted::Pieces { &self.machine.pieces } else { &self.machine.scrap };
+        for at in touched(&self.runs, step.start, step.end) {
+            let may_have_run =
+                |from: Timestamp, to: Timestamp| to.since(from).as_secs_f64() - self.stopped.seconds_within(from, to);
+            let run = &self.runs[at];
+            let mut share = step.share_by(run.start, run.end, &may_have_run);
+            let Line { cycle_s, part: Part { totals, .. }, step_max, .. } = &mut self.lines[at];
             // A shift within a gap has no count, unless some of the step is spread over it.
-            if !step.is_gap || step.spread.is_some() || step.end <= shift.end {
-                let count = if counted == Counted::Pieces { &mut totals.pieces } else { &mut totals.scrap };
-                *count.get_or_insert(0.0) += share.amount;
+            if !step.is_gap || step.spread.is_some() || step.end <= run.end {
+                *totals.count(counted) += share.amount;
             }
-            if let Some(cycle) = self.machine.cycle.filter(|_| counted == Counted::Pieces && share.amount > 0.0) {
-                let start = step.start.max(shift.start);
-                let end = step.end.min(shift.end);
+            if let Some(cycle_s) = cycle_s.filter(|_| counted == Counted::Pieces && share.amount > 0.0) {
+                let start = step.start.max(run.start);
+                let end = step.end.min(run.end);
                 let running_s = self.running.seconds_within(start, end);
                 let unknown_s = may_have_run(start, end) - running_s;
                 // An ordinary step after a gap was made at its end.
@@ -244,23 +291,23 @@ impl<'a> Sheet<'a> {
                 if without_state > 0.0 {
                     share.doubts.add(Doubt::new(Reason::NoState, start, end, Some(without_state)));
                 }
-                totals.ideal_s += (share.amount - without_state) * cycle.as_secs_f64();
+                totals.weights.ideal_s += (share.amount - without_state) * cycle_s;
                 if step.spread.is_none() {
-                    self.step_max[at] = self.step_max[at].max(step.amount);
+                    *step_max = step_max.max(step.amount);
                 }
             }
-            totals.doubts.add_all(&share.doubts);
-            coverage.doubts.add_all(&share.doubts);
+            for doubt in share.doubts.iter() {
+                self.doubt(at, metric.as_deref(), *doubt);
+            }
         }
     }
 
-    /// An amount that a correction has added to a counter.
+    /// An amount that a correction or an operator has added to a counter.
     pub fn add(&mut self, counted: Counted, added: Added) {
-        for totals in &mut self.totals[touched(self.shifts, added.counts_at(), added.time)] {
-            let count = if counted == Counted::Pieces { &mut totals.pieces } else { &mut totals.scrap };
-            *count.get_or_insert(0.0) += added.amount;
-            if let Some(cycle) = self.machine.cycle.filter(|_| counted == Counted::Pieces) {
-                totals.ideal_s += added.amount * cycle.as_secs_f64();
+        for line in &mut self.lines[touched(&self.runs, added.counts_at(), added.time)] {
+            *line.part.totals.count(counted) += added.amount;
+            if let Some(cycle_s) = line.cycle_s.filter(|_| counted == Counted::Pieces) {
+                line.part.totals.weights.ideal_s += added.amount * cycle_s;
             }
         }
     }
@@ -275,82 +322,117 @@ impl<'a> Sheet<'a> {
         // A counter of scrap that is sent on change may rest for days.
         let holds_until =
             if counted == Counted::Scrap && !last.is_periodic { Timestamp::MAX } else { last.known_until };
-        for totals in &mut self.totals[touched(self.shifts, last.time, holds_until)] {
-            let count = if counted == Counted::Pieces { &mut totals.pieces } else { &mut totals.scrap };
-            count.get_or_insert(0.0);
+        for line in &mut self.lines[touched(&self.runs, last.time, holds_until)] {
+            line.part.totals.count(counted);
         }
     }
 
-    pub fn finish(mut self) -> Finished<'a> {
-        for (at, shift) in self.shifts.iter().enumerate() {
-            self.judge_pace(at, shift);
-            self.judge_scrap(at, shift);
-            let length_s = shift.end.since(shift.start).as_secs_f64();
-            self.totals[at].length_s = length_s;
-            self.totals[at].known_s =
-                crate::value::rounded(length_s - self.unknown_s(at, shift), 9).clamp(0.0, length_s);
+    /// By shift.
+    pub fn finish(mut self) -> Vec<Finished> {
+        let has_cycle = self.machine.cycle.is_some() || !self.machine.cycles.is_empty();
+        for at in 0..self.runs.len() {
+            self.judge_pace(at);
+            self.judge_product(at);
+            self.judge_scrap(at);
+            let length_s = self.runs[at].end.since(self.runs[at].start).as_secs_f64();
+            let known_s = rounded(length_s - self.unknown_s(at), 9).clamp(0.0, length_s);
+            let Line { cycle_s, part: Part { totals, .. }, .. } = &mut self.lines[at];
+            totals.weights.length_s = length_s;
+            totals.weights.known_s = known_s;
+            totals.weights.has_cycle = has_cycle;
+            if let Some(cycle_s) = *cycle_s {
+                totals.weights.pieces_s = totals.pieces.unwrap_or(0.0) * cycle_s;
+                totals.weights.scrap_s = totals.scrap.unwrap_or(0.0) * cycle_s;
+                let share = self.machine.target.map_or(1.0, |percent| percent / 100.0);
+                totals.target_pieces = Some(totals.planned_s() / cycle_s * share);
+            }
         }
-        let counters = [(&self.machine.pieces, self.pieces.doubts), (&self.machine.scrap, self.scrap.doubts)];
-        let doubts = counters.into_iter().filter_map(|(metric, doubts)| Some((metric.as_deref()?, doubts))).collect();
-        Finished { totals: self.totals, doubts }
+        // By shift and product, with the number of its last run.
+        let mut parts = BTreeMap::<(usize, String), (usize, Part)>::new();
+        for (at, Line { shift, part, .. }) in self.lines.into_iter().enumerate() {
+            let empty = || (at, Part { product: part.product.clone(), ..Part::default() });
+            let (last, all) = parts.entry((shift, part.product.clone())).or_insert_with(empty);
+            *last = at;
+            all.add(part);
+        }
+        let mut parts = Vec::from_iter(parts);
+        parts.sort_by_key(|(_, (last, _))| *last);
+        for ((shift, _), (_, part)) in parts {
+            self.results[shift].worked.parts.push(part);
+        }
+        for (Finished { worked, stops }, shift) in self.results.iter_mut().zip(self.shifts) {
+            let share = shift.end.since(shift.start).as_secs_f64() / 86_400.0;
+            worked.shrink_to(SHIFT_BYTES_MIN.max((DAY_BYTES_MAX * share) as usize));
+            stops.drain(..stops.len().saturating_sub(STOPS_MAX));
+        }
+        self.results
     }
 
     /// Running time without a counter gets the pace of the rest.
-    fn judge_pace(&mut self, at: usize, shift: &Shift) {
-        if self.machine.pieces.is_none() {
-            return;
-        }
-        let totals = &mut self.totals[at];
-        let mut doubts = Doubts::default();
-        let mut paced_s = totals.running_s;
-        for (start, end) in self.pieces.outside(shift) {
+    fn judge_pace(&mut self, at: usize) {
+        let Some(metric) = self.machine.pieces.as_deref() else { return };
+        let Shift { start, end, .. } = self.runs[at];
+        let cycle_s = self.lines[at].cycle_s;
+        let mut paced_s = self.lines[at].part.totals.running_s;
+        for (start, end) in self.pieces.outside(start, end) {
             let running_s = self.running.seconds_within(start, end);
             if running_s > 0.0 {
                 paced_s -= running_s;
-                let pieces_max = self.machine.cycle.map(|cycle| running_s / cycle.as_secs_f64());
-                doubts.add(Doubt::new(Reason::NoReadings, start, end, pieces_max));
+                let pieces_max = cycle_s.map(|cycle_s| running_s / cycle_s);
+                self.doubt(at, Some(metric), Doubt::new(Reason::NoReadings, start, end, pieces_max));
             }
         }
-        if let Some(cycle) = self.machine.cycle.map(|cycle| cycle.as_secs_f64()) {
-            totals.paced_s = crate::value::rounded(paced_s, 9).max(0.0);
-            let excess = (totals.ideal_s - totals.paced_s) / cycle;
-            if excess > 2.0 * self.step_max[at] + NOTICEABLE * totals.paced_s / cycle {
-                doubts.add(Doubt::new(Reason::Performance, shift.start, shift.end, Some(excess)));
-            }
+        let Some(cycle_s) = cycle_s else { return };
+        let Line { part, step_max, .. } = &mut self.lines[at];
+        let weights = &mut part.totals.weights;
+        weights.paced_s = rounded(paced_s, 9).max(0.0);
+        let excess = (weights.ideal_s - weights.paced_s) / cycle_s;
+        if excess > 2.0 * *step_max + NOTICEABLE * weights.paced_s / cycle_s {
+            self.doubt(at, Some(metric), Doubt::new(Reason::Performance, start, end, Some(excess)));
         }
-        totals.doubts.add_all(&doubts);
-        self.pieces.doubts.add_all(&doubts);
+    }
+
+    /// Where products have cycles, the general one is a guess. Without a named product it is no guess.
+    fn judge_product(&mut self, at: usize) {
+        let Part { product, totals, .. } = &self.lines[at].part;
+        let cycles = &self.machine.cycles;
+        let is_meant = cycles.contains_key(product) || product.is_empty() && self.machine.product.is_none();
+        let has_cycle = is_meant && self.lines[at].cycle_s.is_some();
+        if let Some(pieces) = totals.pieces.filter(|pieces| *pieces > 0.0 && !cycles.is_empty() && !has_cycle) {
+            let doubt = Doubt::new(Reason::Product, self.runs[at].start, self.runs[at].end, Some(pieces));
+            self.doubt(at, self.machine.product.as_deref(), doubt);
+        }
     }
 
     /// Scrap without readings leaves the quality unknown.
-    fn judge_scrap(&mut self, at: usize, shift: &Shift) {
-        let totals = &mut self.totals[at];
+    fn judge_scrap(&mut self, at: usize) {
+        let Shift { start, end, .. } = self.runs[at];
+        let totals = &mut self.lines[at].part.totals;
         if self.machine.scrap.is_none() || totals.pieces.is_none_or(|pieces| pieces == 0.0) {
             return;
         }
-        totals.lacks_scrap = totals.scrap.is_none();
-        let pieces_until = self.pieces.last.map_or(shift.end, |last| last.time.min(shift.end));
+        totals.weights.lacks_scrap = totals.scrap.is_none();
+        let pieces_until = self.pieces.last.map_or(end, |last| last.time.min(end));
         let ended = self.scrap.last.filter(|last| last.is_periodic && last.known_until < pieces_until);
         let lacking_since =
-            if totals.lacks_scrap { Some(shift.start) } else { ended.map(|last| last.known_until.max(shift.start)) };
+            if totals.weights.lacks_scrap { Some(start) } else { ended.map(|last| last.known_until.max(start)) };
         if let Some(start) = lacking_since {
-            let doubt = Doubt::new(Reason::NoReadings, start, shift.end, None);
-            totals.doubts.add(doubt);
-            self.scrap.doubts.add(doubt);
+            self.doubt(at, self.machine.scrap.as_deref(), Doubt::new(Reason::NoReadings, start, end, None));
         }
     }
 
     /// The counter confirms a state that is assumed, and a machine that stands needs no counter.
-    fn unknown_s(&self, at: usize, shift: &Shift) -> f64 {
+    fn unknown_s(&self, at: usize) -> f64 {
+        let run = &self.runs[at];
         let length = |start: Timestamp, end: Timestamp| end.since(start).as_secs_f64();
-        let first = self.assumed.partition_point(|(_, end)| *end <= shift.start);
-        let mut of_state = self.totals[at].no_data_s;
-        for (start, end) in self.assumed[first..].iter().take_while(|(start, _)| *start < shift.end) {
-            let start = shift.start.max(*start);
-            let end = shift.end.min(*end);
+        let first = self.assumed.partition_point(|(_, end)| *end <= run.start);
+        let mut of_state = self.lines[at].part.totals.no_data_s;
+        for (start, end) in self.assumed[first..].iter().take_while(|(start, _)| *start < run.end) {
+            let start = run.start.max(*start);
+            let end = run.end.min(*end);
             of_state += length(start, end) - self.pieces.known.seconds_within(start, end);
         }
-        let holes = self.machine.pieces.iter().flat_map(|_| self.pieces.known.holes(shift.start, shift.end));
+        let holes = self.machine.pieces.iter().flat_map(|_| self.pieces.known.holes(run.start, run.end));
         let of_counter: f64 =
             holes.map(|(start, end)| length(start, end) - self.stopped.seconds_within(start, end)).sum();
         of_state.max(of_counter)
@@ -358,13 +440,13 @@ impl<'a> Sheet<'a> {
 }
 
 impl Coverage {
-    /// The parts of a shift long before the first reading, and after the last one has ended.
-    fn outside(&self, shift: &Shift) -> Vec<(Timestamp, Timestamp)> {
+    /// The parts of a range long before the first reading, and after the last one has ended.
+    fn outside(&self, start: Timestamp, end: Timestamp) -> Vec<(Timestamp, Timestamp)> {
         let mut covered = Spans::default();
         if let Some((first, last)) = self.first.zip(self.last) {
             covered.push(first.saturating_sub(KNOWN_MIN), last.known_until);
         }
-        covered.holes(shift.start, shift.end)
+        covered.holes(start, end)
     }
 }
 

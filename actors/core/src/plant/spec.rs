@@ -20,6 +20,9 @@ pub struct PlantSpec {
     pub shifts: Vec<ShiftSpec>,
     /// Days on which no shift begins.
     pub holidays: Vec<HolidaySpec>,
+    /// The reasons for stops from which operators choose.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<ReasonSpec>,
     /// Screens of the web console.
     pub dashboards: Vec<DashboardSpec>,
     /// Figures that the site sends by mail.
@@ -40,10 +43,14 @@ pub struct PlaceSpec {
     /// The area that it is in. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
-    /// The machine that sets the pace of a line, and whose figures are those of the line. Default: unset, which adds up all
+    /// The machine or line that sets its pace, and whose figures are those of the place. Default: unset, which adds up all
     /// machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead: Option<String>,
+    /// The day or time from which this edit holds, such as `2027-03-01`. Finished shifts since then are revised. Default: unset,
+    /// which means from the present shift on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -84,13 +91,29 @@ pub struct MachineSpec {
     /// The ideal time for one piece, such as `2.5s`. Default: unset, which means no performance and no OEE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cycle: Option<Span>,
+    /// The metric that names its product. Default: unset, which leaves the choice to operators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub product: Option<String>,
+    /// The ideal time for one piece of each product. Other products get `cycle`, and are doubted. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cycles: BTreeMap<String, Span>,
+    /// Shorter stops lower the performance instead of the availability. Up to 1h. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_stop: Option<Span>,
+    /// The OEE that it should reach, in percent. It gives the target of pieces. Default: 100.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<f64>,
     /// How long its state and its counters hold without a new reading. The time after that is without data. From 1s to 7d.
     /// Default: unset, which follows how often they are sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_gap: Option<Span>,
+    /// The day or time from which this edit holds, such as `2027-03-01`. Finished shifts since then are revised. Default: unset,
+    /// which means from the present shift on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MetricLook {
     /// What people call it. Default: its name.
@@ -113,6 +136,15 @@ pub struct MetricLook {
     /// How much a counter can rise in a second. A faster rise counts nothing, and is doubted. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_rate: Option<f64>,
+    /// Its tiles mark a value below this. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub low: Option<f64>,
+    /// Its tiles mark a value above this. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub high: Option<f64>,
+    /// The value that it should have. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<f64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -121,7 +153,7 @@ pub struct StateSpec {
     /// What people call it. Default: the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// `running`, `idle`, `planned_stop` or `fault`.
+    /// `running`, `idle`, `planned_stop`, `fault`, `setup` or `no_data`.
     pub kind: StateKind,
 }
 
@@ -133,6 +165,28 @@ pub enum StateKind {
     Idle,
     PlannedStop,
     Fault,
+    Setup,
+    NoData,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReasonSpec {
+    /// Name of the reason: letters, digits, `-` and `_`.
+    pub name: String,
+    /// What people call it. Default: its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// As what a stop with this reason counts, such as `setup` or `planned_stop`. Default: unset, which keeps its state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<StateKind>,
+    /// The areas, lines and machines whose operators are offered it. Default: empty, which means all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub places: Vec<String>,
+    /// The day or time from which this edit holds, such as `2027-03-01`. Finished shifts since then are revised. Default: unset,
+    /// which means from the present shift on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -168,6 +222,17 @@ pub struct ShiftSpec {
     /// Its breaks, such as `09:00-09:15`. Default: empty.
     #[serde(default)]
     pub breaks: Vec<String>,
+    /// The areas, lines and machines that work it. The nearest place with shifts gives a machine its calendar. Default: empty,
+    /// which means the site.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub places: Vec<String>,
+    /// Makes it an extra shift on these days only, such as `2027-03-06`, also on holidays. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dates: Vec<String>,
+    /// The day or time from which this edit holds, such as `2027-03-01`. Finished shifts since then are revised. Default: unset,
+    /// which means from the present shift on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -193,6 +258,13 @@ pub struct HolidaySpec {
     /// Its last day. Default: the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last: Option<String>,
+    /// The areas, lines and machines that rest. Default: empty, which means all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub places: Vec<String>,
+    /// The day or time from which this edit holds, such as `2027-03-01`. Finished shifts since then are revised. Default: unset,
+    /// which means from the present shift on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -222,6 +294,9 @@ pub struct TileSpec {
     /// The metric of that device. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metric: Option<String>,
+    /// Up to 7 further metrics of a chart. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more: Vec<TileSeries>,
     /// The area, line or machine that a tile without a device shows. Default: the whole site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
@@ -234,6 +309,15 @@ pub struct TileSpec {
     /// How far it looks back. Default: 1h for a chart, 8h for a timeline, 7d for bars.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub range: Option<Span>,
+    /// The value that it should show. Ratios are in percent. Default: that of the metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<f64>,
+    /// A value below this is marked. Default: that of the metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub low: Option<f64>,
+    /// A value above this is marked. Default: that of the metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub high: Option<f64>,
     /// In columns, from 1 to 12. Default: 3.
     #[schemars(range(min = 1, max = 12))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -242,6 +326,15 @@ pub struct TileSpec {
     #[schemars(range(min = 1, max = 8))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub height: Option<u8>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TileSeries {
+    /// Its device.
+    pub device: String,
+    /// The metric of that device.
+    pub metric: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,17 +3,18 @@
 use super::{MachineSpec, StateKind};
 use crate::{
     signal::{self, Doubt, Doubts, Kind, Meaning, RateLimit},
-    time::Timestamp,
+    time::{Span, Timestamp},
 };
 
 /// A machine can be so many times as fast as its `cycle` says.
 const PACE_MAX: f64 = 2.0;
 
-const WORDS: [(StateKind, &str); 4] = [
+const WORDS: [(StateKind, &str); 5] = [
     (StateKind::Running, "running run producing production execute active working"),
     (StateKind::Idle, "idle stopped stop waiting standby starved blocked suspended held ready"),
     (StateKind::PlannedStop, "planned_stop maintenance cleaning break"),
     (StateKind::Fault, "fault faulted error alarm failure failed breakdown aborted jam"),
+    (StateKind::Setup, "setup changeover"),
 ];
 
 /// A time with one value. Between two of them there may be time without data.
@@ -60,6 +61,19 @@ impl Course {
         }
     }
 
+    /// Puts the course of the time just before its own in front.
+    pub fn prepend(&mut self, mut earlier: Course) {
+        if let (Some(last), Some(first)) = (earlier.stays.last(), self.stays.first_mut())
+            && last.end == first.start
+            && last.value == first.value
+        {
+            first.start = last.start;
+            earlier.stays.pop();
+        }
+        self.stays.splice(..0, earlier.stays);
+        self.start = earlier.start;
+    }
+
     pub fn assumed_s(&self) -> f64 {
         self.assumed.iter().fold(0.0, |sum, (start, end)| sum + end.since(*start).as_secs_f64())
     }
@@ -73,18 +87,35 @@ pub fn kind_of_word(value: &str) -> Option<StateKind> {
 impl MachineSpec {
     /// The metrics from which its figures are computed.
     pub fn inputs(&self) -> impl Iterator<Item = &str> {
-        [&self.state, &self.pieces, &self.scrap].into_iter().filter_map(Option::as_deref)
+        [&self.state, &self.pieces, &self.scrap, &self.product].into_iter().filter_map(Option::as_deref)
+    }
+
+    /// Whether reports have it.
+    pub fn has_figures(&self) -> bool {
+        self.state.is_some() || self.pieces.is_some()
+    }
+
+    pub fn cycle_of(&self, product: &str) -> Option<Span> {
+        self.cycles.get(product).copied().or(self.cycle)
+    }
+
+    /// Whether the model or a known word says what a value of its state means.
+    pub fn explains(&self, value: &str) -> bool {
+        self.states.contains_key(value) || ["true", "false"].contains(&value) || kind_of_word(value).is_some()
     }
 
     pub fn meaning_of(&self, metric: &str) -> Meaning {
         let is = |name: &Option<String>| name.as_deref() == Some(metric);
         let mut meaning = Meaning::default();
         if is(&self.pieces) || is(&self.scrap) {
+            let shortest = self.cycles.values().copied().chain(self.cycle).min();
             let rate_max =
-                self.cycle.map_or(RateLimit::Unknown, |cycle| RateLimit::Expected(PACE_MAX / cycle.as_secs_f64()));
+                shortest.map_or(RateLimit::Unknown, |cycle| RateLimit::Expected(PACE_MAX / cycle.as_secs_f64()));
             meaning = Meaning { kind: Some(Kind::Counter), gap_max: self.max_gap, rate_max };
         } else if is(&self.state) {
             meaning = Meaning { kind: Some(Kind::State), gap_max: self.max_gap, ..meaning };
+        } else if is(&self.product) {
+            meaning.kind = Some(Kind::State);
         }
         let Some(declared) = self.metrics.get(metric) else { return meaning };
         Meaning {

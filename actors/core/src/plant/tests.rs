@@ -1,24 +1,118 @@
-use super::*;
-use crate::time::Timestamp;
+mod dated;
+mod generated;
+mod stored;
+
+use std::ops::RangeInclusive;
+
+use super::{
+    calendar::Shift,
+    clock::Date,
+    day::{Input, Watch},
+    figures::{Counted, Finished, Sheet},
+    history::{History, Machine, Versions, Writer},
+    states::Course,
+    stops::Entries,
+    *,
+};
+use crate::{
+    correction::Book,
+    signal::{Counter, Sample, Stays},
+    time::Timestamp,
+};
+
+#[derive(Clone, Default)]
+pub struct Readings {
+    pub states: Vec<Sample>,
+    pub pieces: Vec<Sample>,
+    pub scrap: Vec<Sample>,
+    pub products: Vec<(Timestamp, String)>,
+    pub entries: Entries,
+}
 
 fn plant(text: &str) -> Plant {
-    Plant::new(toml::from_str(text).unwrap(), Some("Europe/Berlin".into()))
+    Plant::new(toml::from_str(text).unwrap(), None)
 }
 
 fn at(text: &str) -> Timestamp {
     text.parse().unwrap()
 }
 
+/// Each model replaces the one before it, at its time.
+pub fn history_of(edits: &[(Timestamp, &str)]) -> History {
+    let mut versions = Versions::default();
+    for (now, text) in edits {
+        let writer = Writer { node: "north", now: *now, is_of_site: &|_, _| true, is_sure: &|_, _| true };
+        assert_eq!(plant(text).spec.problems(&[]), []);
+        versions.missing(&plant(text), &writer).into_iter().for_each(|version| versions.add(version));
+    }
+    let (now, text) = edits[edits.len() - 1];
+    History::new(&versions, &plant(text), &Book::default(), now)
+}
+
+pub fn survey(history: &History, name: &str, dates: RangeInclusive<Date>, readings: &Readings) -> Vec<Finished> {
+    let machine = history.machine(name).unwrap();
+    let shifts = history.shifts(&machine.calendar, dates);
+    survey_shifts(history, &machine, &shifts, readings).into_iter().map(|(finished, _)| finished).collect()
+}
+
+/// With the input of the counter of pieces.
+fn survey_shifts(
+    history: &History,
+    machine: &Machine<'_>,
+    all: &[Shift],
+    readings: &Readings,
+) -> Vec<(Finished, Input)> {
+    let mut found = Vec::new();
+    let era = |shift: &Shift| machine.at(shift.end).unwrap();
+    for shifts in all.chunk_by(|a, b| era(a).hash == era(b).hash) {
+        let spec = era(&shifts[0]).spec;
+        let products = readings.entries.products_with(readings.products.clone());
+        let mut sheet = Sheet::new(spec, shifts, Timestamp::MIN..Timestamp::MAX, &products);
+        let mut stays = Stays::new(spec.meaning_of("state"));
+        let mut course = Course::new(Timestamp::MIN, Timestamp::MAX);
+        readings.states.iter().filter_map(|sample| stays.add(sample.clone())).for_each(|stay| course.add(&stay));
+        stays.finish(all[all.len() - 1].end).inspect(|stay| course.add(stay));
+        sheet.course(&course, &readings.entries, history);
+        for (counted, samples) in [(Counted::Pieces, &readings.pieces), (Counted::Scrap, &readings.scrap)] {
+            let mut counter = Counter::new(spec.meaning_of("parts"));
+            let mut steps = Vec::new();
+            samples.iter().for_each(|sample| counter.add(sample, &mut steps));
+            let last = counter.finish(&mut steps);
+            steps.iter().for_each(|step| sheet.step(counted, step));
+            sheet.end_counter(counted, last);
+        }
+        let mut watch = Watch::new(spec, shifts);
+        readings.pieces.iter().for_each(|sample| watch.add(sample.time));
+        found.extend(sheet.finish().into_iter().zip(shifts.iter().map(|shift| watch.input(spec, "parts", shift))));
+    }
+    found
+}
+
 #[test]
 fn a_night_shift_follows_the_clock_and_belongs_to_the_week_of_its_start() {
-    let Plant { shifts, .. } = plant(
-        r#"shifts = [{ name = "night", hours = "22:00-6:00", days = ["fri", "sat", "sun"] }]
-        holidays = [{ name = "fair", first = "2026-10-23" }]"#,
+    let text = r#"shifts = [{ name = "night", hours = "22:00-6:00", days = ["fri", "sat", "sun"] }]
+        holidays = [{ name = "fair", first = "2026-10-23" }]"#;
+    let start = at("2026-10-22T00:00:00Z");
+    let end = at("2026-10-27T00:00:00Z");
+    let plant = Plant::new(toml::from_str(text).unwrap(), Some("Europe/Berlin".into()));
+    let history = History::new(&Versions::default(), &plant, &Book::default(), end);
+    let calendars = history.calendars(None, end);
+    let mut shifts = history.shifts(&calendars[0], history.dates(start, end));
+    shifts.retain(|shift| shift.label.is_some());
+    assert_eq!(Vec::from_iter(shifts.iter().map(|of| of.end.since(of.start).to_string())), ["9h", "8h"]);
+    let [week] = &history.periods(&calendars, Every::Week, start, end)[..] else { panic!("one week") };
+    assert_eq!((week.start, week.end), (at("2026-10-24T20:00:00Z"), at("2026-10-26T05:00:00Z")));
+}
+
+#[test]
+fn a_limited_login_gets_the_reasons_of_its_places_without_the_names_of_others() {
+    let plant = plant(
+        r#"places = [{ name = "hall", kind = "area" }, { name = "a", place = "hall" }, { name = "b", place = "hall" }]
+        reasons = [{ name = "all" }, { name = "of-hall", places = ["hall"] }, { name = "of-b", places = ["b"] }]"#,
     );
-    let (start, end) = (at("2026-10-22T00:00:00Z"), at("2026-10-27T00:00:00Z"));
-    let lengths = Vec::from_iter(shifts.between(start, end).iter().map(|of| of.end.since(of.start).to_string()));
-    assert_eq!(lengths, ["9h", "8h"]);
-    assert_eq!(shifts.periods(Every::Week, start, end), [(at("2026-10-24T20:00:00Z"), at("2026-10-26T05:00:00Z"))]);
+    let reasons = plant.part(&["a".to_owned()]).reasons;
+    let reasons = Vec::from_iter(reasons.iter().map(|reason| format!("{}:{}", reason.name, reason.places.join(" "))));
+    assert_eq!(reasons, ["all:", "of-hall:a"]);
 }
 
 #[test]
@@ -32,6 +126,11 @@ fn contradictions_are_named() {
             r#"shifts = [{ name = "a", hours = "22:00-06:00", days = ["sun"] }, { name = "b", hours = "05:00-13:00", days = ["mon"] }]"#,
             "shifts[1].hours",
         ),
+        (r#"shifts = [{ name = "a", hours = "06:00-14:00", places = ["line"] }]"#, "shifts[0].places"),
+        (r#"shifts = [{ name = "a", hours = "06:00-14:00", dates = ["6.3.2027"] }]"#, "shifts[0].dates"),
+        (r#"machines = [{ name = "a", from = "yesterday" }]"#, "machines[0].from"),
+        (r#"machines = [{ name = "a", target = 0.85 }]"#, "machines[0].target"),
+        (r#"machines = [{ name = "a", cycles = { cup = "1s" } }]"#, "machines[0].cycles"),
         (r#"reports = [{ name = "a", receiver = "nobody" }]"#, "reports[0].receiver"),
     ] {
         let places = Vec::from_iter(plant(text).spec.problems(&[]).into_iter().map(|problem| problem.place));

@@ -40,6 +40,8 @@ pub enum Reason {
     NoState,
     Performance,
     Correction,
+    Unexplained,
+    Product,
 }
 
 /// A range of time in which the readings cannot tell what has happened.
@@ -73,6 +75,8 @@ impl Reason {
             Reason::NoState => "pieces were made while the state was unknown",
             Reason::Performance => "there are more pieces than the cycle allows",
             Reason::Correction => "a correction begins or ends among deleted events, whose aggregate is left out",
+            Reason::Unexplained => "the model does not say what a value of the state means, so it counts as idle",
+            Reason::Product => "a product is not among the `cycles` of its machine",
         }
     }
 }

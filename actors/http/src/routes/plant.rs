@@ -8,20 +8,20 @@ use hyper::header;
 use millpond_api::{
     devices::Latest,
     notifications::Tests,
-    plant::{Report, ReportQuery, StopReason, Timeline},
+    plant::{By, ProductChoice, Report, ReportQuery, ScrapEntry, Start, StopReason, Timeline},
 };
 use millpond_core::{
-    plant::{Every, PlantSpec},
+    plant::PlantSpec,
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, Query, corrected::View, warnings::Warnings};
+use millpond_query::{ApiError, Query, budget::Meter, corrected::View, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::devices::latest;
 use crate::{
     Access::{Admin, Operator, Viewer},
-    Answer, At, Call, END, JsonBody, Param, Problem, Route, START, endpoint, endpoint_with_body, param,
+    Answer, At, Call, Code, END, JsonBody, Param, Problem, Route, START, endpoint, endpoint_with_body, param,
     places::PLACE,
     query::csv::{CERTAINTY, DECIMAL, Decimal, warning_headers},
 };
@@ -29,7 +29,9 @@ use crate::{
 const DEVICES_MAX: usize = 200;
 const AT_ONCE: usize = 8;
 const BY: Param =
-    param("by", "The periods: shift (default), day or week. Without `start`, only the present or last one.");
+    param("by", "The periods: shift (default), day, week or product. Without `start`, only the present or last one.");
+const PRODUCT: Param = param("product", "Only the times in which machines made this product.");
+const SITE: Param = param("site", "In a cloud: the stored shifts of this site. `*` compares all sites.");
 
 #[derive(Serialize, JsonSchema)]
 struct PlantModel {
@@ -55,7 +57,9 @@ struct OfReport {
     end: Option<At>,
     last: Option<Span>,
     #[serde(default)]
-    by: Every,
+    by: By,
+    product: Option<String>,
+    site: Option<String>,
     #[serde(default)]
     decimal: Decimal,
     #[serde(default)]
@@ -124,26 +128,34 @@ async fn timeline(call: Call) -> Result<Timeline, Problem> {
 }
 
 async fn report(call: Call) -> Result<Report, Problem> {
-    let (OfReport { place, start, end, last, by, .. }, plant) = (call.params()?, call.node().plant.model());
-    let (start, end) = match (range(&call, start, end)?, last) {
-        ((Some(start), end), _) => (start, end),
-        ((None, end), Some(last)) => {
-            let earliest = end.saturating_sub(last);
-            let (start, over) = plant.shifts.latest(by, earliest);
-            (if over > earliest { start } else { earliest }, end)
+    let meter = call.meter()?;
+    report_with(&call, meter).await
+}
+
+async fn report_with(call: &Call, meter: Meter) -> Result<Report, Problem> {
+    let OfReport { place, start, end, last, by, product, site, .. } = call.params()?;
+    let (start, end) = range(call, start, end)?;
+    let start = start.map(Start::At).or(last.map(Start::Last)).unwrap_or(Start::Period);
+    let asked = |places| ReportQuery { places, start, end, by, product, view: View::marking(), meter };
+    let plant = &call.node().plant;
+    let tenant = call.who.tenant(None)?;
+    let refused = |why: &str| Err(Problem::new(Code::NotAllowed).because(why));
+    match site {
+        Some(_) if call.who.login.places().is_some() => {
+            refused("a login that is limited to places cannot name a `site`")
         }
-        ((None, end), None) => plant.shifts.latest(by, end),
-    };
-    let places = call.who.places(call.server(), place)?;
-    Ok(call
-        .node()
-        .plant
-        .report(ReportQuery { places, start, end, by, view: View::marking(), meter: call.meter()? })
-        .await?)
+        Some(site) => {
+            Ok(plant.report_of_sites(&site, tenant.as_deref(), asked(place.map(|place| vec![place]))).await?)
+        }
+        None if tenant.is_some() => refused("the user of a tenant must name a `site`"),
+        None => Ok(plant.report(asked(call.who.places(call.server(), place)?)).await?),
+    }
 }
 
 async fn report_table(call: Call) -> Result<impl IntoResponse, Problem> {
-    let report = report(call.clone()).await?;
+    let meter = call.meter()?;
+    let report = report_with(&call, meter.clone()).await?;
+    meter.add(table::bytes_of(&report)).map_err(ApiError::from)?;
     let OfReport { decimal, certainty, .. } = call.params()?;
     let layout = table::ReportLayout { has_comma: decimal == Decimal::Comma, has_certainty: certainty };
     let file =
@@ -163,10 +175,12 @@ pub(super) fn routes() -> Vec<Route> {
             .params(const { &[param("device", "A device. Can be repeated up to 200 times.")] })
             .of_places(),
         endpoint("get", "/v1/plant/report", Viewer, "Returns times in states, pieces, OEE and stops of lines and machines.", report)
-            .params(const { &[PLACE, START, END, LAST, BY] })
+            .params(const { &[PLACE, START, END, LAST, BY, PRODUCT, SITE] })
+            .of_tenants()
             .of_places(),
         Route::new("get", "/v1/plant/report.csv", Viewer, get(report_table), "Returns these figures for a spreadsheet.", Answer::Media("text/csv"))
-            .params(const { &[PLACE, START, END, LAST, BY, DECIMAL, CERTAINTY] })
+            .params(const { &[PLACE, START, END, LAST, BY, PRODUCT, SITE, DECIMAL, CERTAINTY] })
+            .of_tenants()
             .of_places(),
         endpoint("post", "/v1/plant/reports/{report}/test", Operator, "Mails a report about its present or last period.", |call| async move {
             Ok(Tests { tests: call.node().plant.test_report(call.path("report")).await? })
@@ -181,6 +195,24 @@ pub(super) fn routes() -> Vec<Route> {
             |call, JsonBody(reason): JsonBody<StopReason>| async move {
                 call.node().plant.give_reason(call.path("device"), &reason, &call.who.login.name).await?;
                 Ok(reason)
+            },
+        ),
+        endpoint_with_body(
+            "post",
+            "/v1/devices/{device}/product",
+            Operator,
+            "Says which product a machine makes.",
+            |call, JsonBody(choice): JsonBody<ProductChoice>| async move {
+                Ok(call.node().plant.choose_product(call.path("device"), choice, &call.who.login.name).await?)
+            },
+        ),
+        endpoint_with_body(
+            "post",
+            "/v1/devices/{device}/scrap",
+            Operator,
+            "Enters scrap that a machine has not counted.",
+            |call, JsonBody(entry): JsonBody<ScrapEntry>| async move {
+                Ok(call.node().plant.enter_scrap(call.path("device"), entry, &call.who.login.name).await?)
             },
         ),
         endpoint_with_body(

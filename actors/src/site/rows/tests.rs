@@ -52,6 +52,7 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::Ended => check(ranges()),
             Kind::Reported => check(reported()),
             Kind::Correction => check(correction()),
+            Kind::Plant => check(day()),
         }
     }
     check(births());
@@ -201,5 +202,12 @@ fn correction() -> impl Strategy<Value = correction::Row> {
         let undone = correction::Signature { at, ..Default::default() };
         let entry = if kind == 0 { correction::Entry::Erased { id } } else { correction::Entry::Undone { id, undone } };
         correction::Row { site: String::new(), entry }
+    })
+}
+
+fn day() -> impl Strategy<Value = ledger::Row> {
+    (0..3u64, 0..3u8).prop_map(|(stamp, byte)| {
+        let erased = ledger::Packed::erased("", "press", Default::default());
+        ledger::Row::Day(ledger::Packed { stamp: ledger::Stamp(stamp), bytes: vec![byte].into(), ..erased })
     })
 }

@@ -13,7 +13,7 @@ pub const RECEIVERS: &str = "receivers";
 pub const SETTINGS: &str = "settings";
 
 /// The lists of a configuration: the kind of their entries, the key `kind` that those have, and the place in a file.
-pub(crate) const LISTS: [(&str, &str, &str); 29] = [
+pub(crate) const LISTS: [(&str, &str, &str); 30] = [
     (ROLES, "", "auth.roles"),
     (USERS, "", "auth.users"),
     (TOPICS, "", "mqtt.topics"),
@@ -39,6 +39,7 @@ pub(crate) const LISTS: [(&str, &str, &str); 29] = [
     ("computed", "", "plant.computed"),
     ("shifts", "", "plant.shifts"),
     ("holidays", "", "plant.holidays"),
+    ("reasons", "", "plant.reasons"),
     ("dashboards", "", "plant.dashboards"),
     ("reports", "", "plant.reports"),
     (TRUST, "", "trust"),

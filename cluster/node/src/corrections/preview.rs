@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use millpond_api::{
     corrections::{ChangedFigure, CorrectionPreview, PreviewedFigure},
-    plant::{PlantApi, ReportQuery},
+    plant::{By, PlantApi, ReportQuery, Start},
 };
 use millpond_core::{
     correction::{Action, Correction},
-    plant::Every,
     signal::{Share, Step},
     time::{Span, Timestamp},
 };
@@ -36,7 +35,7 @@ struct Figures {
 pub async fn of(floor: &Floor, made: Arc<Correction>, meter: Meter) -> Result<CorrectionPreview, ApiError> {
     let plant = floor.model();
     let midnight = |time: Timestamp| {
-        let local = plant.shifts.local(time);
+        let local = plant.clock.local(time);
         let seconds = i64::from(local.hour()) * 3600 + i64::from(local.minute()) * 60 + i64::from(local.second());
         time.saturating_sub(Span::from_secs(seconds)).saturating_sub(Span(local.subsec_nanosecond().into()))
     };
@@ -112,15 +111,14 @@ impl Figures {
     /// For a metric that a machine's report reads.
     async fn add_report(&mut self, floor: &Floor, query: &Query) -> Result<(), ApiError> {
         let plant = floor.model();
-        let machine = plant.machine(&query.device_id).filter(|machine| {
-            [&machine.state, &machine.pieces, &machine.scrap].into_iter().flatten().any(|of| *of == query.metric)
-        });
+        let machine = plant.machine(&query.device_id).filter(|machine| machine.inputs().any(|of| of == query.metric));
         let Some(machine) = machine else { return Ok(()) };
         let report = floor.report(ReportQuery {
             places: Some(vec![machine.name.clone()]),
-            start: query.start,
+            start: Start::At(query.start),
             end: query.end,
-            by: Every::Day,
+            by: By::Day,
+            product: None,
             view: query.view.clone(),
             meter: query.meter.part(),
         });

@@ -1,11 +1,13 @@
 //! A report as a mail: plain text, a page, and a table for spreadsheets.
 
-use millpond_api::plant::{Figures, Report};
+use millpond_api::plant::{Figures, Report, Revised};
 use millpond_client::{http::escape, mail::Mail};
 use millpond_core::{
     plant::{Plant, ReportSpec},
     time::Timestamp,
 };
+
+use super::sums::REVISIONS_MAX;
 
 const TITLES: [&str; 11] = [
     "OEE",
@@ -21,12 +23,21 @@ const TITLES: [&str; 11] = [
     "No data",
 ];
 const REASONS_MAX: usize = 10;
+const NONE: &str = "–";
+
+/// What has happened since the last mail.
+#[derive(Default)]
+pub struct Since {
+    /// The figures since the end of its period.
+    pub rows: Vec<Figures>,
+    pub revisions: Vec<Revised>,
+}
 
 /// Without addresses, identifier and time.
-pub fn of(plant: &Plant, spec: &ReportSpec, report: &Report, site: &str, console: Option<&str>) -> Mail {
+pub fn of(plant: &Plant, spec: &ReportSpec, report: &Report, since: &Since, site: &str, console: Option<&str>) -> Mail {
     let (whole, place) = (&report.whole, spec.place.as_deref());
     let subject = format!("{}: report of {}", place.map_or(site, |place| plant.label(place)), whole.label);
-    let local = |ms| plant.shifts.local(Timestamp::from_millis(ms)).strftime("%a %Y-%m-%d %H:%M").to_string();
+    let local = |ms| plant.clock.local(Timestamp::from_millis(ms)).strftime("%a %Y-%m-%d %H:%M").to_string();
     let mut letter = Letter::default();
     letter.part("h2", &subject);
     letter.part(
@@ -54,6 +65,26 @@ pub fn of(plant: &Plant, spec: &ReportSpec, report: &Report, site: &str, console
         let device = plant.label(&of.device_id);
         letter.part("p", &format!("Corrected: {} of {device}, from {} ({}).", of.metric, local(of.start), of.action));
     }
+    for row in since.rows.iter().filter(|row| row.is_machine) {
+        if let Some(pieces) = row.pieces_outside {
+            let pieces = count(Some(pieces), spec.decimal_comma);
+            letter.part("p", &format!("Outside the shifts, since the last report: {pieces} pieces of {}.", row.label));
+        }
+    }
+    if whole.revision > 0 {
+        letter.part("p", &format!("This is revision {} of these figures.", whole.revision));
+    }
+    if !since.revisions.is_empty() {
+        let more = if since.revisions.len() < REVISIONS_MAX { "" } else { " (the newest)" };
+        letter.part("h3", &format!("Revised since the last report{more}"));
+        let row = |of: &Revised| {
+            let oee = [of.oee_before, of.oee].map(|oee| percent(oee, spec.decimal_comma));
+            let pieces = [of.pieces_before, of.pieces].map(|pieces| count(pieces, spec.decimal_comma));
+            let cells = oee.into_iter().chain(pieces).chain([of.reason.clone()]).collect();
+            (format!("{}, {}", plant.label(&of.device_id), of.shift), false, cells)
+        };
+        letter.table(&["OEE before", "OEE", "Pieces before", "Pieces", "Because"], since.revisions.iter().map(row));
+    }
     if !report.reasons.is_empty() {
         letter.part("h3", "Why machines stood still");
         let rows = report.reasons.iter().take(REASONS_MAX).map(|of| {
@@ -73,14 +104,23 @@ pub fn of(plant: &Plant, spec: &ReportSpec, report: &Report, site: &str, console
 }
 
 fn cells(Figures { totals: of, ratios, approximate, .. }: &Figures, has_comma: bool) -> Vec<String> {
-    let parts = [ratios.oee, ratios.availability, ratios.performance, ratios.quality]
-        .map(|part| Some(format!("{:.1} %", part? * 100.0)));
-    let counts = [of.pieces, of.scrap].map(|count| Some(millpond_core::value::rounded(count?, 3).to_string()));
-    let mark = if approximate.is_some() { "≈ " } else { "" };
-    let numbers = parts.into_iter().chain(counts).map(|text| {
-        text.map_or("–".into(), |text| format!("{mark}{text}")).replace('.', if has_comma { "," } else { "." })
-    });
+    let parts = [ratios.oee, ratios.availability, ratios.performance, ratios.quality].map(|of| percent(of, has_comma));
+    let counts = [of.pieces, of.scrap].map(|of| count(of, has_comma));
+    let marked = |text: String| if approximate.is_some() && text != NONE { format!("≈ {text}") } else { text };
+    let numbers = parts.into_iter().chain(counts).map(marked);
     numbers.chain([of.running_s, of.idle_s, of.fault_s, of.planned_stop_s, of.no_data_s].map(length)).collect()
+}
+
+fn percent(part: Option<f64>, has_comma: bool) -> String {
+    number(part.map(|part| format!("{:.1} %", part * 100.0)), has_comma)
+}
+
+fn count(count: Option<f64>, has_comma: bool) -> String {
+    number(count.map(|count| millpond_core::value::rounded(count, 3).to_string()), has_comma)
+}
+
+fn number(text: Option<String>, has_comma: bool) -> String {
+    text.as_deref().unwrap_or(NONE).replace('.', if has_comma { "," } else { "." })
 }
 
 fn length(seconds: f64) -> String {

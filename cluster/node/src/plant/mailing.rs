@@ -9,18 +9,22 @@ use millpond_actors::{
 };
 use millpond_api::{
     notifications::Test,
-    plant::{PlantApi, ReportQuery},
+    plant::{By, PlantApi, ReportQuery, Revised, Start},
 };
 use millpond_client::mail::Mail;
 use millpond_core::{
     duty::Duty,
     ids::device_hash,
-    plant::ReportSpec,
+    plant::{ReportSpec, calendar::Period},
     time::{Mono, Span, Timestamp},
 };
-use millpond_query::ApiError;
+use millpond_query::{ApiError, budget::Meter, corrected::View};
 
-use super::{Floor, letter};
+use super::{
+    Floor,
+    letter::{self, Since},
+    report, sums,
+};
 
 const EVERY: Span = Span::from_secs(2);
 const RETRY: Span = Span::from_secs(30);
@@ -70,27 +74,30 @@ impl Floor {
             // A note from the future comes from a wrong clock.
             if let Some(sent) = note.map(|of| Timestamp::from_millis(of.end)).filter(|sent| sent.since(now) < LATE_MAX)
             {
-                let periods = self.model().shifts.periods(report.every, sent.max(now.saturating_sub(LATE_MAX)), now);
-                let Some(&period) = periods.first().filter(|(_, end)| now.since(*end) >= report.after) else {
+                let history = self.history();
+                let calendars = history.calendars(places_of(report).as_deref(), now);
+                let periods = history.periods(&calendars, report.every, sent.max(now.saturating_sub(LATE_MAX)), now);
+                let Some(period) = periods.into_iter().next().filter(|period| now.since(period.end) >= report.after)
+                else {
                     continue;
                 };
                 let mail = match mails.remove(&period) {
                     Some(mail) => mail,
-                    None => self.mail(report, period, &receiver).await?,
+                    None => self.mail(report, &period, note, &receiver).await?,
                 };
                 let Test { delivered, answer, to, .. } =
                     send_mail(&self.plane.env, &self.plane.settings.now().name, &receiver, mail.clone()).await;
+                end = period.end;
                 mails.insert(period, mail);
                 if !delivered {
                     outcome = Err(ApiError::Failed(format!("{to}: {answer}")));
                     continue;
                 }
-                end = period.1;
             }
-            let (version, text) = (note.map_or(0, |note| note.version + 1), receiver.to());
-            self.plane
-                .write_note(&subject, &receiver.to(), &Note { version, end: end.as_millis(), text, ..Note::default() })
-                .await?;
+            let version = note.map_or(0, |note| note.version + 1);
+            let note =
+                Note { version, start: now.as_millis(), end: end.as_millis(), text: receiver.to(), by: String::new() };
+            self.plane.write_note(&subject, &receiver.to(), &note).await?;
         }
         outcome
     }
@@ -100,9 +107,9 @@ impl Floor {
         let report = plant.spec.reports.iter().find(|report| report.name == name);
         let report = report.ok_or_else(|| ApiError::NotFound(format!("there is no report `{name}`")))?;
         let receivers = self.receivers(report);
-        let mut mail = self
-            .mail(report, plant.shifts.latest(report.every, now), receivers.first().ok_or(ApiError::Unavailable)?)
-            .await?;
+        let history = self.history();
+        let period = history.latest(&history.calendars(places_of(report).as_deref(), now), report.every, now);
+        let mut mail = self.mail(report, &period, None, receivers.first().ok_or(ApiError::Unavailable)?).await?;
         (mail.subject, mail.id) = (format!("Test: {}", mail.subject), format!("test-{}", now.as_millis()));
         for receiver in &receivers {
             tests.push(send_mail(&self.plane.env, &self.plane.settings.now().name, receiver, mail.clone()).await);
@@ -110,30 +117,69 @@ impl Floor {
         Ok(tests)
     }
 
+    /// The note of the last mail has its time as `start`, and the end of its period.
     async fn mail(
         &self,
         spec: &ReportSpec,
-        (start, end): (Timestamp, Timestamp),
+        period: &Period,
+        last: Option<&Note>,
         receiver: &Receiver,
     ) -> Result<Mail, ApiError> {
-        let places = spec.place.clone().map(|place| vec![place]);
-        let report = self
-            .report(ReportQuery {
-                places,
-                start,
-                end,
-                by: spec.every,
-                view: millpond_query::corrected::View::marking(),
-                meter: Default::default(),
-            })
-            .await?;
+        let asked = ReportQuery {
+            places: places_of(spec),
+            start: Start::At(period.start),
+            end: period.end,
+            by: spec.every.into(),
+            product: None,
+            view: View::marking(),
+            meter: Meter::default(),
+        };
+        let report = report::of_range(self, &asked, period.start..period.end, Some(&period.names)).await?;
+        let mut since = Since::default();
+        if let Some(last) = last {
+            let start = Timestamp::from_millis(last.end).max(period.start.saturating_sub(LATE_MAX));
+            let all = ReportQuery { by: By::Week, view: View::default(), ..asked };
+            since.rows = report::of_range(self, &all, start..period.end, None).await?.whole.rows;
+            since.revisions = self.revisions(all.places.as_deref(), last.start.max(last.end), last.end).await?;
+        }
         let settings = self.plane.settings.now();
         let site = settings.site().unwrap_or(&settings.name);
-        let id = format!("report-{:x}-{}", device_hash(&format!("{site}/{}", spec.name)), end.as_millis());
-        Ok(Mail {
-            id,
-            at: self.plane.env.wall(),
-            ..letter::of(&self.model(), spec, &report, site, receiver.console.as_deref())
-        })
+        let id = format!("report-{:x}-{}", device_hash(&format!("{site}/{}", spec.name)), period.end.as_millis());
+        let letter = letter::of(&self.model(), spec, &report, &since, site, receiver.console.as_deref());
+        Ok(Mail { id, at: self.plane.env.wall(), ..letter })
     }
+
+    /// The stored revisions since a time that have changed the pieces or the OEE of shifts which ended by another.
+    async fn revisions(
+        &self,
+        places: Option<&[String]>,
+        since_ms: i64,
+        ended_ms: i64,
+    ) -> Result<Vec<Revised>, ApiError> {
+        let mut written = Vec::new();
+        for (machine, days) in self.plane.site.rows.ledger().stamps("") {
+            let newer = days.iter().filter(|(_, stamp)| stamp.time().as_millis() >= since_ms);
+            written.extend(newer.map(|(date, _)| (machine.clone(), *date)));
+        }
+        let matters = |of: &Revised| {
+            of.at >= since_ms && of.end <= ended_ms && (of.oee, of.pieces) != (of.oee_before, of.pieces_before)
+        };
+        let mut all = Vec::new();
+        for (machine, date) in written {
+            let packed = self.plane.days("", &machine, date..=date, Meter::default()).await?;
+            for day in packed.iter().filter_map(|packed| packed.day()) {
+                for worked in &day.shifts {
+                    if places.is_none_or(|places| day.standings[worked.standing].is_in(&machine, places)) {
+                        all.extend(sums::revisions_of(&machine, date, worked).filter(matters));
+                    }
+                }
+            }
+            sums::keep_newest(&mut all);
+        }
+        Ok(all)
+    }
+}
+
+fn places_of(report: &ReportSpec) -> Option<Vec<String>> {
+    report.place.clone().map(|place| vec![place])
 }

@@ -1,165 +1,258 @@
-//! The figures of machines and lines, by shift, day or week.
+//! The figures of machines and lines, by shift, day, week or product.
 
-use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+};
 
-use millpond_actors::site::logbook::Note;
-use millpond_api::plant::{Figures, Period, PlantApi, RankedReason, Report, ReportQuery, Stop};
+use millpond_api::plant::{self as api, PlantApi, Report, ReportQuery, Start};
 use millpond_core::{
     plant::{
-        MachineSpec, PlaceKind, Plant, StateKind,
-        figures::{Counted, Sheet, Totals},
-        shifts::Shift,
+        calendar::{Calendar, Shift, period_name},
+        clock::Date,
+        history::{History, Machine},
+        ledger::REACH,
+        worked::{STOPS_MAX, Stop},
     },
-    time::Span,
+    time::Timestamp,
 };
-use millpond_query::{ApiError, Query};
+use millpond_query::{ApiError, Query, corrected};
 
-use super::{Floor, readings::Readings};
+use super::{
+    Floor,
+    days::{Current, Days},
+    sums::{Sums, Tally},
+    survey::{BATCH, Survey},
+};
 
-const RANGE_MAX: Span = Span::from_secs(3660 * 86_400);
-const STOPS_MAX: usize = 500;
-/// The memory for one machine in one shift.
-const TOTALS_BYTES: usize = 1024;
+/// The memory for one shift of a calendar.
+const SHIFT_BYTES: usize = 160;
+
+/// A report while it is made.
+struct Reporter<'a> {
+    asked: &'a ReportQuery,
+    range: Range<Timestamp>,
+    /// The names of the only periods that count.
+    only: Option<&'a [String]>,
+    history: &'a History,
+    sums: Sums<'a>,
+    /// The newest first.
+    stops: Vec<api::Stop>,
+}
+
+/// Where the stops of some shifts are.
+enum StopsOf<'a> {
+    /// Those of a stored day within a range.
+    Day(&'a Current, Range<Timestamp>),
+    Computed(Vec<Stop>),
+}
 
 pub async fn of(floor: &Floor, asked: ReportQuery) -> Result<Report, ApiError> {
-    let ReportQuery { places, start, end, by, view, meter } = asked;
-    let plant = floor.model();
-    let now = floor.plane.env.wall();
-    let end = end.min(now).max(start);
-    if end.since(start) > RANGE_MAX {
+    let history = floor.history();
+    let latest =
+        |at: Timestamp| history.latest(&history.calendars(asked.places.as_deref(), asked.end), asked.by.every(), at);
+    match asked.start {
+        Start::At(start) => of_range(floor, &asked, start..asked.end, None).await,
+        Start::Last(span) => {
+            let earliest = asked.end.saturating_sub(span);
+            let period = latest(earliest);
+            of_range(floor, &asked, if period.end > earliest { period.start } else { earliest }..asked.end, None).await
+        }
+        Start::Period => {
+            let period = latest(asked.end);
+            of_range(floor, &asked, period.start..period.end, Some(&period.names)).await
+        }
+    }
+}
+
+/// A range as far as it is over.
+pub fn bounded(range: Range<Timestamp>, now: Timestamp) -> Result<Range<Timestamp>, ApiError> {
+    let end = range.end.min(now).max(range.start);
+    if end.since(range.start) > REACH {
         return Err(ApiError::Invalid("a report covers at most ten years".into()));
     }
-    let mut shifts = plant.shifts.between(start, end);
-    shifts.iter_mut().for_each(|shift| (shift.start, shift.end) = (shift.start.max(start), shift.end.min(end)));
-    let readings = Readings::new(&*floor.queries, now);
-    let (mut survey, mut totals) =
-        (Survey { floor, readings, stops: Vec::new(), reasons: BTreeMap::new() }, BTreeMap::new());
-    for machine in &plant.spec.machines {
-        if (machine.state.is_some() || machine.pieces.is_some())
-            && places.as_ref().is_none_or(|of| plant.is_in(&machine.name, of))
-        {
-            meter.add(shifts.len() * TOTALS_BYTES)?;
-            let query = Query {
-                device_id: machine.name.clone(),
-                start,
-                end,
-                view: view.clone(),
-                meter: meter.part(),
-                ..Query::default()
-            };
-            totals.insert(&*machine.name, survey.machine(machine, &shifts, &query).await?);
+    Ok(range.start..end)
+}
+
+/// The range replaces that of the query. `only` names periods, since those of different calendars overlap.
+pub async fn of_range(
+    floor: &Floor,
+    asked: &ReportQuery,
+    range: Range<Timestamp>,
+    only: Option<&[String]>,
+) -> Result<Report, ApiError> {
+    let plant = floor.model();
+    let history = &*floor.history();
+    let now = floor.plane.env.wall();
+    let range = bounded(range, now)?;
+    let top = asked.places.as_deref().filter(|places| places.len() == 1).map_or("", |places| &places[0]);
+    let label = if top.is_empty() { "All" } else { plant.label(top) };
+    let sums = Sums::new(asked, top, label, plant.machine(top).is_some());
+    let mut reporter = Reporter { asked, range: range.clone(), only, history, sums, stops: Vec::new() };
+    let mut calendars = BTreeMap::<Calendar, Vec<Shift>>::new();
+    for machine in Vec::from_iter(history.machines()) {
+        if !machine.eras().any(|era| reporter.sums.wants(machine.name, &era.standing)) {
+            continue;
         }
+        if !calendars.contains_key(&machine.calendar) {
+            let shifts = history.shifts(&machine.calendar, history.dates(range.start, range.end));
+            asked.meter.add(shifts.len() * SHIFT_BYTES)?;
+            calendars.insert(machine.calendar.clone(), shifts);
+        }
+        let view = asked.view.clone();
+        let survey = Survey { floor, history, machine: &machine, now, view, meter: asked.meter.part() };
+        let tally = Tally::new(machine.name, plant.label(machine.name), None);
+        reporter.add(Days::new(survey), tally, &calendars[&machine.calendar]).await?;
+        mark_corrections(floor, &machine, asked, &range);
     }
-    let top = places.as_deref().filter(|places| places.len() == 1).map_or("", |places| &places[0]);
-    let outline = outline(&plant, top, &Vec::from_iter(totals.keys().copied()));
-    let rows = |shifts: Range<usize>| {
-        let row = |(name, machines): &(&str, Vec<&str>)| {
-            let mut sum = Totals::default();
-            machines.iter().flat_map(|machine| &totals[machine][shifts.clone()]).for_each(|more| sum.add(more));
-            let label = if name.is_empty() { "All" } else { plant.label(name) }.to_owned();
-            Figures {
-                name: (*name).to_owned(),
-                label,
-                is_machine: plant.machine(name).is_some(),
-                ratios: sum.ratios(),
-                approximate: sum.approximation(),
-                totals: sum,
-            }
+    let report = reporter.sums.finish(range, |reason| history.reason_label(reason).to_owned());
+    Ok(Report { stops: reporter.stops, corrections: asked.view.marks(), ..report })
+}
+
+fn mark_corrections(floor: &Floor, machine: &Machine<'_>, asked: &ReportQuery, range: &Range<Timestamp>) {
+    let books = floor.plane.site.rows.corrections();
+    for metric in machine.inputs() {
+        let query = Query {
+            device_id: machine.name.to_owned(),
+            metric: metric.to_owned(),
+            start: range.start,
+            end: range.end,
+            view: asked.view.clone(),
+            ..Query::default()
         };
-        outline.iter().map(row).collect()
-    };
-    let (mut periods, mut at) = (Vec::new(), 0);
-    for some in shifts.chunk_by(|a, b| a.period(by) == b.period(by)) {
-        let (start, end) = (some[0].start.as_millis(), some[some.len() - 1].end.as_millis());
-        periods.push(Period { label: some[0].period(by), start, end, rows: rows(at..at + some.len()) });
-        at += some.len();
+        corrected::select(books.own(), "", &query);
+        corrected::added(books.own(), "", machine.name, &query);
     }
-    let label = if let [only] = &periods[..] { only.label.clone() } else { String::new() };
-    let whole = Period { label, start: start.as_millis(), end: end.as_millis(), rows: rows(0..shifts.len()) };
-    let ranked = |((is_given, reason), (stops, seconds))| RankedReason { reason, is_given, stops, seconds };
-    let mut reasons = Vec::from_iter(survey.reasons.into_iter().map(ranked));
-    reasons.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
-    let warnings = std::mem::take(survey.readings.warnings());
-    Ok(Report { whole, periods, stops: survey.stops, reasons, corrections: view.marks(), warnings })
 }
 
-/// The rows, each with the machines that it adds up. Of a place with a lead, only that one counts.
-fn outline<'a>(plant: &'a Plant, top: &'a str, machines: &[&'a str]) -> Vec<(&'a str, Vec<&'a str>)> {
-    let counts = |machine: &&str| {
-        let lead = plant.around(machine).next().and_then(|place| place.lead.as_deref());
-        lead.is_none_or(|lead| lead == *machine || !machines.contains(&lead))
-    };
-    let mut lines = BTreeMap::<Option<&str>, Vec<&str>>::new();
-    for machine in machines.iter().filter(|machine| **machine != top) {
-        let line = plant.around(machine).next().filter(|place| place.kind == PlaceKind::Line && place.name != top);
-        lines.entry(line.map(|line| &*line.name)).or_default().push(machine);
+impl Reporter<'_> {
+    fn wants(&self, date: Date, label: Option<&str>, start: Timestamp, end: Timestamp) -> bool {
+        let is_named = |names: &[String]| {
+            names.contains(&period_name(self.asked.by.every(), date, label.unwrap_or("outside shifts")))
+        };
+        start.max(self.range.start) < end.min(self.range.end) && self.only.is_none_or(is_named)
     }
-    let mut rows = vec![(top, machines.iter().copied().filter(counts).collect())];
-    for (line, machines) in lines {
-        rows.extend(line.map(|line| (line, machines.iter().copied().filter(counts).collect())));
-        rows.extend(machines.into_iter().map(|machine| (machine, vec![machine])));
-    }
-    rows
-}
 
-struct Survey<'a> {
-    floor: &'a Floor,
-    readings: Readings<'a>,
-    stops: Vec<Stop>,
-    /// Stops and seconds.
-    reasons: BTreeMap<(bool, String), (u64, f64)>,
-}
+    /// Takes the shifts that lie in the range from the stored days, and computes the others.
+    async fn add(&mut self, mut days: Days<'_>, mut tally: Tally<'_>, calendar: &[Shift]) -> Result<(), ApiError> {
+        let machine = days.survey.machine;
+        let wanted = |shift: &Shift| self.wants(shift.date, shift.label.as_deref(), shift.start, shift.end);
+        let Some((first, last)) = calendar.iter().find(|of| wanted(of)).zip(calendar.iter().rfind(|of| wanted(of)))
+        else {
+            let present = machine.at(days.survey.now).filter(|era| self.sums.wants(machine.name, &era.standing));
+            present.inspect(|era| _ = tally.stand(&era.standing));
+            return self.sums.end(tally);
+        };
+        let calendar = &calendar[calendar.partition_point(|shift| shift.date < first.date)..];
+        let calendar = &calendar[..calendar.partition_point(|shift| shift.date <= last.date)];
+        let is_as_stored = !self.asked.view.is_as_sent && self.asked.view.trial.is_none();
+        let stored = if is_as_stored { days.current(calendar, false).await? } else { BTreeMap::new() };
+        self.sums.warnings.add(std::mem::take(&mut days.warnings));
 
-impl Survey<'_> {
-    /// Its totals in each shift.
-    async fn machine(
-        &mut self,
-        machine: &MachineSpec,
-        shifts: &[Shift],
-        query: &Query,
-    ) -> Result<Vec<Totals>, ApiError> {
-        let (mut sheet, of) =
-            (Sheet::new(machine, shifts), |metric: &String| Query { metric: metric.clone(), ..query.clone() });
-        if let Some(state) = &machine.state {
-            let course = self.readings.course(&of(state), machine.meaning_of(state)).await?;
-            let stays = &course.stays;
-            let (notes, mut given) =
-                (self.floor.reasons(&machine.name, query.start.as_millis()).await?, vec![None; stays.len()]);
-            for note in &notes {
-                let first = stays.partition_point(|stay| stay.end.as_millis() <= note.start);
-                let last = stays.partition_point(|stay| stay.start.as_millis() < note.end).max(first);
-                given[first..last].iter_mut().for_each(|given: &mut Option<&Note>| *given = Some(note).max(*given));
+        let mut stops = Vec::new();
+        let mut unstored = Vec::new();
+        for shifts in calendar.chunk_by(|a, b| a.date == b.date) {
+            let current = stored.get(&shifts[0].date);
+            let whole = current.iter().flat_map(|current| &current.day.shifts).filter(|worked| {
+                let is_within = self.range.start <= worked.start && worked.end <= self.range.end;
+                is_within && self.wants(shifts[0].date, worked.label.as_deref(), worked.start, worked.end)
+            });
+            let whole = Vec::from_iter(whole);
+            let covered = whole.first().zip(whole.last()).map(|(first, last)| first.start..last.end);
+            let (before, after) = covered.as_ref().map_or((Timestamp::MAX, Timestamp::MAX), |of| (of.start, of.end));
+            let wanted = |shift: &&Shift| self.wants(shift.date, shift.label.as_deref(), shift.start, shift.end);
+            let later = Vec::from_iter(shifts.iter().filter(wanted).filter(|shift| shift.start >= after).cloned());
+            unstored.extend(shifts.iter().filter(wanted).filter(|shift| shift.end <= before).cloned());
+            if let Some((current, covered)) = current.zip(covered) {
+                self.compute(&days.survey, &mut tally, &std::mem::take(&mut unstored), &mut stops).await?;
+                let day = &current.day;
+                self.sums.note(machine.name, day);
+                for worked in whole {
+                    let standing = &day.standings[worked.standing];
+                    self.sums.add(&mut tally, day.date, worked, standing, current.stored_as.is_some())?;
+                }
+                stops.push(StopsOf::Day(current, covered));
             }
-            for ((stay, note), seconds) in stays.iter().zip(given).zip(sheet.course(&course)) {
-                let (state, kind) = machine.meaning(&stay.value);
-                if seconds > 0.0 && kind != StateKind::Running {
-                    let (reason, by) =
-                        note.filter(|of| !of.text.is_empty()).map(|of| (of.text.clone(), of.by.clone())).unzip();
-                    let rank = self
-                        .reasons
-                        .entry((reason.is_some(), reason.as_deref().unwrap_or(state).to_owned()))
-                        .or_default();
-                    *rank = (rank.0 + 1, rank.1 + seconds);
-                    let (device_id, start, end) = (machine.name.clone(), stay.start.as_millis(), stay.end.as_millis());
-                    self.stops.push(Stop { device_id, start, end, seconds, state: state.to_owned(), kind, reason, by });
+            unstored.extend(later);
+        }
+        self.compute(&days.survey, &mut tally, &unstored, &mut stops).await?;
+        self.add_stops(&days, stops).await?;
+        self.sums.end(tally)
+    }
+
+    async fn compute(
+        &mut self,
+        survey: &Survey<'_>,
+        tally: &mut Tally<'_>,
+        mut shifts: &[Shift],
+        stops: &mut Vec<StopsOf<'_>>,
+    ) -> Result<(), ApiError> {
+        while let Some((first, last)) = shifts.first().zip(shifts.last()) {
+            let mut until = first.start.saturating_add(BATCH);
+            if last.end > until {
+                // Time without readings takes no memory.
+                until = survey.first(first.start..last.end).await?.0.unwrap_or(last.end).saturating_add(BATCH);
+            }
+            let (some, rest) = shifts.split_at(shifts.partition_point(|shift| shift.start < until).max(1));
+            let mut surveyed = survey.shifts(some, self.range.clone()).await?;
+            let mut computed = Vec::new();
+            for found in surveyed.shifts.drain(..) {
+                self.sums.add(tally, found.date, &found.finished.worked, found.standing, false)?;
+                computed.extend(found.finished.stops);
+            }
+            self.sums.warnings.add(std::mem::take(&mut surveyed.warnings));
+            computed.drain(..computed.len().saturating_sub(4 * STOPS_MAX));
+            survey.meter.add(2 * size_of_val(&computed[..]))?;
+            stops.push(StopsOf::Computed(computed));
+            shifts = rest;
+        }
+        Ok(())
+    }
+
+    /// Reads the stops of a machine from the newest on, as long as they can be among the newest of the report.
+    async fn add_stops(&mut self, days: &Days<'_>, sources: Vec<StopsOf<'_>>) -> Result<(), ApiError> {
+        let machine = days.survey.machine;
+        let oldest_ms = self.stops.get(STOPS_MAX - 1).map(|stop| stop.start);
+        let mut own = VecDeque::<Stop>::new();
+        for source in sources.into_iter().rev() {
+            let is_whole = own.front().is_none_or(|stop| !stop.is_continued);
+            let stops = match source {
+                StopsOf::Day(_, range) if is_whole && Some(range.end.as_millis()) < oldest_ms => break,
+                _ if is_whole && own.iter().filter(|stop| stop.seconds > 0.0).count() >= STOPS_MAX => break,
+                StopsOf::Day(current, range) => {
+                    let mut stops = days.stops(current).await?;
+                    stops.retain(|stop| range.contains(&stop.start));
+                    stops
+                }
+                StopsOf::Computed(stops) => stops,
+            };
+            let is_wanted = |stop: &Stop| {
+                let is_of_product = self.asked.product.as_ref().is_none_or(|product| *product == stop.product);
+                is_of_product && machine.at(stop.end).is_some_and(|era| self.sums.wants(machine.name, &era.standing))
+            };
+            for stop in stops.into_iter().rev().filter(is_wanted) {
+                match own.front_mut() {
+                    Some(next) if next.is_continued && next.start == stop.end && next.reason == stop.reason => {
+                        *next = Stop { end: next.end, seconds: stop.seconds + next.seconds, ..stop };
+                    }
+                    _ => own.push_front(stop),
                 }
             }
-            self.stops.sort_by_key(|stop| Reverse(stop.start));
-            self.stops.truncate(STOPS_MAX);
         }
-        for (counted, metric) in [(Counted::Pieces, &machine.pieces), (Counted::Scrap, &machine.scrap)] {
-            let Some(metric) = metric else { continue };
-            let last = self
-                .readings
-                .steps(&of(metric), machine.meaning_of(metric), &mut |step| sheet.step(counted, step))
-                .await?;
-            self.readings.added(&of(metric)).into_iter().for_each(|added| sheet.add(counted, added));
-            sheet.end_counter(counted, last);
-        }
-        let finished = sheet.finish();
-        for (metric, doubts) in &finished.doubts {
-            self.readings.warnings().add_doubts(&machine.name, metric, doubts);
-        }
-        Ok(finished.totals)
+        self.stops.extend(own.into_iter().filter(|stop| stop.seconds > 0.0).map(|stop| api::Stop {
+            device_id: machine.name.to_owned(),
+            start: stop.start.as_millis(),
+            end: stop.end.as_millis(),
+            seconds: stop.seconds,
+            state: stop.state,
+            kind: stop.kind,
+            reason: stop.reason.map(|reason| self.history.reason_label(&reason).to_owned()),
+            by: stop.by,
+            is_short: stop.is_short,
+        }));
+        self.stops.sort_by_key(|stop| Reverse(stop.start));
+        self.stops.truncate(STOPS_MAX);
+        Ok(())
     }
 }

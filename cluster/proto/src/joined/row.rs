@@ -22,6 +22,7 @@ pub enum Kind {
     Ended = 8,
     Reported = 9,
     Correction = 10,
+    Plant = 11,
 }
 
 impl Kind {

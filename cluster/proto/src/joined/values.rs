@@ -1,6 +1,6 @@
 //! The joins of the values that this crate and `core` define.
 
-use millpond_core::{alert::Alert, correction};
+use millpond_core::{alert::Alert, correction, plant::ledger};
 
 use super::Join;
 use crate::{RangeSet, commands::Entry, twins::Reported};
@@ -13,6 +13,12 @@ impl Join for Alert {
 
 impl Join for correction::Row {
     fn join(&self, other: &correction::Row) -> correction::Row {
+        if other.rank() > self.rank() { other } else { self }.clone()
+    }
+}
+
+impl Join for ledger::Row {
+    fn join(&self, other: &ledger::Row) -> ledger::Row {
         if other.rank() > self.rank() { other } else { self }.clone()
     }
 }

@@ -194,6 +194,12 @@ impl Filter {
         Some(summary)
     }
 
+    /// Whether the stored shifts of a machine are permitted. They are aggregates of its events, like summaries.
+    pub fn permits_shifts(&self, machine: &str) -> bool {
+        let is_shared = self.devices.as_ref().is_none_or(|all| all.iter().any(|of| of.matches(machine)));
+        is_shared && self.classes.contains(&Class::Raw) && self.masking.is_none()
+    }
+
     /// The permitted entries of a site's corrections. They go where the events go, and are masked like them.
     pub fn corrections(&self, book: &Book) -> Vec<Entry> {
         let permitted = book.all().filter_map(|(made, undone)| Some((self.correction(made)?, undone)));

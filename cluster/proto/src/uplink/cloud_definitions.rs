@@ -40,6 +40,7 @@ pub const ENTRY_KINDS: &[&str] = &[
     "computed",
     "shifts",
     "holidays",
+    "reasons",
     "dashboards",
     "reports",
 ];

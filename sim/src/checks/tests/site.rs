@@ -12,6 +12,7 @@ use millpond_core::{
     window::Whose,
 };
 use millpond_store::{Append, Options, ReplicaCommit, ReplicaRun, ReplicaStore};
+use serde_json::json;
 
 use super::stage::{Memory, Stage, batch, pane, second};
 use crate::{
@@ -20,7 +21,7 @@ use crate::{
     excuse::Excuse,
     promise::Promise,
     scenario::{Fault, Injection, Range, Scenario},
-    witness::Sent,
+    witness::{Sent, ShiftLook},
 };
 
 const SCENARIO: &str = r#"
@@ -439,4 +440,32 @@ fn a_response_has_all_acknowledged_readings_or_says_so() {
     assert_eq!(said_of(&[(1, 1000)], &[]), [""; 0]);
     check(&said_of(&[(1, 2), (4, 1000)], &[]), "1 responses lacked acknowledged readings");
     check(&said_of(&[(1, 1000)], &["events of south may be missing"]), "while the site had no fault");
+}
+
+#[test]
+fn a_shift_is_stored_and_the_same_at_all_nodes() {
+    let look = |node: &str, pieces: u32, is_stored: bool| {
+        let period = json!({ "label": "early", "is_stored": is_stored, "revision": 0, "rows": [{ "pieces": pieces }] });
+        let computed = vec![Some(json!({ "rows": [{ "pieces": 7 }] }))];
+        ShiftLook {
+            operator: "foreman".into(),
+            node: node.into(),
+            report: Ok(json!({ "periods": [period] })),
+            computed,
+        }
+    };
+    let found = |of_west: ShiftLook| {
+        let mut stage = Pair::honest().stage();
+        stage
+            .evidence
+            .scenario
+            .operators
+            .push(toml::from_str("name = 'foreman'\nnodes = ['edge']").expect("an operator"));
+        stage.evidence.witness.shift_looks = vec![look("edge", 7, true), of_west];
+        said(&mut stage, Promise::ShiftsAgree).join("\n")
+    };
+    assert_eq!(found(look("west", 7, true)), "");
+    assert!(found(look("west", 7, false)).contains("not stored once"));
+    let wrong = found(look("west", 8, true));
+    assert!(wrong.contains("the figures of their events") && wrong.contains("differ between nodes"), "{wrong}");
 }

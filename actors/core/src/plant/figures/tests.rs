@@ -1,7 +1,10 @@
 use super::*;
 use crate::{
-    plant::{Plant, shifts::Shift},
-    signal::{Counter, Datum, Sample, Stays},
+    plant::{
+        clock::Date,
+        tests::{Readings, history_of, survey},
+    },
+    signal::{Datum, Sample},
 };
 
 /// The early shift has the ticks from 0 to 2880, and the late one those until 5760.
@@ -24,23 +27,11 @@ fn totals(states: Vec<Sample>, pieces: &[Sample], scrap: Option<&[Sample]>) -> V
         machines = [{{ name = "press", state = "state", pieces = "parts", cycle = "10s"{} }}]"#,
         if scrap.is_some() { r#", scrap = "scrap""# } else { "" }
     );
-    let plant = Plant::new(toml::from_str(&text).unwrap(), None);
-    let shifts: Vec<Shift> = plant.shifts.between(tick(0), tick(5760));
-    let mut sheet = Sheet::new(&plant.spec.machines[0], &shifts);
-    let mut stays = Stays::new(plant.meaning("press", "state"));
-    let mut course = Course::new(tick(0), tick(5760));
-    states.into_iter().filter_map(|sample| stays.add(sample)).for_each(|stay| course.add(&stay));
-    stays.finish(tick(6000)).inspect(|stay| course.add(stay));
-    sheet.course(&course);
-    for (counted, samples) in [(Counted::Pieces, pieces), (Counted::Scrap, scrap.unwrap_or_default())] {
-        let mut counter = Counter::new(plant.meaning("press", "parts"));
-        let mut steps = Vec::new();
-        samples.iter().for_each(|sample| counter.add(sample, &mut steps));
-        let last = counter.finish(&mut steps);
-        steps.iter().for_each(|step| sheet.step(counted, step));
-        sheet.end_counter(counted, last);
-    }
-    sheet.finish().totals
+    let history = history_of(&[(tick(0), &text)]);
+    let readings =
+        Readings { states, pieces: pieces.to_vec(), scrap: scrap.unwrap_or_default().to_vec(), ..Readings::default() };
+    let found = survey(&history, "press", Date(0)..=Date(0), &readings);
+    found.iter().filter(|of| of.worked.label.is_some()).map(|of| of.worked.totals()).collect()
 }
 
 #[track_caller]
@@ -105,4 +96,69 @@ fn a_performance_above_100_percent_is_doubted() {
     let found = totals(running(-6..5770), &sent((-6..5770).step_by(2), |at| 1000 + at * 3 / 2), None);
     assert_eq!((found[0].ratios().performance, found[0].doubts.reasons()), (Some(1.5), vec![Reason::Performance]));
     assert!(found[0].approximation().is_some());
+}
+
+/// The first three days of a press with one shift a day. Its state changes at these minutes after the first shift's start.
+fn stopping(keys: &str, changes: &[(i64, &str)], entries: Entries) -> Vec<Finished> {
+    let text = format!(
+        r#"shifts = [{{ name = "early", hours = "06:00-14:00" }}]
+        reasons = [{{ name = "tool", kind = "setup" }}, {{ name = "lunch", kind = "planned_stop" }}]
+        machines = [{{ name = "press", state = "state", states = {{ 9 = {{ kind = "no_data" }} }}{keys} }}]"#
+    );
+    let state = |(at, state): &(i64, &str)| Sample::new(minute(*at), Some(Datum::Text((*state).into())));
+    let readings = Readings { states: changes.iter().map(state).collect(), entries, ..Readings::default() };
+    let mut found = survey(&history_of(&[(tick(0), &text)]), "press", Date(0)..=Date(2), &readings);
+    found.retain(|of| of.worked.label.is_some());
+    found
+}
+
+fn minute(number: i64) -> Timestamp {
+    tick(6 * number)
+}
+
+fn given(version: i64, start: i64, end: i64, text: &str) -> Given {
+    Given { version, start: minute(start), end: minute(end), text: text.to_owned(), by: String::new() }
+}
+
+#[test]
+fn a_short_stop_is_measured_across_states_and_shifts() {
+    let changes = [
+        (-9, "run"),
+        (10, "jam"),
+        (11, "idle"),
+        (12, "run"),
+        (20, "jam"),
+        (22, "idle"),
+        (24, "run"),
+        (479, "jam"),
+        (490, "run"),
+    ];
+    let totals = stopping(", short_stop = '3m'", &changes, Entries::default())[0].worked.totals();
+    assert_eq!([totals.short_stop_s, totals.fault_s, totals.idle_s], [120.0, 180.0, 120.0]);
+    assert_eq!(totals.ratios().availability, Some(475.0 / 480.0));
+}
+
+#[test]
+fn setup_is_a_loss_and_a_code_without_a_meaning_is_doubted() {
+    let changes = [(-9, "run"), (0, "setup"), (60, "9"), (120, "7"), (180, "run")];
+    let totals = stopping("", &changes, Entries::default())[0].worked.totals();
+    assert_eq!([totals.setup_s, totals.idle_s, totals.no_data_s], [3600.0, 7200.0, 3600.0]);
+    assert_eq!((totals.ratios().availability, totals.doubts.reasons()), (Some(5.0 / 7.0), vec![Reason::Unexplained]));
+}
+
+#[test]
+fn the_parts_of_a_split_stop_count_as_their_reasons_say() {
+    let reasons = vec![given(1, 60, 120, "tool"), given(2, 90, 120, "lunch")];
+    let entries = Entries { reasons, splits: vec![minute(90)], ..Entries::default() };
+    let found = stopping("", &[(-9, "run"), (60, "jam"), (120, "run")], entries).remove(0);
+    let totals = found.worked.totals();
+    assert_eq!([totals.setup_s, totals.planned_stop_s, totals.fault_s], [1800.0, 1800.0, 0.0]);
+    assert_eq!(Vec::from_iter(found.stops.iter().map(|stop| stop.reason.as_deref())), [Some("tool"), Some("lunch")]);
+}
+
+#[test]
+fn a_reason_holds_while_its_stop_continues() {
+    let entries = Entries { reasons: vec![given(1, 400, 401, "tool")], ..Entries::default() };
+    let found = stopping("", &[(-9, "run"), (400, "jam"), (1500, "run"), (1600, "jam")], entries);
+    assert_eq!(Vec::from_iter(found.iter().map(|of| of.worked.totals().setup_s / 60.0)), [80.0, 60.0, 0.0]);
 }

@@ -14,8 +14,21 @@ const TITLES: &str = "period start end name label kind running_s idle_s planned_
 pub struct ReportLayout {
     /// With a decimal comma, semicolons separate the columns.
     pub has_comma: bool,
-    /// The columns `known` and `doubts` come last.
+    /// The columns `setup_s`, `short_stop_s`, `revision`, `known` and `doubts` come last.
     pub has_certainty: bool,
+}
+
+/// A row without its states has about this size.
+const ROW_BYTES: usize = 400;
+
+fn states_of(report: &Report) -> BTreeSet<&String> {
+    report.whole.rows.iter().flat_map(|row| row.totals.states.keys()).collect()
+}
+
+/// The memory for the table while it grows. Each row has a cell for each state.
+pub(super) fn bytes_of(report: &Report) -> usize {
+    let rows: usize = report.periods.iter().chain(&report.outside).map(|period| period.rows.len()).sum();
+    3 * rows.saturating_mul(ROW_BYTES + states_of(report).len())
 }
 
 /// Times are those of the plant's clocks.
@@ -30,18 +43,24 @@ pub fn report_as_csv(
         put_csv_text(&mut cell, text);
         cell
     };
-    let local = |ms| plant.shifts.local(Timestamp::from_millis(ms)).strftime("%Y-%m-%d %H:%M:%S").to_string();
-    let states = BTreeSet::from_iter(report.whole.rows.iter().flat_map(|row| row.totals.states.keys()));
+    let local = |ms| plant.clock.local(Timestamp::from_millis(ms)).strftime("%Y-%m-%d %H:%M:%S").to_string();
+    let states = states_of(report);
     let titles = TITLES.split(' ').map(text).chain(states.iter().map(|state| text(&format!("seconds in {state}"))));
     let mut titles = Vec::from_iter(titles);
     if has_certainty {
-        titles.extend(["known", "doubts"].map(text));
+        titles.extend(["setup_s", "short_stop_s", "revision", "known", "doubts"].map(text));
     }
     let mut table = titles.join(separator) + "\r\n";
     let number = |number: Option<f64>| number.map(|x| rounded(x, 6).to_string().replace('.', mark)).unwrap_or_default();
-    for period in &report.periods {
+    let periods = report.periods.iter().map(|period| (period, false));
+    for (period, is_outside) in periods.chain(report.outside.iter().map(|period| (period, true))) {
         for Figures { name, label, is_machine, totals: of, ratios, .. } in &period.rows {
-            let kind = if *is_machine { "machine" } else { "sum" };
+            let kind = match (is_outside, is_machine) {
+                (false, true) => "machine",
+                (false, false) => "sum",
+                (true, true) => "machine outside shifts",
+                (true, false) => "sum outside shifts",
+            };
             let texts = [&period.label, &local(period.start), &local(period.end), name, label, kind].map(text);
             let times = [of.running_s, of.idle_s, of.planned_stop_s, of.fault_s, of.break_s, of.no_data_s].map(Some);
             let others = [of.pieces, of.scrap, ratios.availability, ratios.performance, ratios.quality, ratios.oee];
@@ -49,6 +68,7 @@ pub fn report_as_csv(
                 times.into_iter().chain(others).chain(states.iter().map(|state| of.states.get(*state).copied()));
             let mut cells = Vec::from_iter(texts.into_iter().chain(numbers.map(number)));
             if has_certainty {
+                cells.extend([of.setup_s, of.short_stop_s, period.revision as f64].map(Some).map(number));
                 cells.extend([number(ratios.known), of.doubts.names()]);
             }
             table += &(cells.join(separator) + "\r\n");

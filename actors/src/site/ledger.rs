@@ -1,0 +1,71 @@
+//! Stores and reads the [rows of the plant](millpond_core::plant::ledger).
+
+use std::ops::{ControlFlow, RangeInclusive};
+
+use millpond_core::plant::{
+    clock::Date,
+    ledger::{Packed, Row, day_key, stops_key},
+};
+use millpond_query::{ApiError, budget::Meter};
+
+use super::rows::{PLANT, news, put_plant};
+use crate::{DataPlaneHandle, journal::read::unreadable};
+
+/// A day takes about so many times its stored size when it is decoded too.
+const DECODED: usize = 4;
+
+impl DataPlaneHandle {
+    /// Joins rows with the stored ones.
+    ///
+    /// # Errors
+    /// When they are not on disk.
+    pub async fn store_plant(&self, rows: Vec<Row>) -> Result<(), ApiError> {
+        let puts = self.read(move |reader| {
+            let mut puts = Vec::new();
+            for row in &rows {
+                puts.extend(news(&PLANT, reader, &row.key(), row.clone()).map_err(unreadable)?.as_ref().map(put_plant));
+            }
+            Ok(puts)
+        });
+        self.write_rows(puts.await?).await
+    }
+
+    /// The stored days of a machine, in order. The node's own site has an empty name.
+    ///
+    /// # Errors
+    /// When the store cannot be read, or the meter's limit is reached.
+    pub async fn days(
+        &self,
+        site: &str,
+        machine: &str,
+        dates: RangeInclusive<Date>,
+        meter: Meter,
+    ) -> Result<Vec<Packed>, ApiError> {
+        let first = day_key(site, machine, *dates.start());
+        let last = day_key(site, machine, *dates.end());
+        self.read(move |reader| {
+            let mut days = Vec::new();
+            let mut charged = Ok(());
+            let read = PLANT.range(reader, &first, |key, row| match row {
+                Row::Day(day) if key <= &last[..] && charged.is_ok() => {
+                    charged = meter.add(DECODED * day.bytes.len());
+                    days.push(day);
+                    ControlFlow::Continue(())
+                }
+                _ => ControlFlow::Break(()),
+            });
+            read.map_err(unreadable)?;
+            charged?;
+            Ok(days)
+        })
+        .await
+    }
+
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn stops(&self, machine: &str, date: Date) -> Result<Option<Packed>, ApiError> {
+        let key = stops_key(machine, date);
+        let row = self.read(move |reader| PLANT.get(reader, &key).map_err(unreadable)).await?;
+        Ok(if let Some(Row::Stops(stops)) = row { Some(stops) } else { None })
+    }
+}

@@ -1,0 +1,83 @@
+//! Reports of a cloud, from the shifts that its sites have delivered. A range has the shifts that begin in it.
+
+use std::ops::Range;
+
+use millpond_api::plant::{ALL_SITES, Report, ReportQuery, Start};
+use millpond_core::{
+    plant::{clock::Date, day::Changes},
+    time::{Span, Timestamp},
+};
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning},
+};
+
+use super::{
+    Floor,
+    report::bounded,
+    sums::{Sums, Tally},
+};
+
+const DEFAULT_RANGE: Span = Span::from_secs(7 * 86_400);
+/// A site stores a day for each machine, also without shifts. One whose last day is older has not delivered the later ones.
+const LAG_DAYS_MAX: i32 = 2;
+
+pub async fn report(floor: &Floor, site: &str, tenant: Option<&str>, asked: ReportQuery) -> Result<Report, ApiError> {
+    let cloud = floor.cloud.as_ref().ok_or_else(|| ApiError::Invalid("only a cloud has the shifts of sites".into()))?;
+    let is_all = site == ALL_SITES;
+    let mut sites = cloud.sites_with_shifts(tenant);
+    sites.retain(|name| is_all || name == site);
+    if sites.is_empty() && !is_all {
+        return Err(ApiError::NotFound(format!(
+            "the site `{site}` has delivered no shifts: it needs machines with figures, and must share their events without masks"
+        )));
+    }
+    let start = match asked.start {
+        Start::At(start) => start,
+        Start::Last(span) => asked.end.saturating_sub(span),
+        Start::Period => asked.end.saturating_sub(DEFAULT_RANGE),
+    };
+    let range = bounded(start..asked.end, floor.plane.env.wall())?;
+    let top = asked.places.as_ref().and_then(|places| places.first()).map_or("", String::as_str);
+    let is_machine = !is_all && floor.plane.site.rows.ledger().stamps(site).contains_key(top);
+    let mut sums = Sums::new(&asked, top, if top.is_empty() { "All" } else { top }, is_machine);
+    for site in &sites {
+        add_site(floor, site, is_all, &asked, &range, &mut sums).await?;
+    }
+    Ok(sums.finish(range, str::to_owned))
+}
+
+async fn add_site(
+    floor: &Floor,
+    site: &str,
+    is_compared: bool,
+    asked: &ReportQuery,
+    range: &Range<Timestamp>,
+    sums: &mut Sums<'_>,
+) -> Result<(), ApiError> {
+    let rows = &floor.plane.site.rows;
+    let last = rows.ledger().stamps(site).values().filter_map(|days| days.keys().next_back().copied()).max();
+    if let Some(last) = last.filter(|last| last.plus(LAG_DAYS_MAX) < Date::in_utc(range.end)) {
+        let message = format!("the site {site} has delivered its shifts only until {last}");
+        sums.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
+    }
+    let machines = Vec::from_iter(rows.ledger().stamps(site).keys().cloned());
+    // The site's days follow its own clocks.
+    let dates = Date::in_utc(range.start).plus(-2)..=Date::in_utc(range.end).plus(1);
+    for machine in &machines {
+        let names = Changes::of_names(machine, rows.corrections().of(site));
+        let meter = asked.meter.part();
+        let packed = floor.plane.days(site, machine, dates.clone(), meter.clone()).await?;
+        let days = Vec::from_iter(packed.iter().filter_map(|day| day.day()).filter(|day| names.owns(day)));
+        let label = days.last().and_then(|day| day.label.as_ref()).unwrap_or(machine);
+        let mut tally = Tally::new(machine, label, is_compared.then_some(site));
+        for day in &days {
+            for worked in day.shifts.iter().filter(|worked| range.contains(&worked.start)) {
+                sums.note(machine, day);
+                sums.add(&mut tally, day.date, worked, &day.standings[worked.standing], true)?;
+            }
+        }
+        sums.end(tally)?;
+    }
+    Ok(())
+}

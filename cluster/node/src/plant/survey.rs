@@ -1,0 +1,170 @@
+//! Computes shifts of a machine from its readings and the entries of its operators.
+
+use std::ops::Range;
+
+use millpond_core::{
+    plant::{
+        MachineSpec, StateKind,
+        calendar::Shift,
+        clock::Date,
+        day::{Input, Watch, settled},
+        figures::{Counted, Finished, Sheet},
+        history::{Era, History, Machine},
+        states::Course,
+        stops::Entries,
+        worked::Standing,
+    },
+    time::{Span, Timestamp},
+};
+use millpond_query::{ApiError, Query, budget::Meter, corrected::View, warnings::Warnings};
+
+use super::{Floor, entries, readings::Readings};
+
+/// The readings of so much time are in memory at once.
+pub const BATCH: Span = Span::from_secs(31 * 86_400);
+/// The memory for one shift.
+const SHIFT_BYTES: usize = 2048;
+
+#[derive(Clone)]
+pub struct Survey<'a> {
+    pub floor: &'a Floor,
+    pub history: &'a History,
+    pub machine: &'a Machine<'a>,
+    pub now: Timestamp,
+    pub view: View,
+    pub meter: Meter,
+}
+
+/// Its memory is charged as long as it exists.
+pub struct Surveyed<'a> {
+    pub shifts: Vec<Found<'a>>,
+    /// About missing events, not about doubts.
+    pub warnings: Warnings,
+    meter: Meter,
+}
+
+pub struct Found<'a> {
+    pub date: Date,
+    pub finished: Finished,
+    pub standing: &'a Standing,
+    pub inputs: Vec<Input>,
+}
+
+impl<'a> Survey<'a> {
+    pub fn readings(&self) -> Readings<'a> {
+        Readings::new(&*self.floor.queries, self.now)
+    }
+
+    pub fn query(&self, metric: &str, range: Range<Timestamp>) -> Query {
+        Query {
+            device_id: self.machine.name.to_owned(),
+            metric: metric.to_owned(),
+            start: range.start,
+            end: range.end,
+            view: self.view.unmarked(),
+            meter: self.meter.clone(),
+            ..Query::default()
+        }
+    }
+
+    /// The time of the machine's first reading in a range, and what the search may have missed.
+    pub async fn first(&self, range: Range<Timestamp>) -> Result<(Option<Timestamp>, Warnings), ApiError> {
+        let mut readings = self.readings();
+        let mut times = Vec::new();
+        for metric in self.machine.inputs() {
+            times.extend(readings.first(&self.query(metric, range.clone())).await?);
+        }
+        let missing = readings.warnings().iter().filter(|warning| warning.doubt.is_none()).cloned().collect();
+        Ok((times.into_iter().min(), missing))
+    }
+
+    /// The shifts are in order, and each overlaps the range. Those in which the model did not have the machine are omitted.
+    pub async fn shifts(&self, shifts: &[Shift], range: Range<Timestamp>) -> Result<Surveyed<'a>, ApiError> {
+        let mut surveyed = Surveyed { shifts: Vec::new(), warnings: Warnings::default(), meter: self.meter.part() };
+        let era = |shift: &Shift| self.machine.at(shift.end);
+        let belong_together =
+            |a: &Shift, b: &Shift| a.end == b.start && era(a).map(|of| of.hash) == era(b).map(|of| of.hash);
+        for some in shifts.chunk_by(belong_together) {
+            let Some(era) = era(&some[0]) else { continue };
+            let range = range.start.max(some[0].start)..range.end.min(some[some.len() - 1].end);
+            surveyed.meter.add(some.len() * SHIFT_BYTES)?;
+            Survey { meter: self.meter.part(), ..self.clone() }.add(era, some, range, &mut surveyed).await?;
+        }
+        Ok(surveyed)
+    }
+
+    async fn add(
+        &self,
+        era: &'a Era<'a>,
+        shifts: &[Shift],
+        range: Range<Timestamp>,
+        surveyed: &mut Surveyed<'a>,
+    ) -> Result<(), ApiError> {
+        let spec = era.spec;
+        let until = settled(spec, range.end).min(self.now).max(range.end);
+        let entries = entries::read(self.floor, self.machine.name, range.start, until).await?;
+        let mut readings = self.readings();
+        let mut inputs = vec![Vec::new(); shifts.len()];
+        let mut note_inputs = |readings: &mut Readings<'_>, metric: &str| {
+            if let Some(watch) = readings.watch.replace(Watch::new(spec, shifts)) {
+                for (inputs, shift) in inputs.iter_mut().zip(shifts) {
+                    inputs.push(watch.input(spec, metric, shift));
+                }
+            }
+        };
+        readings.watch = Some(Watch::new(spec, shifts));
+
+        let mut sent = Vec::new();
+        if let Some(metric) = &spec.product {
+            sent = readings.products(&self.query(metric, range.clone()), &entries.products).await?;
+            note_inputs(&mut readings, metric);
+        }
+        let mut sheet = Sheet::new(spec, shifts, range.clone(), &entries.products_with(sent));
+        if let Some(metric) = &spec.state {
+            let since = range.start.saturating_sub(spec.short_stop.unwrap_or_default().max(Span::from_secs(1)));
+            let mut course = readings.course(&self.query(metric, since..until), spec.meaning_of(metric)).await?;
+            note_inputs(&mut readings, metric);
+            self.follow_back(spec, metric, &entries, since, &mut course).await?;
+            sheet.course(&course, &entries, self.history);
+        }
+        for (counted, metric) in [(Counted::Pieces, &spec.pieces), (Counted::Scrap, &spec.scrap)] {
+            let Some(metric) = metric else { continue };
+            let query = self.query(metric, range.start..until);
+            let last = readings.steps(&query, spec.meaning_of(metric), &mut |step| sheet.step(counted, step)).await?;
+            readings.added(&query).into_iter().for_each(|added| sheet.add(counted, added));
+            sheet.end_counter(counted, last);
+            note_inputs(&mut readings, metric);
+        }
+        entries.scrap.iter().for_each(|added| sheet.add(Counted::Scrap, *added));
+
+        for ((finished, inputs), shift) in sheet.finish().into_iter().zip(inputs).zip(shifts) {
+            surveyed.meter.add(2 * finished.worked.bytes() + 2 * size_of_val(&finished.stops[..]))?;
+            surveyed.shifts.push(Found { date: shift.date, finished, standing: &era.standing, inputs });
+        }
+        surveyed.warnings.add(readings.warnings().iter().filter(|warning| warning.doubt.is_none()).cloned());
+        Ok(())
+    }
+
+    /// Reads a stop with which the course begins back to its start, as far as a reason was given earlier.
+    async fn follow_back(
+        &self,
+        spec: &MachineSpec,
+        metric: &str,
+        entries: &Entries,
+        mut since: Timestamp,
+        course: &mut Course,
+    ) -> Result<(), ApiError> {
+        let Some(earliest) = entries.reasons.first().map(|given| given.end.saturating_sub(Span(1))) else {
+            return Ok(());
+        };
+        let mut length = Span::from_secs(3600);
+        let is_stop = |value: &str| spec.meaning(value).1 != StateKind::Running;
+        while since > earliest && course.stays.first().is_some_and(|stay| stay.start == since && is_stop(&stay.value)) {
+            let earlier = since.saturating_sub(length).max(earliest);
+            course.prepend(self.readings().course(&self.query(metric, earlier..since), spec.meaning_of(metric)).await?);
+            since = earlier;
+            length = Span(length.0 * 4);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,70 @@
+//! A press works three shifts, while the node that stores them may be cut off.
+
+use millpond_core::planted::Bug;
+
+use super::{
+    run,
+    site::{hunt, site},
+};
+use crate::promise::Promise;
+
+const PLANT: &str = r#"
+trusts = [{ site = "cloud", classes = ["alert", "state", "pane", "raw"], uplink = true }]
+config.plant.machines = [{ name = "shifts-press-0001", state = "state", pieces = "strokes", cycle = "1s" }]
+config.plant.shifts = [
+    { name = "early", hours = "08:08:00-08:08:15" },
+    { name = "late", hours = "08:08:15-08:08:30" },
+    { name = "night", hours = "08:08:35-08:08:50" },
+]
+"#;
+
+const FLOOR: &str = r#"
+[[node]]
+name = "above"
+site = "cloud"
+cloud = true
+trusts = [{ site = "mill", classes = [] }]
+
+[[fleet]]
+name = "shifts"
+node = "north"
+devices = 1
+mischief = { clock_behind = "7m", disorder = 0.1, delay = "40s", silence = 0.05, silence_max = "15s" }
+
+[[operator]]
+nodes = ["north", "south", "west"]
+changes = []
+machine = "shifts-press-0001"
+every = ["8s", "20s"]
+
+[[fault]]
+at = "15s"
+kind = "partition"
+node = "north"
+lasts = "20s"
+"#;
+
+fn scenario() -> String {
+    site("local", "", FLOOR).replace("site = \"mill\"\n", &format!("site = \"mill\"{PLANT}"))
+}
+
+#[test]
+fn all_nodes_and_the_cloud_have_the_same_shifts() {
+    let outcome = run(&scenario(), 1);
+    assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
+    assert_eq!(outcome.evidence.witness.shift_looks.len(), 4);
+    for look in &outcome.evidence.witness.shift_looks {
+        let report = look.report.as_ref().expect("a report");
+        assert!(
+            report["periods"].as_array().is_some_and(|all| all.len() == 3) && report["is_stored"] == true,
+            "{report}"
+        );
+        assert!(report["rows"][0]["pieces"].as_f64() > Some(0.0), "{report}");
+    }
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn late_events_that_revise_nothing_are_found() {
+    hunt(Bug::OverlookLateEvents, Promise::ShiftsAgree, &scenario());
+}

@@ -1,0 +1,217 @@
+//! Stored shifts in real nodes: edits, revisions, retention, entries of operators, and the cloud.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::{
+    cloud::{cloud, connect},
+    corrections::{DAY, HOUR, MINUTE, PRESS, correct, lone_node, midnight, noise, send_day, succeeds},
+    support::{
+        Node, folder,
+        site::{Place, has_members, three},
+        write,
+    },
+};
+
+fn report(node: &Node, day: i64, more: &str) -> Value {
+    node.get(&format!("/v1/plant/report?start={day}&end={}{more}", day + DAY))
+}
+
+fn stored(node: &Node, day: i64) -> Value {
+    node.wait_for("the stored shift", |node| Some(report(node, day, "")).filter(|report| report["is_stored"] == true))
+}
+
+fn figures<const N: usize>(report: &Value, names: [&str; N]) -> [Option<f64>; N] {
+    names.map(|name| report["rows"][0][name].as_f64())
+}
+
+fn apply(node: &Node, folder: &Path, text: &str) {
+    succeeds(node, &format!("config apply {}", write(folder, "plant.toml", text).display()));
+}
+
+fn post(node: &Node, path: &str, body: &Value) {
+    assert_eq!(node.post(path, "application/json", &body.to_string()), Some(200), "{path}");
+}
+
+/// The press makes a piece in each of these minutes, unless it is jammed.
+fn send(node: &Node, day: i64, minutes: impl Iterator<Item = i64>, jammed: std::ops::Range<i64>) {
+    let event = |at: i64| {
+        let parts = 5000 + at - (at.min(jammed.end) - jammed.start).max(0);
+        let state = if jammed.contains(&at) { "jam" } else { "running" };
+        json!({ "device": "press", "ts": day + at * MINUTE, "state": state, "parts": parts })
+    };
+    post(node, "/v1/telemetry", &minutes.map(event).collect());
+}
+
+#[test]
+fn an_edit_changes_a_finished_shift_only_when_it_is_backdated() {
+    let folder = folder();
+    let day = midnight();
+    let node = lone_node(folder.path(), "");
+    apply(&node, folder.path(), PRESS);
+    send_day(&node, "press", day, |at| at);
+    let first = stored(&node, day);
+    apply(&node, folder.path(), &PRESS.replace("'1m'", "'30s'").replace("14:00", "15:00"));
+    assert_eq!(report(&node, day, ""), first);
+
+    let from = millpond_core::time::Timestamp::from_millis(day);
+    apply(&node, folder.path(), &format!("{}from = '{from}'", PRESS.replace("'1m'", "'30s'")));
+    let at_once = report(&node, day, "");
+    assert_eq!(figures(&at_once, ["pieces", "oee"]), [Some(480.0), Some(0.5)]);
+    let revised = stored(&node, day);
+    assert_eq!((&revised["rows"], &revised["revision"]), (&at_once["rows"], &json!(1)));
+    let revision = &revised["revisions"][0];
+    assert_eq!(
+        (&revision["oee_before"], &revision["reason"]),
+        (&json!(1.0), &json!("the model was edited for the past"))
+    );
+    node.terminate();
+    assert_eq!(report(&lone_node(folder.path(), ""), day, ""), revised);
+}
+
+#[test]
+fn late_events_and_corrections_revise_a_shift_at_all_nodes() {
+    let folder = folder();
+    let day = midnight();
+    let (_places, nodes) = three(&write(folder.path(), "edge.toml", PRESS), &[]);
+    nodes.iter().for_each(|node| has_members(node, 3));
+    send(&nodes[0], day, (0..2000).filter(|at| !(600..660).contains(at)), 600..660);
+    assert_eq!(figures(&stored(&nodes[1], day), ["fault_s"]), [Some(0.0)]);
+
+    send(&nodes[2], day, 600..660, 600..660);
+    assert_eq!(figures(&report(&nodes[2], day, ""), ["fault_s", "oee"]), [Some(3600.0), Some(0.875)]);
+    stored(&nodes[2], day);
+    correct(&nodes[0], &format!("add press parts -60 --at {}", day + 12 * HOUR));
+    let revised = stored(&nodes[0], day);
+    let reasons = [0, 1].map(|at| revised["revisions"][at]["reason"].as_str());
+    assert_eq!(reasons, [Some("readings were corrected"), Some("events arrived late")]);
+    assert_eq!((&revised["rows"][0]["oee"], &revised["stops"][0]["seconds"]), (&json!(0.75), &json!(3600.0)));
+    for node in &nodes {
+        node.wait_for("the revision", |node| (report(node, day, "") == revised).then_some(()));
+    }
+}
+
+#[test]
+fn a_shift_outlives_its_events_and_follows_a_rename() {
+    let folder = folder();
+    let day = midnight() - 200 * DAY;
+    let node = lone_node(folder.path(), "[retention.raw]\nmax_bytes = 1_100_000\nfloor_bytes = 65_536\n");
+    apply(&node, folder.path(), PRESS);
+    send(&node, day, 0..2000, 610..615);
+    let first = stored(&node, day);
+    for part in 0..40 {
+        post(&node, "/v1/journal/seal", &json!({}));
+        let event = |at: i64| json!({ "device": "logger", "ts": day + 9 * DAY + at * MINUTE, "note": noise(at) });
+        post(&node, "/v1/telemetry", &(part * 1000..part * 1000 + 1000).map(event).collect());
+    }
+    let values = format!("/v1/query?device_id=press&metric=parts&start={day}&end={}", day + DAY);
+    node.wait_for("retention", |node| (node.get(&values)["points"] == json!([])).then_some(()));
+    assert_eq!(report(&node, day, ""), first);
+
+    succeeds(&node, "device rename press stamper");
+    let renamed = PRESS.replace("'press'", "'stamper'").replace("'1m'", "'30s'");
+    succeeds(&node, &format!("config apply --prune {}", write(folder.path(), "plant.toml", &renamed).display()));
+    let after = stored(&node, day);
+    assert_eq!((&after["rows"][1]["name"], &after["rows"][2]), (&json!("stamper"), &Value::Null));
+    assert_eq!(figures(&after, ["pieces", "fault_s", "oee"]), figures(&first, ["pieces", "fault_s", "oee"]));
+}
+
+#[test]
+fn what_an_operator_enters_counts_in_a_stored_shift() {
+    let folder = folder();
+    let day = midnight();
+    let more =
+        "cycles = { cup = '1m', lid = '30s' }\n[[plant.reasons]]\nname = 'tool'\nlabel = 'Tool change'\nkind = 'setup'";
+    let node = lone_node(folder.path(), &format!("{PRESS}{more}"));
+    let at = |minute: i64| day + minute * MINUTE;
+    send(&node, day, 0..2000, 600..660);
+    stored(&node, day);
+    post(
+        &node,
+        "/v1/devices/press/stops",
+        &json!({ "start": at(630), "end": at(660), "reason": "Tool change", "part": true }),
+    );
+    post(&node, "/v1/devices/press/product", &json!({ "product": "cup", "at": at(0) }));
+    post(&node, "/v1/devices/press/product", &json!({ "product": "lid", "at": at(660) }));
+    for _ in ["sent", "retried"] {
+        post(&node, "/v1/devices/press/scrap", &json!({ "pieces": 18, "at": at(700) }));
+    }
+    for found in [report(&node, day, ""), stored(&node, day)] {
+        assert_eq!(figures(&found, ["fault_s", "setup_s", "scrap"]), [Some(1800.0), Some(1800.0), Some(18.0)]);
+        assert_eq!(found["rows"][0]["losses"]["good_s"].as_f64().map(f64::round), Some(240.0 * 60.0 + 162.0 * 30.0));
+        assert_eq!([0, 1].map(|at| found["stops"][at]["reason"].as_str()), [Some("Tool change"), None]);
+    }
+    let by_product = report(&node, day, "&by=product");
+    let pieces =
+        [0, 1].map(|at| (by_product["periods"][at]["label"].as_str(), figures(&by_product["periods"][at], ["pieces"])));
+    assert_eq!(pieces, [(Some("cup"), [Some(240.0)]), (Some("lid"), [Some(180.0)])]);
+    assert_eq!(figures(&report(&node, day, "&product=lid"), ["quality", "pieces_outside"]), [Some(0.9), Some(600.0)]);
+}
+
+#[test]
+fn a_stop_over_several_days_is_one_stop_with_one_reason() {
+    let folder = folder();
+    let day = midnight() - 3 * DAY;
+    let node = lone_node(folder.path(), PRESS);
+    send(&node, day, 0..6000, 800..3300);
+    post(
+        &node,
+        "/v1/devices/press/stops",
+        &json!({ "start": day + 800 * MINUTE, "end": day + 801 * MINUTE, "reason": "Motor" }),
+    );
+    assert_eq!(stored(&node, day + 2 * DAY)["stops"][0]["reason"], "Motor");
+    let all = node.get(&format!("/v1/plant/report?start={day}&end={}", day + 3 * DAY));
+    assert_eq!(all["reasons"], json!([{ "reason": "Motor", "is_given": true, "stops": 1, "seconds": 580.0 * 60.0 }]));
+    assert_eq!((&all["stops"][0]["end"], &all["stops"][1]), (&json!(day + 3300 * MINUTE), &Value::Null));
+    // A range that cuts the shift reads its events.
+    let cut = node.get(&format!("/v1/plant/report?start={}&end={}", day + 3250 * MINUTE, day + 3 * DAY));
+    assert_eq!((&cut["stops"][0]["reason"], &cut["is_stored"]), (&json!("Motor"), &json!(false)));
+}
+
+#[test]
+fn a_report_with_thousands_of_states_keeps_to_the_limit_of_queries() {
+    let folder = folder();
+    let day = midnight() - 60 * DAY;
+    let node = lone_node(folder.path(), &format!("memory.queries_bytes_max = 16_777_216\n{PRESS}"));
+    for first in (0..60 * 1440).step_by(7200) {
+        let event =
+            |at: i64| json!({ "device": "press", "ts": day + at * MINUTE, "state": format!("code {at}"), "parts": at });
+        post(&node, "/v1/telemetry", &(first..first + 7200).map(event).collect());
+    }
+    assert_eq!(stored(&node, day)["rows"][0]["states"].as_object().map(serde_json::Map::len), Some(480));
+    for route in ["report", "report.csv"] {
+        let url = format!("http://{}/v1/plant/{route}?start={day}", node.http);
+        let refusal = crate::support::run(std::process::Command::new("curl").args(["--silent", &url]));
+        assert!(refusal.contains("memory.queries_bytes_max"), "{}", &refusal[..200]);
+    }
+}
+
+#[test]
+fn a_cloud_compares_the_shifts_of_its_sites() {
+    let folder = folder();
+    let day = midnight();
+    let cloud_data = folder.path().join("cloud");
+    let above = cloud(&cloud_data, &write(folder.path(), "cloud.toml", ""), &["site.listen=127.0.0.1:0"]);
+    let config = write(folder.path(), "edge.toml", PRESS);
+    let (mill, north) = Place::found("mill", "north", &config, &[]);
+    let (forge, east) = Place::found("forge", "east", &config, &[]);
+    for (place, node, jammed) in [(&mill, &north, 0..0), (&forge, &east, 600..840)] {
+        connect(std::slice::from_ref(place), &above, &cloud_data);
+        send(node, day, 0..2000, jammed);
+    }
+    let has = |expected: &[(&str, f64)]| {
+        above.wait_for("the shifts", |above| {
+            let found = report(above, day, "&site=*");
+            let rows =
+                found["rows"].as_array()?.iter().filter_map(|row| Some((row["label"].as_str()?, row["oee"].as_f64()?)));
+            rows.eq(expected.iter().copied()).then_some(())
+        });
+    };
+    has(&[("All", 0.75), ("forge", 0.5), ("mill", 1.0)]);
+    assert_eq!(report(&above, day, "&site=mill")["rows"], stored(&north, day)["rows"]);
+    post(&north, "/v1/devices/press/scrap", &json!({ "pieces": 240, "at": day + 7 * HOUR }));
+    has(&[("All", 0.5), ("forge", 0.5), ("mill", 0.5)]);
+    succeeds(&above, "device forget press");
+    has(&[]);
+}
