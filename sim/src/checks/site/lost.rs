@@ -29,7 +29,9 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             let is_old = site.members.iter().any(|member| is_old(member.node, site.evidence, sent));
             // Only an origin writes receipts. The replicas of a lost journal age without them. A restored node
             // begins a new journal too.
-            let has_aged_out = is_old && faults::loses_disk(site.evidence, node, (sent.measured, Sent::NEVER));
+            // The node that acknowledges a resend may have found it in the replica of the one that got it first.
+            let has_lost = |node| faults::loses_disk(site.evidence, node, (sent.measured, Sent::NEVER));
+            let has_aged_out = is_old && (has_lost(node) || has_lost(witness.node_at(device, sent.measured)));
             if at.is_empty() && !is_rejected(site, (number, seq)) && !has_aged_out {
                 let excused = faults::event_lost_with_disk(site.evidence, node, sent.acked);
                 missing.add_unless(excused, || describe(device, seq, sent));
