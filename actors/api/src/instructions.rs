@@ -39,6 +39,9 @@ pub trait InstructionApi: Send + Sync {
     /// Returns when the instruction is on disk. Fails at once if the site does not permit it.
     async fn instruct(&self, site: &str, instruction: Instruction) -> Result<Instructed, ApiError>;
 
+    /// The status of a command for a device of a site. `None` if the cloud has none with this id for that device.
+    async fn command_status_at(&self, site: &str, device: &str, id: &str) -> Result<Option<CommandStatus>, ApiError>;
+
     /// Those that have no outcome yet, in order.
     async fn waiting(&self, site: &str) -> Result<Vec<(Command, Action)>, ApiError>;
 

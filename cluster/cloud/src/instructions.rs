@@ -3,12 +3,12 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
-    commands::{Command, CommandApi, NewCommand},
+    commands::{Command, CommandApi, CommandStatus, NewCommand},
     instructions::{Action, Instructed, Instruction, InstructionApi, Poll, Polled, queue},
     twins::Twin,
 };
 use millpond_core::{
-    ids::Origin,
+    ids::{Origin, device_hash},
     planted::{self, Bug},
     record,
     time::Span,
@@ -28,6 +28,8 @@ const WAIT_S: f64 = 30.0 * 86_400.0;
 const HOLD: (u32, Span) = (12, Span::from_secs(10));
 const AT_ONCE: usize = 8;
 const REPORT_BYTES_MAX: usize = 8192;
+/// With the hash, a second id has at most 60 bytes. A site would replace a longer one by a hash.
+const SECOND_ID_CHARS_KEPT: usize = 43;
 
 #[async_trait]
 impl InstructionApi for Cloud {
@@ -58,15 +60,25 @@ impl InstructionApi for Cloud {
             Action::Mute { seconds, .. } => (None, permit.to_owned(), Some(*seconds)),
             _ => (None, permit.to_owned(), Some(WAIT_S)),
         };
-        let status = self
-            .inner
-            .mesh
-            .send_command(&queue(site), NewCommand { id, name, body: json!(instruction), deadline_s })
-            .await?;
+        let new = NewCommand { id: id.clone(), name, body: json!(instruction), deadline_s };
+        let status = match (&instruction.action, id) {
+            (Action::Command { device, .. }, Some(id)) => self.queue_command(site, device, &id, new).await?,
+            _ => self.inner.mesh.send_command(&queue(site), new).await?,
+        };
         self.wake(site);
         // The others get its row when they are back.
         let _ = self.peers().ask(AWAIT, &NewInstruction { site: site.to_owned(), id: status.id.clone() }).await;
         Ok(Instructed { site: site.to_owned(), status })
+    }
+
+    async fn command_status_at(&self, site: &str, device: &str, id: &str) -> Result<Option<CommandStatus>, ApiError> {
+        for id in [&second_id(device, id), id] {
+            let stored = self.inner.mesh.stored_command(&queue(site), id).await?;
+            if let Some(stored) = stored.filter(|stored| is_command_for(device, &stored.body)) {
+                return Ok(Some(CommandStatus { id: stored.id, status: stored.status }));
+            }
+        }
+        Ok(None)
     }
 
     async fn waiting(&self, site: &str) -> Result<Vec<(Command, Action)>, ApiError> {
@@ -100,6 +112,28 @@ impl InstructionApi for Cloud {
 }
 
 impl Cloud {
+    /// All devices of a site share one queue. If the command of another one has the id there, this one gets a second id.
+    async fn queue_command(
+        &self,
+        site: &str,
+        device: &str,
+        id: &str,
+        new: NewCommand,
+    ) -> Result<CommandStatus, ApiError> {
+        let mesh = &self.inner.mesh;
+        let queue = queue(site);
+        let second = NewCommand { id: Some(second_id(device, id)), ..new.clone() };
+        if let Some(known) = self.command_status_at(site, device, id).await? {
+            return mesh.send_command(&queue, NewCommand { id: Some(known.id), ..new }).await;
+        }
+        // Only the queue can tell which of two concurrent requests has got the id.
+        let sent = mesh.send_command(&queue, new).await;
+        match mesh.stored_command(&queue, id).await? {
+            Some(stored) if !is_command_for(device, &stored.body) => mesh.send_command(&queue, second).await,
+            _ => sent,
+        }
+    }
+
     /// Returns when the row of a peer's instruction has arrived, so that it outlasts the peer.
     pub(crate) async fn await_instruction(&self, site: &str, id: &str) -> Result<(), ApiError> {
         let env = &self.inner.env;
@@ -164,5 +198,28 @@ impl Cloud {
             let _ = env.timeout(HOLD.1, woken).await;
         }
         Ok(Polled::Instructions(Vec::new()))
+    }
+}
+
+fn second_id(device: &str, id: &str) -> String {
+    let start = String::from_iter(id.chars().take(SECOND_ID_CHARS_KEPT));
+    format!("{start}.{:016x}", device_hash(&format!("{device}/{id}")))
+}
+
+fn is_command_for(wanted: &str, instruction: &Json) -> bool {
+    let action = serde_json::from_value(instruction.clone()).map(|Instruction { action, .. }| action);
+    matches!(action, Ok(Action::Command { device, .. }) if device == wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_id_belongs_to_one_device_and_one_id() {
+        let long = "x".repeat(127);
+        assert_ne!(second_id("press", "shift-1"), second_id("oven", "shift-1"));
+        assert_ne!(second_id("press", &format!("{long}1")), second_id("press", &format!("{long}2")));
+        assert!(second_id("press", &long).len() <= 60);
     }
 }

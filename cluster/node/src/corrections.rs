@@ -148,16 +148,21 @@ impl Corrector {
             (&known.device, &known.metric, known.start, known.end, &known.action)
                 == (&made.device, &made.metric, made.start, made.end, &made.action)
         };
-        let known = self.node.plane.site.rows.corrections().own().find(&made.id).map(|(known, _)| is_same(known));
-        match known {
-            Some(true) => {}
-            Some(false) => return Err(ApiError::Invalid(format!("another correction has the id `{}`", made.id))),
-            None => {
-                self.must_be_upgraded().await?;
-                self.write(Entry::Made(made.clone())).await?;
+        let is_stored = || {
+            let known = self.node.plane.site.rows.corrections().own().find(&made.id).map(|(known, _)| is_same(known));
+            match known {
+                Some(false) => Err(ApiError::Invalid(format!("another correction has the id `{}`", made.id))),
+                known => Ok(known.is_some()),
             }
+        };
+        if !is_stored()? {
+            self.must_be_upgraded().await?;
+            self.write(Entry::Made(made.clone())).await?;
         }
-        self.confirmed(&made.id).await
+        let confirmed = self.confirmed(&made.id).await;
+        // A concurrent request may have got the id.
+        is_stored()?;
+        confirmed
     }
 
     async fn write(&self, entry: Entry) -> Result<(), ApiError> {

@@ -24,6 +24,7 @@
 //! 4. A device may receive a command more than once, if its response was lost. The id is the same each time, so that
 //!    the device or its protocol can detect the repetition.
 //! 5. Commands of a device are delivered in the order of (created, id).
+//! 6. An id belongs to its device: commands of two devices share nothing, whatever ids their callers have chosen.
 
 #[cfg(test)]
 mod tests;
@@ -56,10 +57,22 @@ const ID_BYTES_MAX: usize = 128;
 const NAME_BYTES_MAX: usize = 256;
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Chosen by the caller. Sending a command again with the same id has no effect.
+/// The key of a command. It is the id that the caller has chosen, or `ID/DEVICE` if another device had a command with that
+/// id before. Earlier versions know only the first form. Sending a device the same id again has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct CommandId(pub String);
+
+impl CommandId {
+    /// The id that callers and devices know.
+    pub fn chosen(&self) -> &str {
+        self.0.split_once('/').map_or(&self.0, |(chosen, _)| chosen)
+    }
+
+    fn with_device(&self, device: &str) -> CommandId {
+        CommandId(format!("{}/{device}", self.chosen()))
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Command {
@@ -225,7 +238,7 @@ impl Commands {
         }
         self.clock = self.clock.tick(now.as_millis());
         let created = self.clock;
-        let id = CommandId(id.unwrap_or_else(|| format!("{:x}-{}", created.0, me.short())));
+        let id = self.id_for(&device, &id.unwrap_or_else(|| format!("{:x}-{}", created.0, me.short())));
         let deadline = now.saturating_add(Span::from_millis((deadline_s * 1e3) as i64));
         Ok(Command { id, device, name, body, deadline, created })
     }
@@ -235,14 +248,25 @@ impl Commands {
     /// # Errors
     /// When this node would not have created it.
     pub fn accept(&mut self, command: &Command) -> Result<(), Invalid> {
-        let is_sound =
-            is_id(&command.id.0) && devices::check_name(&command.device).is_ok() && command.created <= Hlc::MAX;
+        let is_own = command.id.0.split_once('/').is_none_or(|(_, device)| device == command.device);
+        let is_sound = is_id(command.id.chosen())
+            && is_own
+            && devices::check_name(&command.device).is_ok()
+            && command.created <= Hlc::MAX;
         if !is_sound {
             return Err(Invalid::Malformed);
         }
         self.clock = self.clock.max(command.created);
 
         Ok(())
+    }
+
+    /// The key that a device's command with this id has, or would get. It is never that of another device's command.
+    pub fn id_for(&self, device: &str, id: &str) -> CommandId {
+        let plain = CommandId(id.to_owned());
+        let with_device = plain.with_device(device);
+        let is_taken = self.entry(&plain).is_some_and(|entry| entry.command.device != device);
+        if is_taken || self.all.contains_key(&with_device) { with_device } else { plain }
     }
 
     /// Whether the command or its outcome is being written to the disk.
@@ -314,21 +338,36 @@ impl Commands {
         }
     }
 
-    /// Of two commands with one id and device, the first one counts. With different devices, each node keeps its own.
-    fn merge(&mut self, now: Timestamp, Entry { command, status }: Entry, effects: &mut Vec<Effect>) {
+    /// Of two commands with one id and device, the first one counts. With different devices, the later one gets another key.
+    fn merge(&mut self, now: Timestamp, Entry { mut command, status }: Entry, effects: &mut Vec<Effect>) {
         let is_response =
             matches!(status, Status::Delivered(_) | Status::Failed(_)) && !planted::is(Bug::ForgetCommandOutcomes);
         let status = if is_response { status } else { Status::Queued };
-        let (id, own) = (command.id.clone(), self.all.get(&command.id).map(|kept| kept.entry.clone()));
-        if self.accept(&command).is_err() || own.as_ref().is_some_and(|own| own.command.device != command.device) {
+        if self.accept(&command).is_err() {
             return;
         }
-        let theirs = Entry { command, status };
+        let is_later = |own: &&Entry| {
+            own.command.device != command.device
+                && (own.command.created, &own.command.device) > (command.created, &command.device)
+        };
+        if let Some(mut later) = self.entry(&command.id).filter(is_later).cloned() {
+            later.command.id = command.id.with_device(&later.command.device);
+            self.join(now, later, effects);
+        } else if self.entry(&command.id).is_none_or(|own| own.command.device != command.device) {
+            command.id = self.id_for(&command.device, &command.id.0);
+        }
+        self.join(now, Entry { command, status }, effects);
+    }
+
+    /// Joins an entry with the one under its key. It replaces that of another device.
+    fn join(&mut self, now: Timestamp, theirs: Entry, effects: &mut Vec<Effect>) {
+        let id = theirs.command.id.clone();
+        let own = self.entry(&id).filter(|own| own.command.device == theirs.command.device).cloned();
         let Entry { command, mut status } = own.as_ref().map_or(theirs.clone(), |own| own.join(&theirs));
         if !status.is_final() && command.deadline <= now {
             status = Status::Expired;
         }
-        let is_forgotten = own.is_none()
+        let is_forgotten = !self.all.contains_key(&id)
             && status.is_final()
             && self.finished.len() >= FINISHED_MAX
             && self.finished.first().is_some_and(|(oldest, _)| command.created <= *oldest);

@@ -16,12 +16,21 @@ const KEPT: Span = Span::from_secs(3600);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
     pub command: String,
+    /// Earlier versions name none. Such a promise holds for the identifier at every source.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub source: String,
     /// A random number. An attempt that got no majority asks again with the same one.
     pub attempt: u64,
     pub deadline: Timestamp,
 }
 
-/// The promises of this node, by command.
+impl Promise {
+    pub fn key(&self) -> String {
+        if self.source.is_empty() { self.command.clone() } else { format!("{}/{}", self.command, self.source) }
+    }
+}
+
+/// The promises of this node, by [key](Promise::key).
 #[derive(Clone, Debug, Default)]
 pub struct Promises {
     given: BTreeMap<String, Promise>,
@@ -31,22 +40,34 @@ pub struct Promises {
 impl Promises {
     /// Returns whether this node can give the promise. It must be on disk before anyone relies on it.
     pub fn give(&mut self, promise: &Promise) -> bool {
-        if self.refused.contains(&promise.command) {
+        let key = promise.key();
+        // An identifier has no slash, so the keys with a source are in this range.
+        let with_source = format!("{}/", promise.command)..format!("{}0", promise.command);
+        let mut rivals = vec![&promise.command, &key];
+        if promise.source.is_empty() {
+            rivals.extend(self.given.range(with_source.clone()).map(|(key, _)| key));
+            rivals.extend(self.refused.range(with_source));
+        }
+        let is_taken = |key: &String| {
+            self.refused.contains(key) || self.given.get(key).is_some_and(|given| given.attempt != promise.attempt)
+        };
+        if rivals.into_iter().any(is_taken) {
             return false;
         }
-        self.given.entry(promise.command.clone()).or_insert_with(|| promise.clone()).attempt == promise.attempt
+        self.given.entry(key).or_insert_with(|| promise.clone());
+        true
     }
 
     /// The saved promise for a command cannot be read. It may be for any attempt, so none gets one.
-    pub fn refuse(&mut self, command: String) {
-        self.refused.insert(command);
+    pub fn refuse(&mut self, key: String) {
+        self.refused.insert(key);
     }
 
-    /// Removes the promises that are no longer needed, and returns their commands.
+    /// Removes the promises that are no longer needed, and returns their keys.
     pub fn expire(&mut self, wall: Timestamp) -> Vec<String> {
         let over = self.given.values().filter(|promise| promise.deadline.saturating_add(KEPT) < wall);
-        let over: Vec<String> = over.map(|promise| promise.command.clone()).collect();
-        over.iter().for_each(|command| drop(self.given.remove(command)));
+        let over: Vec<String> = over.map(Promise::key).collect();
+        over.iter().for_each(|key| drop(self.given.remove(key)));
         over
     }
 }
@@ -55,20 +76,41 @@ impl Promises {
 mod tests {
     use super::*;
 
+    fn promise_at(source: &str, attempt: u64) -> Promise {
+        Promise { command: "open".into(), source: source.into(), attempt, deadline: Timestamp(0) }
+    }
+
+    #[test]
+    fn an_identifier_is_promised_at_each_source() {
+        let mut promises = Promises::default();
+        assert!(promises.give(&promise_at("boiler", 1)));
+        assert!(promises.give(&promise_at("tank", 2)));
+        assert!(!promises.give(&promise_at("tank", 3)));
+    }
+
+    #[test]
+    fn a_promise_without_a_source_conflicts_with_those_of_all_sources() {
+        for sources in [["", "tank"], ["tank", ""]] {
+            let mut promises = Promises::default();
+            assert!(promises.give(&promise_at(sources[0], 1)));
+            assert!(!promises.give(&promise_at(sources[1], 2)));
+        }
+    }
+
     #[test]
     fn a_command_is_promised_to_one_attempt_until_long_after_its_deadline() {
-        let promise = |attempt| Promise { command: "open-valve".into(), attempt, deadline: Timestamp(0) };
+        let promise = |attempt| promise_at("tank", attempt);
         let mut promises = Promises::default();
         assert!(promises.give(&promise(1)));
         assert_eq!([1, 2].map(|attempt| promises.give(&promise(attempt))), [true, false]);
         assert_eq!(promises.expire(Timestamp(KEPT.0)), [""; 0]);
-        assert_eq!(promises.expire(Timestamp(KEPT.0 + 1)), ["open-valve"]);
+        assert_eq!(promises.expire(Timestamp(KEPT.0 + 1)), ["open/tank"]);
     }
 
     #[test]
     fn a_command_whose_promise_is_unreadable_gets_none() {
         let mut promises = Promises::default();
         promises.refuse("open".into());
-        assert!(!promises.give(&Promise { command: "open".into(), attempt: 1, deadline: Timestamp(0) }));
+        assert!(!promises.give(&promise_at("tank", 1)));
     }
 }

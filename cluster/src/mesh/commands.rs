@@ -29,7 +29,7 @@ use super::{
     rows::SHARED,
 };
 
-/// By id.
+/// By [`CommandId`].
 pub(super) const COMMANDS: Rows<Entry> = Rows::new(RowKind::Command);
 /// How long a command, or a response to one, waits for the peers that `site.ack` requires.
 const COPIES_TIMEOUT: Span = Span::from_secs(4);
@@ -66,20 +66,26 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
     Handlers::<MeshApi>::default()
         .on(ACCEPT, async |api, _, handover| api.call(|mesh, reply| mesh.accept_command(handover.command, reply)).await)
         .on(OPEN, async |api, _, of| api.read(move |mesh| mesh.open_commands(&of.device, of.limit)).await)
-        .on(STATUS, async |api, _, of| api.read(|mesh| mesh.command_status(&CommandId(of.id))).await?)
+        .on(STATUS, async |api, _, of| api.read(move |mesh| mesh.command_status(&of.device, &of.id)).await?)
         .on(OUTCOMES, async |api, _, ids| api.read(move |mesh| mesh.outcomes(&ids)).await)
 }
 
 /// Callers whose commands, or whose responses to commands, are not on disk yet.
 #[derive(Default)]
-pub(super) struct PendingCommands(BTreeMap<CommandId, Vec<Reply<CommandStatus>>>);
+pub(super) struct PendingCommands(BTreeMap<CommandId, Vec<Caller>>);
+
+struct Caller {
+    /// The command of a peer for another device may take the key meanwhile.
+    device: String,
+    reply: Reply<CommandStatus>,
+}
 
 impl PendingCommands {
-    fn add(&mut self, id: CommandId, reply: Reply<CommandStatus>) {
-        self.0.entry(id).or_default().push(reply);
+    fn add(&mut self, id: CommandId, device: String, reply: Reply<CommandStatus>) {
+        self.0.entry(id).or_default().push(Caller { device, reply });
     }
 
-    fn take(&mut self, id: &CommandId) -> Vec<Reply<CommandStatus>> {
+    fn take(&mut self, id: &CommandId) -> Vec<Caller> {
         self.0.remove(id).unwrap_or_default()
     }
 }
@@ -106,13 +112,15 @@ impl CommandApi for MeshApi {
     }
 
     async fn command_status(&self, device: &str, id: &str) -> Result<CommandStatus, ApiError> {
-        let request = StatusOf { device: device.to_owned(), id: id.to_owned() };
-        let id = CommandId(id.to_owned());
+        let mut request = StatusOf { device: device.to_owned(), id: id.to_owned() };
         let read = move |mesh: &Mesh| {
-            (mesh.command_status(&id), mesh.core.commands().status(&id).is_some_and(Status::is_final))
+            let here = mesh.command_status(&request.device, &request.id);
+            // Earlier versions ignore the device. They find nothing under a key that has it.
+            request.id = mesh.core.commands().id_for(&request.device, &request.id).0;
+            (here, request)
         };
-        let (here, is_final) = self.read(read).await?;
-        if is_final {
+        let (here, request) = self.read(read).await?;
+        if here.as_ref().is_ok_and(|here| !matches!(here.status, api::Status::Queued | api::Status::Sent)) {
             return here;
         }
         self.ask_home(device, STATUS, &request).await?.map_or(here, Ok)
@@ -126,6 +134,16 @@ impl CommandApi for MeshApi {
 }
 
 impl MeshApi {
+    /// The command of a device as this node has it, also when it has ended.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn stored_command(&self, device: &str, id: &str) -> Result<Option<api::Command>, ApiError> {
+        let device = device.to_owned();
+        let id = id.to_owned();
+        self.read(move |mesh| mesh.stored_command(&device, &id).map(shown)).await
+    }
+
     /// Calls the node where a device is. `None` if that is this one, or it has no answer. Every node has all commands, so
     /// it is then only unknown whether one was sent.
     async fn ask_home<Request, Response>(
@@ -170,7 +188,7 @@ impl Mesh {
             Effect::Confirm(id, status) => tracing::info!(command = id.0, ?status, "command finished"),
             Effect::Refuse(id) => {
                 let error = "the device has too many unfinished commands, or the deadline has passed";
-                for reply in self.commands.take(&id) {
+                for Caller { reply, .. } in self.commands.take(&id) {
                     let _ = reply.send(Err(ApiError::Invalid(error.into())));
                 }
             }
@@ -178,9 +196,9 @@ impl Mesh {
     }
 
     fn deliver(&self, command: &Command) {
-        let topic = format!("devices/{}/commands/{}", command.device, command.id.0);
+        let topic = format!("devices/{}/commands/{}", command.device, command.id.chosen());
         let payload = json!({
-            "id": command.id.0,
+            "id": command.id.chosen(),
             "name": command.name,
             "body": command.body,
             "deadline": command.deadline.as_millis(),
@@ -204,8 +222,8 @@ impl Mesh {
 
     /// A command or its outcome is on disk.
     pub(super) fn command_saved(&mut self, id: CommandId) {
-        for reply in self.commands.take(&id) {
-            let _ = reply.send(self.command_status(&id));
+        for Caller { device, reply } in self.commands.take(&id) {
+            let _ = reply.send(self.command_status(&device, &id.0));
         }
         self.input(Input::Command(commands::Input::Saved(id)));
     }
@@ -215,7 +233,7 @@ impl Mesh {
         let draft = Draft { id, device: device.to_owned(), name, body, deadline_s };
         let mut effects = Vec::new();
         match self.core.send_command(self.context.time(), draft, &mut effects) {
-            Ok((command, placed)) => self.placed(command.id, placed, reply),
+            Ok((command, placed)) => self.placed(command, placed, reply),
             Err(error) => drop(reply.send(Err(refused(&error)))),
         }
         self.carry_out(effects);
@@ -223,26 +241,29 @@ impl Mesh {
 
     /// Accepts a command from a node of an earlier version.
     fn accept_command(&mut self, command: Command, reply: Reply<CommandStatus>) {
-        let (id, mut effects) = (command.id.clone(), Vec::new());
+        let mut effects = Vec::new();
         match self.core.accept_command(self.context.time(), command, &mut effects) {
-            Ok(placed) => self.placed(id, placed, reply),
+            Ok((command, placed)) => self.placed(command, placed, reply),
             Err(error) => drop(reply.send(Err(refused(&error)))),
         }
         self.carry_out(effects);
     }
 
-    fn placed(&mut self, id: CommandId, placed: Placed, reply: Reply<CommandStatus>) {
+    fn placed(&mut self, command: Command, placed: Placed, reply: Reply<CommandStatus>) {
         match placed {
-            Placed::Known(status) => drop(reply.send(Ok(CommandStatus { id: id.0, status: status_of(&status) }))),
-            Placed::Here => self.commands.add(id, reply),
+            Placed::Known(status) => {
+                let _ =
+                    reply.send(Ok(CommandStatus { id: command.id.chosen().to_owned(), status: status_of(&status) }));
+            }
+            Placed::Here => self.commands.add(command.id, command.device, reply),
         }
     }
 
     /// Records a device's response to a command.
     pub(super) fn answer_command(&mut self, device: String, id: String, answer: Json, reply: Reply<CommandStatus>) {
-        let (id, mut effects) = (CommandId(id), Vec::new());
-        match self.core.answer_command(self.context.time(), device, &id, answer, &mut effects) {
-            Ok(()) => self.commands.add(id, reply),
+        let mut effects = Vec::new();
+        match self.core.answer_command(self.context.time(), device.clone(), &id, answer, &mut effects) {
+            Ok(id) => self.commands.add(id, device, reply),
             Err(error) => drop(reply.send(Err(refused(&error)))),
         }
         self.carry_out(effects);
@@ -277,10 +298,14 @@ impl Mesh {
         api::Commands { device_id: device.to_owned(), commands }
     }
 
-    fn command_status(&self, id: &CommandId) -> Result<CommandStatus, ApiError> {
-        let status = self.core.commands().status(id);
-        let status = status.ok_or_else(|| refused(&CommandError::Unknown(id.0.clone())))?;
-        Ok(CommandStatus { id: id.0.clone(), status: status_of(status) })
+    fn stored_command(&self, device: &str, id: &str) -> Option<&Entry> {
+        let commands = self.core.commands();
+        commands.entry(&commands.id_for(device, id))
+    }
+
+    fn command_status(&self, device: &str, id: &str) -> Result<CommandStatus, ApiError> {
+        let entry = self.stored_command(device, id).ok_or_else(|| refused(&CommandError::Unknown(id.to_owned())))?;
+        Ok(CommandStatus { id: entry.command.id.chosen().to_owned(), status: status_of(&entry.status) })
     }
 }
 
@@ -294,7 +319,7 @@ fn refused(error: &CommandError) -> ApiError {
 fn shown(entry: &Entry) -> api::Command {
     let command = &entry.command;
     api::Command {
-        id: command.id.0.clone(),
+        id: command.id.chosen().to_owned(),
         name: command.name.clone(),
         body: command.body.clone(),
         created: command.created.wall_ms(),

@@ -125,7 +125,8 @@ impl DutyApi for MeshApi {
         attempt: u64,
         deadline: Timestamp,
     ) -> Result<(), ApiError> {
-        self.collect_promises(source, Promise { command: command.to_owned(), attempt, deadline }).await
+        let promise = Promise { command: command.to_owned(), source: source.to_owned(), attempt, deadline };
+        self.collect_promises(source, promise).await
     }
 }
 

@@ -11,7 +11,7 @@ use super::{Mesh, MeshApi, calls::Since, journal_writer::Reply};
 
 /// Whether the peer gives the promise.
 pub(super) const PROMISE: Call<Promise, bool> = Call::json("promise");
-/// By command.
+/// By [`Promise::key`].
 const PROMISES: Rows<Promise> = Rows::new(RowKind::Promise);
 
 pub(super) fn handlers() -> Handlers<MeshApi> {
@@ -22,10 +22,10 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
 /// The promises on disk.
 pub(super) fn saved(reader: &Reader) -> Result<Promises, ReadError> {
     let mut promises = Promises::default();
-    RowKind::Promise.range(reader, b"", |command, value| {
-        match PROMISES.decode(reader, command, &value) {
+    RowKind::Promise.range(reader, b"", |key, value| {
+        match PROMISES.decode(reader, key, &value) {
             Some(promise) => _ = promises.give(&promise),
-            None => promises.refuse(String::from_utf8_lossy(command).into_owned()),
+            None => promises.refuse(String::from_utf8_lossy(key).into_owned()),
         }
         ControlFlow::Continue(())
     })?;
@@ -39,9 +39,10 @@ impl Mesh {
             return drop(reply.send(Ok(false)));
         }
         let expired = self.core.promises().expire(self.context.env.wall());
-        let expired = expired.iter().filter(|command| **command != promise.command);
-        let mut puts = Vec::from_iter(expired.map(|command| PROMISES.delete(command.as_bytes())));
-        puts.push(PROMISES.put(promise.command.as_bytes(), promise));
+        let key = promise.key();
+        let expired = expired.iter().filter(|expired| **expired != key);
+        let mut puts = Vec::from_iter(expired.map(|expired| PROMISES.delete(expired.as_bytes())));
+        puts.push(PROMISES.put(key.as_bytes(), promise));
         let written = self.context.node.writer.write(Class::State, Vec::new(), puts);
         self.context.env.spawn(async move {
             let _ = reply.send(

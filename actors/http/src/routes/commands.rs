@@ -45,6 +45,24 @@ async fn list(call: Call) -> Result<Commands, Problem> {
     Ok(Commands { device_id: wanted.to_owned(), commands })
 }
 
+/// On a cloud node, the request needs to name a site only if several have this device and id.
+async fn status(call: Call) -> Result<CommandStatus, Problem> {
+    let device = device(&call)?;
+    let id = call.path("command");
+    let mut found = Vec::new();
+    for target in Target::all(&call, device)? {
+        found.extend(target.cloud.command_status_at(&target.site, device, id).await?);
+    }
+    if found.len() > 1 {
+        let why = format!("several sites have a command `{id}` for `{device}`; add ?site=NAME");
+        return Err(Problem::new(Code::BadParameter).because(why));
+    }
+    match found.pop() {
+        Some(status) => Ok(status),
+        None => Ok(call.site().command_status(device, id).await?),
+    }
+}
+
 pub(super) fn routes() -> Vec<Route> {
     vec![
         endpoint_with_body(
@@ -63,12 +81,7 @@ pub(super) fn routes() -> Vec<Route> {
             list,
         )
         .params(const { &[LIMIT, AT_SITE] }),
-        endpoint(
-            "get",
-            "/v1/devices/{device}/commands/{command}",
-            Viewer,
-            "Returns the status of a command.",
-            |call| async move { Ok(call.site().command_status(call.path("device"), call.path("command")).await?) },
-        ),
+        endpoint("get", "/v1/devices/{device}/commands/{command}", Viewer, "Returns the status of a command.", status)
+            .params(const { &[AT_SITE] }),
     ]
 }

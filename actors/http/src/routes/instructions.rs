@@ -31,13 +31,19 @@ impl<'c> Target<'c> {
 
     /// `None` when the request is for this node's own site.
     pub fn of(call: &'c Call, device: &str) -> Result<Option<Target<'c>>, Problem> {
-        let Some(cloud) = &call.node().instructions else { return Ok(None) };
-        let mut sites = call.params::<Named>()?.site.map_or_else(|| cloud.sites_of(device), |site| vec![site]);
-        if let [first, second, ..] = &sites[..] {
+        let mut targets = Target::all(call, device)?;
+        if let [Target { site: first, .. }, Target { site: second, .. }, ..] = &targets[..] {
             let why = format!("several sites have `{device}`, such as {first} and {second}; add ?site={first}");
             return Err(Problem::new(Code::BadParameter).because(why));
         }
-        Ok(Target::named(call, sites.pop()))
+        Ok(targets.pop())
+    }
+
+    /// The sites that a request about a device may be for.
+    pub fn all(call: &'c Call, device: &str) -> Result<Vec<Target<'c>>, Problem> {
+        let Some(cloud) = &call.node().instructions else { return Ok(Vec::new()) };
+        let sites = call.params::<Named>()?.site.map_or_else(|| cloud.sites_of(device), |site| vec![site]);
+        Ok(sites.into_iter().filter_map(|site| Target::named(call, Some(site))).collect())
     }
 
     pub async fn instruct(&self, action: Action) -> Result<Instructed, ApiError> {

@@ -93,6 +93,54 @@ fn a_command_of_a_peer_is_delivered_unless_it_was_answered_there() {
     assert_eq!(commands.status(&id), Some(&Status::Delivered(json!(1))));
 }
 
+/// A caller sends a device the id `1`. Returns the command once it is on disk.
+fn send(commands: &mut Commands, ms: i64, device: &str) -> Command {
+    let draft =
+        Draft { id: Some("1".into()), device: device.into(), name: "stop".into(), body: json!({}), deadline_s: None };
+    let command = commands.create(Timestamp::from_millis(ms), Origin([1; 16]), draft).expect("it is valid");
+    give(commands, ms, Input::Submit(command.clone()));
+    give(commands, ms, Input::Saved(command.id.clone()));
+    command
+}
+
+fn status_at<'a>(commands: &'a Commands, device: &str) -> Option<&'a Status> {
+    commands.status(&commands.id_for(device, "1"))
+}
+
+#[test]
+fn an_id_that_another_device_has_used_is_a_command_of_its_own() {
+    let mut commands = Commands::default();
+    send(&mut commands, 1, "press");
+    give(&mut commands, 2, answered("1", Ok(json!("recipe"))));
+    assert_eq!(status_at(&commands, "oven"), None);
+    let second = send(&mut commands, 3, "oven");
+    assert_eq!(second.id.chosen(), "1");
+    assert_eq!(send(&mut commands, 4, "oven").id, second.id, "a repetition is the same command");
+    assert_eq!(give(&mut commands, 5, Input::DeviceUp("oven".to_string())), [Effect::Deliver(second)]);
+    assert_eq!(status_at(&commands, "press"), Some(&Status::Delivered(json!("recipe"))));
+}
+
+#[test]
+fn nodes_that_gave_one_id_to_two_devices_agree_on_both_commands() {
+    let rows = |commands: &Commands| Vec::from_iter(commands.all.values().map(|kept| kept.entry.clone()));
+    for press_ms in [1, 2, 3] {
+        let mut north = Commands::default();
+        let mut south = Commands::default();
+        send(&mut north, press_ms, "press");
+        send(&mut south, 2, "oven");
+        give(&mut north, 4, answered("1", Ok(json!("recipe"))));
+        for entry in rows(&north) {
+            give(&mut south, 5, Input::Merge(entry));
+        }
+        for entry in rows(&south) {
+            give(&mut north, 5, Input::Merge(entry));
+        }
+        assert_eq!(rows(&north), rows(&south));
+        assert_eq!(status_at(&south, "press"), Some(&Status::Delivered(json!("recipe"))));
+        assert_eq!(status_at(&north, "oven"), Some(&Status::Queued));
+    }
+}
+
 #[test]
 fn outcomes_agree_in_any_order() {
     let all = [Status::Queued, Status::Expired, Status::Failed("worn".to_string()), Status::Delivered(json!(1))];

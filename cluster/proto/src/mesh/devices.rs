@@ -37,8 +37,6 @@ pub enum CommandError {
     Unknown(String),
     #[error("no command `{0}` is waiting for a response here")]
     NotWaiting(String),
-    #[error("the command `{0}` is not waiting for this response")]
-    NotWaitingForThis(String),
 }
 
 impl<R: RngExt> MeshCore<R> {
@@ -184,11 +182,13 @@ impl<R: RngExt> MeshCore<R> {
     pub fn accept_command(
         &mut self,
         time: Time,
-        command: Command,
+        mut command: Command,
         effects: &mut Vec<Effect>,
-    ) -> Result<Placed, CommandError> {
+    ) -> Result<(Command, Placed), CommandError> {
         self.commands.accept(&command)?;
-        self.place(time, command, effects)
+        command.id = self.commands.id_for(&command.device, &command.id.0);
+        let placed = self.place(time, command.clone(), effects)?;
+        Ok((command, placed))
     }
 
     fn place(&mut self, time: Time, command: Command, effects: &mut Vec<Effect>) -> Result<Placed, CommandError> {
@@ -211,7 +211,7 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     /// Records the response of a device to a command. An object with the key `error` means that the command failed. The
-    /// outcome counts when it is on disk.
+    /// outcome counts when it is on disk. Returns the key of the command.
     ///
     /// # Errors
     /// When the command does not wait for a response of this device.
@@ -219,13 +219,13 @@ impl<R: RngExt> MeshCore<R> {
         &mut self,
         time: Time,
         device: String,
-        id: &CommandId,
+        id: &str,
         answer: Json,
         effects: &mut Vec<Effect>,
-    ) -> Result<(), CommandError> {
-        let is_open = |status: Option<&Status>| status.is_some_and(|status| !status.is_final());
-        if !is_open(self.commands.status(id)) {
-            return Err(CommandError::NotWaiting(id.0.clone()));
+    ) -> Result<CommandId, CommandError> {
+        let id = self.commands.id_for(&device, id);
+        if self.commands.status(&id).is_none_or(Status::is_final) {
+            return Err(CommandError::NotWaiting(id.chosen().to_owned()));
         }
         let answer = match answer {
             Json::Object(fields) if fields.contains_key("error") => {
@@ -234,7 +234,6 @@ impl<R: RngExt> MeshCore<R> {
             answer => Ok(answer),
         };
         self.command(time, commands::Input::Answered { id: id.clone(), device, answer }, effects);
-        // The command belongs to another device.
-        if is_open(self.commands.status(id)) { Err(CommandError::NotWaitingForThis(id.0.clone())) } else { Ok(()) }
+        Ok(id)
     }
 }
