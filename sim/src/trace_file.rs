@@ -61,7 +61,7 @@ impl TraceFile {
     /// When it is not a trace file, or has another format.
     pub fn parse(text: &str) -> Result<TraceFile, BadTrace> {
         let unreadable = |error: toml::de::Error| BadTrace::Unreadable(error.to_string());
-        let table: toml::Table = toml::from_str(text).map_err(unreadable)?;
+        let table: toml::Table = millpond_core::toml_text::parse(text).map_err(unreadable)?;
         if let Some(format) = table.get("format").and_then(toml::Value::as_integer)
             && format != i64::from(FORMAT)
         {

@@ -108,13 +108,13 @@ async fn list(remote: &Remote) -> anyhow::Result<()> {
 
 fn row(text: &Value, from: &str) -> Value {
     let source = text["text"].as_str().unwrap_or_default();
-    let rule = serde_json::from_str(source).ok().or_else(|| toml::from_str::<Value>(source).ok());
+    let rule = serde_json::from_str(source).ok().or_else(|| millpond_core::toml_text::parse::<Value>(source).ok());
     json!({ "name": text["name"], "rule": rule, "from": from })
 }
 
 /// Name and definition of each rule of a configuration.
 fn rules_in(text: &str) -> Result<Vec<(String, String)>, String> {
-    let table: toml::Table = toml::from_str(text).map_err(|error| error.to_string())?;
+    let table: toml::Table = millpond_core::toml_text::parse(text).map_err(|error| error.to_string())?;
     let rules = table.get("rules").and_then(toml::Value::as_array).ok_or("the file has no [[rules]]")?;
     let named = rules.iter().enumerate().map(|(at, rule)| {
         let name = rule.get("name").and_then(toml::Value::as_str).ok_or(format!("rules[{at}] has no name"))?;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use millpond_core::toml_text;
 pub use millpond_node::config::tree::{Entry, Kind, Node, Source};
 use toml::de::{DeInteger, DeTable, DeValue};
 
@@ -26,6 +27,11 @@ impl Tree {
     /// key by key, and other values are replaced.
     pub fn lay(&mut self, file: Source, within: &[String], problems: &mut Vec<Problem>) {
         let source = self.sources.len();
+        if let Err(error) = toml_text::check_depth(&file.text) {
+            let place = Place { source, span: 0..0 };
+            problems.push(Problem::error("MP0301", format!("invalid TOML: {}", error.message())).at(Some(place)));
+            return self.sources.push(file);
+        }
         let (table, errors) = DeTable::parse_recoverable(&file.text);
         for error in &errors {
             let place = error.span().map(|span| Place { source, span });
@@ -80,7 +86,7 @@ impl Tree {
             return problems.push(bad("the key in --set is not a valid TOML key"));
         };
         let offset = key.len() + 1;
-        let node = match DeValue::parse(value) {
+        let node = match toml_text::check_depth_of_value(value).and_then(|()| DeValue::parse(value)) {
             Ok(parsed) => Reading { source, offset, text: value, problems }.node(parsed.span(), parsed.get_ref()),
             Err(_) => {
                 Node { place: Some(Place { source, span: offset..argument.len() }), kind: Kind::Text(value.to_owned()) }
@@ -187,6 +193,7 @@ fn integer(n: &DeInteger<'_>) -> Option<i64> {
 /// Reads `a.b."c.d"`.
 fn key_path(key: &str) -> Option<Vec<String>> {
     let text = format!("{key}=0");
+    toml_text::check_depth(&text).ok()?;
     let table = DeTable::parse(&text).ok()?;
     let mut path = Vec::new();
     let mut table = table.get_ref();

@@ -26,6 +26,9 @@ pub fn runtime() -> io::Result<Runtime> {
 fn builder() -> Builder {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(os::cores().min(4)).enable_all();
+    if cfg!(feature = "sql") {
+        builder.thread_stack_size(millpond_core::limits::SQL_STACK_BYTES);
+    }
     builder
 }
 

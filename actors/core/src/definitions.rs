@@ -210,7 +210,7 @@ pub fn parse(text: &str) -> Result<Json, String> {
     if text.trim_start().starts_with('{') {
         return serde_json::from_str(text).map_err(|error| format!("the definition is not JSON: {error}"));
     }
-    toml::from_str(text).map_err(|error| format!("the definition is not TOML: {error}"))
+    crate::toml_text::parse(text).map_err(|error| format!("the definition is not TOML: {error}"))
 }
 
 /// The text of a definition may omit its name.

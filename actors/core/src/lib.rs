@@ -42,6 +42,7 @@ mod simd;
 pub mod site;
 pub mod summary;
 pub mod time;
+pub mod toml_text;
 pub mod trace;
 pub mod value;
 pub mod window;

@@ -45,6 +45,14 @@ pub const EXPR_BYTES_MAX: usize = 1024;
 pub const EXPR_BRACKETS_MAX: usize = 24;
 /// Depth of an expression: nested operators, and terms of a sum.
 pub const EXPR_DEPTH_MAX: usize = 64;
+/// Depth of a value in TOML: the parts of its table's name and of its keys, and the arrays around it.
+pub const TOML_DEPTH_MAX: usize = 64;
+/// Words, values and signs of a query in SQL. Its trees can be about as deep.
+pub const SQL_TOKENS_MAX: usize = 2000;
+/// Stack of a thread that runs such a query. Only the part that a query uses takes memory.
+pub const SQL_STACK_BYTES: usize = 128 << 20;
+/// Names and texts of all entries and definitions of a site, which each node has in memory.
+pub const SITE_CONFIGURATION_BYTES_MAX: usize = 8 << 20;
 /// Concurrent password checks. Each takes 19 MiB of memory and some 20 ms of a processor.
 pub const PASSWORD_CHECKS_MAX: usize = 2;
 /// Length of a password.

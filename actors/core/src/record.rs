@@ -346,4 +346,16 @@ mod tests {
         assert_eq!(Hlc(u64::MAX).tick(1), Hlc(u64::MAX));
         assert!(Hlc::MAX.tick(1) > Hlc::MAX);
     }
+
+    proptest::proptest! {
+        #[test]
+        fn lists_and_maps_count_together(is_map in proptest::collection::vec(proptest::bool::ANY, 0..2 * DEPTH_MAX)) {
+            let mut bytes = Vec::new();
+            for is_map in &is_map {
+                bytes.extend_from_slice(if *is_map { b"\x81\xa1a" } else { b"\x91" });
+            }
+            bytes.push(1);
+            proptest::prop_assert_eq!(decode::<serde_json::Value>(&bytes).is_ok(), is_map.len() < DEPTH_MAX);
+        }
+    }
 }

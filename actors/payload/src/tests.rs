@@ -1,3 +1,4 @@
+mod depth;
 mod forms;
 mod rules;
 mod units;

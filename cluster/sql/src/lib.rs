@@ -5,6 +5,7 @@
 
 mod bounds;
 mod corrections;
+mod length;
 mod rows;
 mod table;
 
@@ -42,11 +43,13 @@ const MEMORY_BYTES: usize = 128 << 20;
 /// Number of rows that DataFusion processes together.
 const BATCH: usize = 8 << 10;
 
-/// Executes `sql` and returns at most `limit` rows.
+/// Executes `sql` and returns at most `limit` rows. The calling thread needs a stack of
+/// [`SQL_STACK_BYTES`](millpond_core::limits::SQL_STACK_BYTES).
 ///
 /// # Errors
 /// When the query is invalid or exceeds a limit, or something cannot be read.
 pub async fn answer(readings: Readings, sql: &str, limit: usize, meter: &Meter) -> Result<SqlAnswer, ApiError> {
+    length::check(sql).map_err(ApiError::Invalid)?;
     execute(readings, sql, limit, meter).await.map_err(|error| told(&error))
 }
 

@@ -6,7 +6,7 @@ use crate::exit::{Failure, UserError};
 
 /// TOML, or else text.
 pub fn value_of(text: &str) -> Value {
-    match text.parse::<toml::Value>() {
+    match millpond_core::toml_text::check_depth_of_value(text).and_then(|()| text.parse::<toml::Value>()) {
         Ok(toml::Value::Datetime(_)) | Err(_) => text.into(),
         Ok(value) => json!(value),
     }

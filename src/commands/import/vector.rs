@@ -28,10 +28,8 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
         .read_to_string(&mut text)
         .map_err(|error| bad("is not text in UTF-8").because(error))?;
     let hint = "`vector convert-config` turns YAML and JSON into TOML";
-    let vector = text
-        .trim_start_matches('\u{feff}')
-        .parse()
-        .map_err(|error: toml::de::Error| bad("is not TOML").hint(hint).because(error))?;
+    let vector = millpond_core::toml_text::parse(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| bad("is not TOML").hint(hint).because(error))?;
     let Translation { text, notes } = translate(vector);
     notes.iter().for_each(|note| eprintln!("note: {note}"));
     if text.is_empty() {

@@ -164,12 +164,12 @@ fn unknown_key(why: &str) -> Option<String> {
 
 /// Applies `key.path=value` overrides to a scenario. That loses its positions, so the scenario is checked first.
 fn with_sets(text: Text, sets: &[String]) -> anyhow::Result<Text> {
-    let mut table: toml::Table = toml::from_str(&text.text)?;
+    let mut table: toml::Table = millpond_core::toml_text::parse(&text.text)?;
     for set in sets {
         let bad = |why: &str| UserError::new(format!("--set {set}: {why}")).hint("for example --set duration=10m");
         let (path, value) = set.split_once('=').ok_or_else(|| bad("needs a `=`"))?;
         // A value that is not TOML is text, so that durations need no quotes.
-        let value = toml::from_str::<toml::Table>(&format!("value = {value}"))
+        let value = millpond_core::toml_text::parse::<toml::Table>(&format!("value = {value}"))
             .ok()
             .and_then(|mut read| read.remove("value"))
             .unwrap_or_else(|| toml::Value::String(value.to_owned()));

@@ -205,3 +205,17 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn brackets_and_chains_count_together(levels in prop::collection::vec((0..3usize, 1..12usize), 0..30)) {
+        let mut source = "a".to_owned();
+        for (kind, terms) in &levels {
+            let (open, close) = [("(", ")"), ("[", "]"), ("size(", ")")][*kind];
+            source = format!("{open}{source}{}{close}", "+a".repeat(*terms));
+        }
+        let depth_min: usize = levels.iter().map(|(_, terms)| terms).sum();
+        prop_assert!(Expr::compile(&source).is_err() || depth_min < crate::limits::EXPR_DEPTH_MAX);
+    }
+}

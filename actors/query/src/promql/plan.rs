@@ -466,6 +466,16 @@ mod tests {
         }
 
         #[test]
+        fn brackets_and_chains_count_together(levels in prop::collection::vec((0..3usize, 0..40usize), 0..12)) {
+            let mut text = "t".to_owned();
+            for (kind, terms) in &levels {
+                text = format!("{}({text}{})", ["", "abs", "sum"][*kind], "+t".repeat(*terms));
+            }
+            let depth_min: usize = levels.iter().map(|(_, terms)| terms).sum();
+            prop_assert!(parse(&text).is_err() || depth_min <= DEPTH_MAX);
+        }
+
+        #[test]
         fn no_string_makes_it_panic(text in "[a-zux0-9'\\\\|.*+é]{0,20}") {
             let _ = parse(&format!("t{{device=~\"{text}\"}}"));
         }

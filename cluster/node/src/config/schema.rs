@@ -57,6 +57,7 @@ fn parse(text: &str) -> Result<Value, Vec<String>> {
     if text.trim_start().starts_with('{') {
         return serde_json::from_str(text).map_err(|error| vec![format!("the definition is not JSON: {error}")]);
     }
+    millpond_core::toml_text::check_depth(text).map_err(|error| vec![error.message().to_owned()])?;
     toml::from_str(text).map_err(|_| {
         let (_, mut errors) = DeTable::parse_recoverable(text);
         errors.sort_by_key(|error| error.span().map(|span| span.start));

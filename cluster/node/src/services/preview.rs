@@ -115,8 +115,8 @@ impl Combined {
             ..DefinitionSet::default()
         };
         let mut set = before.clone();
-        let name =
-            toml::from_str::<toml::Table>(text).ok().and_then(|rule| Some(rule.get("name")?.as_str()?.to_owned()));
+        let rule = millpond_core::toml_text::parse::<toml::Table>(text).ok();
+        let name = rule.and_then(|rule| Some(rule.get("name")?.as_str()?.to_owned()));
         let name = name.as_deref().unwrap_or(UNNAMED);
         set.add(DefinitionKind::Rules, name, text).map_err(ApiError::Invalid)?;
         let problems = set.problems_after(&before);

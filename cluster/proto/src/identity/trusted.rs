@@ -184,7 +184,7 @@ impl Trusted {
     pub fn parse(name: &str, bytes: &[u8]) -> Result<Trusted, BadTrust> {
         let wrong = |why: String| BadTrust(format!("{name}: {why}"));
         let text = std::str::from_utf8(bytes).map_err(|_| wrong("not UTF-8 text".to_owned()))?;
-        let file: File = toml::from_str(text).map_err(|error| wrong(error.to_string()))?;
+        let file: File = millpond_core::toml_text::parse(text).map_err(|error| wrong(error.to_string()))?;
         Trusted::of_file(name, name.strip_suffix(".toml").unwrap_or_default(), file)
     }
 

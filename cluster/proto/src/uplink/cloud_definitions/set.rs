@@ -51,10 +51,7 @@ pub fn definition_set(texts: Vec<Text>, base: &[Text]) -> Result<Vec<Text>, Vec<
 
 /// The normalized text of a definition: sorted keys, no comments. A shadow rule gets its name.
 fn plain(text: &Text) -> Result<Text, String> {
-    let mut value: Json = match text.text.trim_start().starts_with('{') {
-        true => serde_json::from_str(&text.text).map_err(|error| format!("the definition is not JSON: {error}"))?,
-        false => toml::from_str(&text.text).map_err(|error| format!("the definition is not TOML: {error}"))?,
-    };
+    let mut value: Json = millpond_core::definitions::parse(&text.text)?;
     let mut name = text.name.clone();
     if text.kind == "rules" && value["shadow"] == true && !name.ends_with(SHADOW) {
         if value.get("name").is_some_and(|said| *said != *name) {
