@@ -17,7 +17,10 @@ use futures_util::future::{Either, select};
 use http_body_util::{BodyExt, Full};
 use hyper::{HeaderMap, Request, StatusCode, Uri, body::Incoming, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    secrets,
+    time::{Span, Timestamp},
+};
 use millpond_env::{Env, Stream};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -31,6 +34,7 @@ const BEGINNING_WAIT: Span = Span::from_secs(1);
 /// Why a request failed. After the first five nothing was sent; otherwise the server may have received the request.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
+    /// `url` has neither login nor path.
     #[error("`{url}` is not a valid URL: {why}")]
     BadUrl { url: String, why: &'static str },
     #[error("the header `{0}` has a name or value that HTTP does not allow")]
@@ -64,6 +68,17 @@ pub struct Call {
     pub url: String,
     pub headers: Vec<(String, String)>,
     pub body: Bytes,
+}
+
+impl Call {
+    /// A body for people, without the parts of this request that can be secret.
+    fn masked_in(&self, body: &[u8]) -> Bytes {
+        let is_public = |name: &str| ["content-", "accept"].iter().any(|start| name.to_lowercase().starts_with(start));
+        let values = self.headers.iter().filter(|(name, _)| !is_public(name)).map(|(_, value)| value.as_str());
+        // A token can follow a word such as `Bearer`.
+        let tokens = values.flat_map(|value| [value, value.rsplit(' ').next().unwrap_or_default()]);
+        secrets::without_request(&String::from_utf8_lossy(body), &self.url, tokens).into()
+    }
 }
 
 #[derive(Debug)]
@@ -106,16 +121,18 @@ pub struct Client {
 }
 
 impl Client {
-    /// Returns the whole response.
+    /// Returns the whole response. Unless it is successful, its body lacks the secrets of the request.
     pub async fn fetch(&self, call: &Call, body_bytes_max: usize) -> Result<Response, HttpError> {
         self.in_time(async {
             let Response { status, headers, body } = self.exchange(call).await?;
-            Ok(Response { status, headers, body: body.collect(body_bytes_max).await? })
+            let body = body.collect(body_bytes_max).await?;
+            Ok(Response { status, headers, body: if status.is_success() { body } else { call.masked_in(&body) } })
         })
         .await
     }
 
-    /// Returns the beginning of the body. The status decides, so a body that breaks off or does not end is no error.
+    /// Returns the beginning of the body, without the secrets of the request. The status decides, so a body that
+    /// breaks off or does not end is no error.
     pub async fn send(&self, call: &Call) -> Result<Response, HttpError> {
         let Response { status, headers, mut body } = self.open(call).await?;
         let mut beginning = Vec::new();
@@ -124,7 +141,7 @@ impl Client {
         };
         let _ = self.env.timeout(BEGINNING_WAIT, read).await;
         beginning.truncate(BEGINNING_BYTES_MAX);
-        Ok(Response { status, headers, body: beginning.into() })
+        Ok(Response { status, headers, body: call.masked_in(&beginning) })
     }
 
     /// Returns when status and headers have arrived. The body has no time limit.
@@ -222,7 +239,7 @@ pub(crate) struct Target {
 
 impl Target {
     pub fn parse(url: &str) -> Result<Target, HttpError> {
-        let bad = |why| HttpError::BadUrl { url: url.into(), why };
+        let bad = |why| HttpError::BadUrl { url: secrets::address(url), why };
         let uri: Uri = url.parse().map_err(|_| bad("it is not a URL"))?;
         let secure = match uri.scheme_str() {
             Some("http") => false,
@@ -231,7 +248,7 @@ impl Target {
         };
         let authority = uri.authority().ok_or_else(|| bad("it has no host"))?;
         if authority.as_str().contains('@') {
-            return Err(bad("it must not contain a login: use a header"));
+            return Err(bad("it must not contain a login: use the keys for user and password, or a header"));
         }
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         if host.is_empty() {

@@ -8,6 +8,7 @@ use hyper::{
 };
 use millpond_core::{
     problem::{SpecProblem, is_name},
+    secrets,
     time::Span,
 };
 
@@ -90,7 +91,7 @@ impl Problems {
         self.that(
             is_http,
             key,
-            &format!("\"{url}\" is not an HTTP address"),
+            &format!("\"{}\" is not an HTTP address", secrets::address(url)),
             "for example \"http://10.0.0.5:9000/path\"",
         );
     }

@@ -1,4 +1,4 @@
-//! Removes secrets from the values of a record, and limits their size.
+//! Removes secrets from messages and from the values of a record, and limits their size.
 //!
 //! Values are free-form, so a secret is recognized by the name of its field, also inside of a text, or by its form:
 //! the login and the path of a URL, a JSON Web Token, a private key.
@@ -13,6 +13,8 @@ const LINE_BYTES_MAX: usize = 512;
 const DEPTH_MAX: usize = 32;
 /// A claim code has 24 random characters, and a token more.
 const SECRET_CHARS_MIN: usize = 24;
+/// Shorter parts of a request are common words.
+const REPEATED_BYTES_MIN: usize = 8;
 /// Parts of the names of secrets.
 const PARTS: [&str; 9] =
     ["passw", "passphrase", "secret", "token", "apikey", "credential", "authorization", "cookie", "$login"];
@@ -32,6 +34,54 @@ pub fn value(value: &mut Value) {
 
 pub fn line(line: &str) -> String {
     cut(&text(line), LINE_BYTES_MAX)
+}
+
+/// An address as messages show it: only its scheme, host and port. It need not be valid.
+pub fn address(address: &str) -> String {
+    let (scheme, rest) = split_scheme(address);
+    let (host, path) = host_and_path(rest);
+    if path.len() > 1 { format!("{scheme}{host}/{MASK}") } else { format!("{scheme}{host}{path}") }
+}
+
+/// Only the host and port of an address.
+pub fn host(address: &str) -> &str {
+    host_and_path(split_scheme(address).1).0
+}
+
+/// For an address whose path is no secret.
+pub fn without_login(address: &str) -> String {
+    let (scheme, rest) = split_scheme(address);
+    let (host, path) = host_and_path(rest);
+    if host == MASK { format!("{scheme}{MASK}") } else { format!("{scheme}{host}{path}") }
+}
+
+/// Removes the path and the query of an address, and `others`, from a server's response. Error pages often repeat them.
+pub fn without_request<'a>(response: &str, address: &'a str, others: impl IntoIterator<Item = &'a str>) -> String {
+    let (_, resource) = host_and_path(split_scheme(address).1);
+    let (path, query) = resource.split_once('?').unwrap_or((resource, ""));
+    let mut parts = vec![path, query];
+    parts.extend(others);
+    parts.retain(|part| part.len() >= REPEATED_BYTES_MIN);
+    // Longer ones first, because they can contain others.
+    parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
+    parts.into_iter().fold(response.to_owned(), |response, part| response.replace(part, MASK))
+}
+
+/// The scheme includes `://`, and is empty if there is none.
+fn split_scheme(address: &str) -> (&str, &str) {
+    let is_scheme = |scheme: &str| scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+    match address.split_once("://") {
+        Some((scheme, rest)) if is_scheme(scheme) => (&address[..address.len() - rest.len()], rest),
+        _ => ("", address),
+    }
+}
+
+/// Splits what follows the scheme, and drops the login.
+fn host_and_path(rest: &str) -> (&str, &str) {
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    // A password with an unescaped slash puts its beginning in the place of the host.
+    (if path.contains('@') && authority.contains(':') { MASK } else { host }, path)
 }
 
 /// An unknown name in a failed login. Clients that are set up wrongly send their token there.
@@ -107,10 +157,7 @@ fn text(text: &str) -> String {
 /// Shows only the host of a URL after its scheme. Returns the text that follows the URL.
 fn url<'t>(text: &'t str, shown: &mut String) -> &'t str {
     let (url, rest) = text.split_at(text.find(|c: char| c.is_whitespace() || "\"'`".contains(c)).unwrap_or(text.len()));
-    let (authority, path) = url.split_at(url.find(['/', '?', '#']).unwrap_or(url.len()));
-    let host = authority.rsplit('@').next().unwrap_or_default();
-    // A password with an unescaped slash puts its beginning in the place of the host.
-    let host = if path.contains('@') && host.contains(':') { MASK } else { host };
+    let (host, path) = host_and_path(url);
     shown.extend(["://", host]);
     shown.extend(if path.len() > 1 { ["/", MASK] } else { [path, ""] });
     rest
@@ -179,6 +226,28 @@ mod tests {
         }
         assert_eq!(line("https://a:b@chat.example/x failed"), "https://chat.example/(masked) failed");
         assert_eq!([name("press-1"), name(&format!("press-1.{}", "a1".repeat(12)))], ["press-1", MASK]);
+    }
+
+    #[test]
+    fn an_address_shows_only_its_host() {
+        for (plain, shown) in [
+            ("http://anna:hunter 22@chat:81/hunter22?x=hunter22", "http://chat:81/(masked)"),
+            ("http://anna:hunter/22@chat", "http://(masked)/(masked)"),
+            ("http://anna:hun@ter/22@chat", "http://(masked)/(masked)"),
+            ("anna:hunter22@chat/x?to=http://y", "chat/(masked)"),
+            ("http://chat/", "http://chat/"),
+        ] {
+            assert_eq!(address(plain), shown);
+        }
+        assert_eq!(host("https://anna:hunter22@chat:81/x"), "chat:81");
+        assert_eq!(without_login("opc.tcp://anna:hunter22@press:4840/ua"), "opc.tcp://press:4840/ua");
+    }
+
+    #[test]
+    fn a_response_does_not_repeat_its_request() {
+        let response = "Cannot POST /hooks/hunter22?key=hunter23 with hunter24 as json";
+        let shown = without_request(response, "http://chat/hooks/hunter22?key=hunter23", ["hunter24", "json"]);
+        assert_eq!(shown, "Cannot POST (masked)?(masked) with (masked) as json");
     }
 
     #[test]

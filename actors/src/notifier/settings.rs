@@ -256,14 +256,13 @@ impl WebhookSettings {
         found
     }
 
-    /// The host in the address, which may contain secrets.
+    /// The host in the address. The rest of it can be secret.
     pub fn host(&self) -> String {
         let url = match (self.url.as_str(), self.format) {
             ("", Some(format)) => format.address(),
             (url, _) => url,
         };
-        let host = url.split_once("://").map_or(url, |(_, rest)| rest);
-        host.split(['/', '?']).next().unwrap_or_default().to_owned()
+        millpond_core::secrets::host(url).to_owned()
     }
 
     fn missing(&self) -> Vec<&'static str> {

@@ -11,6 +11,7 @@ use millpond_core::{
     alert::{LocalTime, Notification, NotificationKind},
     planted::{self, Bug},
     rule::{Operator, Severity},
+    secrets,
     time::Timestamp,
 };
 use millpond_env::Env;
@@ -131,7 +132,8 @@ pub async fn deliver(env: &Env, settings: &WebhookSettings, notification: &Notif
         Ok(reply) => reply,
         Err(error) => return Outcome::Failed(Failure::new(&without(&token, error.to_string()), hint_about(&error))),
     };
-    let (status, text) = (reply.status.as_u16(), String::from_utf8_lossy(&reply.body));
+    let status = reply.status.as_u16();
+    let text = without_secrets(settings, &token, &String::from_utf8_lossy(&reply.body));
     let said =
         if text.trim().is_empty() { format!("status {status}") } else { format!("status {status}: {}", text.trim()) };
     if reply.status.is_success() {
@@ -145,7 +147,7 @@ pub async fn deliver(env: &Env, settings: &WebhookSettings, notification: &Notif
         _ => None,
     };
     let retry_after = reply.retry_after(env.wall());
-    let detail = without(&token, format!("the webhook returned {said}"));
+    let detail = format!("the webhook returned {said}");
     let failure = Failure { retry_after, ..Failure::new(&detail, hint) };
     // The server rejects the content of this request, so a retry would fail too.
     let is_final = reply.status.is_client_error() && !matches!(status, 401 | 407 | 408 | 425 | 429);
@@ -155,6 +157,25 @@ pub async fn deliver(env: &Env, settings: &WebhookSettings, notification: &Notif
 /// Errors are stored and shown, and some contain the address, of which the secret may be a part.
 fn without(token: &str, text: String) -> String {
     if token.is_empty() { text } else { text.replace(token, "…") }
+}
+
+/// Services also repeat single parts of the path, such as the topic of ntfy, and of the body.
+fn without_secrets(settings: &WebhookSettings, token: &str, response: &str) -> String {
+    let mut parts: Vec<&str> = settings.url.split(['/', '?', '&', '=']).skip(3).collect();
+    if let Some(body) = &settings.body {
+        add_texts(body, &mut parts);
+    }
+    without(token, secrets::without_request(response, &settings.url, parts))
+}
+
+/// The texts of a template, cut at everything that separates values in JSON and in forms.
+fn add_texts<'a>(template: &'a Value, texts: &mut Vec<&'a str>) {
+    match template {
+        Value::String(text) => texts.extend(text.split(['"', '&', '=', '{', '}', '\n'])),
+        Value::Array(items) => items.iter().for_each(|item| add_texts(item, texts)),
+        Value::Object(fields) => fields.values().for_each(|field| add_texts(field, texts)),
+        _ => {}
+    }
 }
 
 fn hint_about(error: &HttpError) -> Option<&'static str> {

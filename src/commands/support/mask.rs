@@ -36,7 +36,7 @@ const RECEIVER: &[&str] = &[
 /// Parts of names of secrets everywhere else.
 const SECRETS: [&str; 7] = ["proxy", "password", "token", "secret", "hash", "key", "header"];
 /// Keys with addresses, whose paths are often secret.
-const ADDRESSES: [&str; 2] = ["url", "target"];
+const ADDRESSES: [&str; 3] = ["url", "target", "catalog"];
 
 /// Secrets that were removed from one text and must not be in others.
 #[derive(Clone, Debug, Default)]
@@ -69,10 +69,10 @@ impl Masked {
     /// Keeps only the scheme and host of an address.
     fn address(&mut self, value: &mut Value) {
         let Value::String(text) = value else { return self.value(value) };
-        let Some((scheme, rest)) = text.split_once("://") else { return };
+        let Some((_, rest)) = text.split_once("://") else { return };
         let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let shown = format!("{scheme}://{host}{}", if path.len() > 1 { "/(masked)" } else { path });
+        let login = authority.rsplit_once('@').map_or("", |(login, _)| login);
+        let shown = millpond_core::secrets::address(text);
         self.add(login);
         self.add(path);
         *value = shown.into();
@@ -110,7 +110,7 @@ impl Masked {
 /// The configuration without secrets and comments, and the secrets.
 pub fn configuration(text: &str) -> (String, Masked) {
     let mut masked = Masked::default();
-    let Ok(mut table) = text.parse::<Table>() else {
+    let Ok(mut table) = millpond_core::toml_text::parse::<Table>(text) else {
         return ("# The file is not valid TOML, so it may contain secrets and is left out.\n".to_owned(), masked);
     };
     masked.table(&mut table, &mut Vec::new());

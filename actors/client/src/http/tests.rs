@@ -54,6 +54,17 @@ async fn a_body_that_is_cut_off_or_too_long_fails_only_those_who_need_all_of_it(
 }
 
 #[tokio::test]
+async fn an_error_page_does_not_repeat_a_token() {
+    let env = blank_env();
+    let client = Client { env: env.clone(), trust: None, timeout: Span::from_secs(60) };
+    let headers = vec![("Authorization".to_owned(), "Bearer hunter22".to_owned())];
+    let call = |url| Call { method: "PUT", url, headers: headers.clone(), body: Bytes::from_static(b"{\"a\":1}") };
+    let page = "HTTP/1.1 401 Unauthorized\r\ncontent-length: 11\r\n\r\nno hunter22";
+    assert_eq!(client.fetch(&call(server(&env, page).await.0), 100).await.unwrap().body, "no (masked)");
+    assert_eq!(client.send(&call(server(&env, page).await.0)).await.unwrap().body, "no (masked)");
+}
+
+#[tokio::test]
 async fn a_post_arrives_and_its_status_comes_back() {
     let env = blank_env();
     let (url, told) = server(&env, "HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok").await;

@@ -7,6 +7,7 @@ use millpond_actors::settings::{Ack, ClassRetention};
 use millpond_cluster::settings::SiteSettings;
 use millpond_core::{
     problem::{SpecProblem, is_name},
+    secrets,
     time::Span,
 };
 use millpond_gateway::auth::Auth;
@@ -243,7 +244,7 @@ fn address(place: &str, url: &str, found: &mut Vec<SpecProblem>) {
     match url.parse::<hyper::Uri>() {
         Ok(url) if url.host().is_some() && matches!(url.scheme_str(), Some("http" | "https")) => {}
         _ => {
-            let message = format!("\"{url}\" is not an HTTP address");
+            let message = format!("\"{}\" is not an HTTP address", secrets::address(url));
             found.push(SpecProblem::new(place, message).hint("for example \"http://10.0.0.5:9000/alerts\""));
         }
     }

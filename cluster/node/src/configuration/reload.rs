@@ -2,7 +2,7 @@
 
 use millpond_api::{
     audit::{AuditRecord, Author, RELOAD},
-    configuration::Reloaded,
+    configuration::{Reloaded, SECRET},
 };
 use millpond_core::definitions::DefinitionKind;
 use millpond_gateway::auth::AuthSettings;
@@ -30,7 +30,15 @@ impl Configuration {
         state.file.adopt(wanted.clone());
         state.file.auth = wanted.auth.clone();
         self.apply(&mut state, true).await;
-        for (object, before, after) in different(&objects(&before), &objects(&state.file)) {
+        for (object, mut before, mut after) in different(&objects(&before), &objects(&state.file)) {
+            if object.starts_with(entries::RECEIVERS) {
+                // The trail cannot recognize a secret in the body of a webhook.
+                for body in [&mut before, &mut after].into_iter().filter_map(|receiver| receiver.get_mut("body")) {
+                    if !body.is_null() {
+                        *body = SECRET.into();
+                    }
+                }
+            }
             drop(
                 self.audit.record(AuditRecord { before, after, ..AuditRecord::new(by.clone(), RELOAD, object) }, None),
             );

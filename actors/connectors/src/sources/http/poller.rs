@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::Uri;
 use millpond_client::http::Call;
-use millpond_core::{dead_letter::Reason, schema::Pattern};
+use millpond_core::{dead_letter::Reason, schema::Pattern, secrets};
 use millpond_env::Env;
 use millpond_gateway::mqtt::Address;
 use millpond_payload::Reading;
@@ -74,11 +74,17 @@ pub async fn get(env: &Env, settings: &Settings, accept: &str) -> Result<Bytes> 
         // A device must not make the node read from other hosts, or send its login there.
         ensure!(
             from.host() == to.host() && (to.scheme() == from.scheme() || next.starts_with("https")),
-            "the server redirects to {next}; if that is right, set it as `url`"
+            "the server redirects to {}; if that is right, set it as `url`",
+            shown(&next)
         );
         call.url = next;
     }
-    bail!("more than {REDIRECTS_MAX} redirects, the last one to {}", call.url)
+    bail!("more than {REDIRECTS_MAX} redirects, the last one to {}", shown(&call.url))
+}
+
+/// A redirect can repeat the query of the request, which can have a key.
+fn shown(url: &str) -> String {
+    secrets::without_login(url).split('?').next().unwrap_or_default().to_owned()
 }
 
 fn resolved(base: &str, location: &str) -> String {

@@ -10,7 +10,10 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use futures_util::{Stream, TryStreamExt};
 use millpond_api::setup::ServerCertificate;
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    secrets,
+    time::{Span, Timestamp},
+};
 use millpond_env::Env;
 use opcua_client::{Client, ClientBuilder, IdentityToken, Session, SessionPollResult};
 use opcua_types::{EndpointDescription, MessageSecurityMode, StatusCode, UserTokenType};
@@ -59,7 +62,7 @@ pub async fn with<T, F: Future<Output = Result<T>>>(
         let (client, end) = client_of(env, &folder, earlier).await?;
         if let Ok(again) = connect(env, settings, &folder, client, endpoint).await {
             tracing::warn!(
-                url = settings.url,
+                url = secrets::address(&settings.url),
                 "the server accepts only this node's earlier certificate; other nodes need it to trust the site's"
             );
             connected = Ok((again, end));
@@ -135,9 +138,11 @@ async fn client_of(env: &Env, folder: &Path, identity: PathBuf) -> Result<(Clien
 
 /// The strongest one that has the configured security and login.
 async fn endpoint_of(env: &Env, client: &Client, settings: &Settings) -> Result<EndpointDescription> {
+    // The library ignores a login in the address, but logs it.
+    let url = secrets::without_login(&settings.url);
     let endpoints =
-        within(env, CONNECT_TIMEOUT, async { Ok(client.get_server_endpoints_from_url(settings.url.as_str()).await?) });
-    let endpoints = endpoints.await.with_context(|| format!("cannot connect to {}", settings.url))?;
+        within(env, CONNECT_TIMEOUT, async { Ok(client.get_server_endpoints_from_url(url.as_str()).await?) });
+    let endpoints = endpoints.await.with_context(|| format!("cannot connect to {}", secrets::address(&url)))?;
     let mode = match settings.security {
         OpcuaSecurity::None => MessageSecurityMode::None,
         OpcuaSecurity::Sign => MessageSecurityMode::Sign,
@@ -162,7 +167,7 @@ async fn endpoint_of(env: &Env, client: &Client, settings: &Settings) -> Result<
         );
     }
     // Servers often announce a name that only they know.
-    endpoint.endpoint_url = settings.url.as_str().into();
+    endpoint.endpoint_url = secrets::without_login(&settings.url).as_str().into();
     Ok(endpoint)
 }
 
