@@ -10,13 +10,15 @@ use millpond_api::{
     audit::Author,
     configuration::{Change, Changes},
 };
-use millpond_core::{definitions, ids::device_hash};
+use millpond_core::{definitions, ids::device_hash, schema::Pattern};
 use millpond_proto::{
-    shared::{Entries, TRUST},
+    shared::{Entries, QUARANTINE, TRUST},
+    sites::policy::{ALL_DEVICES, SharingPolicy},
     uplink::cloud_definitions::{Order, Text, head_of},
 };
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{identity::Trusted, sites::Inner};
 
@@ -78,6 +80,15 @@ pub(super) async fn apply(
     } else if before.contains_key(&(TRUST.to_owned(), cloud.site.clone())) {
         return Err(ApiError::Invalid("it, because a cloud cannot change the trust in itself".into()));
     }
+    for Change { kind, name, value } in &wanted {
+        // The site's own entry ends when the cloud replaces it.
+        let own = before[&(kind.clone(), name.clone())].as_ref().and_then(|text| definitions::parse(text).ok());
+        if !value.iter().chain(&own).all(|value| keeps_to(&cloud.terms, kind, name, value)) {
+            return Err(ApiError::Invalid(format!(
+                "it, because {kind} {name} can affect devices that it does not share (`millpond site trust --devices`)"
+            )));
+        }
+    }
     let is_wanted = |(kind, name): &(String, String)| wanted.iter().any(|of| (&of.kind, &of.name) == (kind, name));
     let mut changes = wanted.clone();
     // When a permit is withdrawn, its entries stay, and are the site's own.
@@ -109,6 +120,27 @@ pub(super) async fn apply(
     Ok(replaced)
 }
 
+/// Whether an entry reads and changes only devices that the site shares. Entries that concern no device do, and so do
+/// users, roles and trust, whose permits are full access.
+fn keeps_to(policy: &SharingPolicy, kind: &str, name: &str, value: &Value) -> bool {
+    // Only a star matches a star, so a pattern that matches another one also matches all of its devices.
+    let is_shared = |device: &str| policy.devices.iter().any(|of| Pattern::new(of).matches(device));
+    let names_one_device = || {
+        ["modbus", "opcua", "s7", "http", "prometheus"].iter().any(|of| value["kind"] == *of)
+            && value["many_devices"] != true
+    };
+    match kind {
+        QUARANTINE | "machines" => is_shared(name),
+        "sources" if names_one_device() => is_shared(name),
+        "sinks" | "receivers" | "models" | "computed" => match value["devices"].as_array() {
+            Some(devices) if !devices.is_empty() => devices.iter().all(|device| device.as_str().is_some_and(is_shared)),
+            _ => is_shared(ALL_DEVICES),
+        },
+        "sources" | "topics" | "reports" => is_shared(ALL_DEVICES),
+        _ => true,
+    }
+}
+
 async fn entries(sites: &Inner) -> Result<std::sync::Arc<Entries>, ApiError> {
     sites.ask_mesh(|mesh, reply| drop(reply.send(mesh.entries()))).await.ok_or(ApiError::Unavailable)
 }
@@ -116,4 +148,32 @@ async fn entries(sites: &Inner) -> Result<std::sync::Arc<Entries>, ApiError> {
 fn change_of(Text { kind, name, text }: &Text) -> Result<Change, ApiError> {
     let value = definitions::parse(text).map_err(|_| ApiError::Invalid(format!("{kind} {name}: it is not TOML")))?;
     Ok(Change { kind: kind.clone(), name: name.clone(), value: Some(value) })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn entries_of_a_cloud_keep_to_the_devices_that_the_site_shares() {
+        let presses = SharingPolicy { devices: vec!["press-*".into()], ..SharingPolicy::default() };
+        for (kind, name, value, is_permitted) in [
+            (QUARANTINE, "press-1", json!({}), true),
+            (QUARANTINE, "oven-1", json!({}), false),
+            ("sources", "press-1", json!({"kind": "modbus"}), true),
+            ("sources", "oven-1", json!({"kind": "modbus"}), false),
+            ("sources", "press-1", json!({"kind": "http", "many_devices": true}), false),
+            ("sources", "press-1", json!({"kind": "mqtt"}), false),
+            ("sinks", "out", json!({"devices": ["press-1*"]}), true),
+            ("sinks", "out", json!({"devices": ["press-1", "press*"]}), false),
+            ("receivers", "chat", json!({"devices": []}), false),
+            ("topics", "press-1", json!({}), false),
+            ("shifts", "early", json!({}), true),
+        ] {
+            assert_eq!(keeps_to(&presses, kind, name, &value), is_permitted, "{kind} {name} {value}");
+            assert!(keeps_to(&SharingPolicy::default(), kind, name, &value));
+        }
+    }
 }
