@@ -62,6 +62,7 @@ use millpond_lake::ObjectStore;
 use millpond_lake::{Lake, LakeError, Options};
 use millpond_proto::{
     replication::JournalId,
+    shared::sealing::Keyring,
     sites::Question,
     uplink::account::{Account, Balance},
     wire::Record,
@@ -77,7 +78,7 @@ use crate::{
     rollouts::Control, root::RootMsg, site::SiteMsg,
 };
 pub use crate::{
-    rollouts::{head_file, rollouts_file},
+    rollouts::{heads::head_file, rollouts_file},
     site::{ACCOUNT, account_of},
 };
 
@@ -237,7 +238,7 @@ pub enum CloudError {
 }
 
 impl Cloud {
-    /// Starts the actors.
+    /// Starts the actors. `keys` seal the entries of rollouts on disk.
     ///
     /// # Errors
     /// See [`CloudError`].
@@ -246,6 +247,7 @@ impl Cloud {
         replicas: Arc<SiteReplicas>,
         running: &'a DataPlaneHandle,
         mesh: &MeshHandle,
+        keys: Keyring,
         parts: Parts,
     ) -> Boxed<'a, Result<Cloud, CloudError>> {
         let links = mesh.cloud_links();
@@ -284,7 +286,7 @@ impl Cloud {
             }
             let mut retention = Retention::default();
             retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
-            let control = Control::start(env.clone(), settings.clone(), metrics.clone()).await;
+            let control = Control::start(env.clone(), keys, settings.clone(), metrics.clone()).await;
             let control = control.map_err(CloudError::Control)?;
             let site_windows = site_windows::Announcements::of(&replicas);
             let inner = Arc::new(Inner {

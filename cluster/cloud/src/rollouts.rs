@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   control/rollouts.json     the state of all rollouts, replaced as a whole
-//!   control/head-HASH.json    a definition set, written once before a rollout refers to it
+//!   control/head-HASH.json    a definition set, written before a rollout refers to it, with sealed entries
 //! ```
 //!
 //! Invariants
@@ -11,6 +11,7 @@
 //! 2. While the state of the rollouts is damaged, sites are sent nothing and keep their definitions.
 
 mod api;
+pub(crate) mod heads;
 pub(crate) mod peers;
 mod site_stream;
 
@@ -23,9 +24,12 @@ use std::{
 use millpond_api::cloud::AppliedDefinitions;
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
-use millpond_proto::uplink::{
-    cloud_definitions::{Knowledge, Order, Text},
-    rollout::{Effect, Rollouts},
+use millpond_proto::{
+    shared::sealing::Keyring,
+    uplink::{
+        cloud_definitions::{Knowledge, Order, Text},
+        rollout::{Effect, Rollouts},
+    },
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -34,7 +38,6 @@ use tokio_util::sync::CancellationToken;
 use crate::{Settings, metrics::Metrics};
 
 const ROLLOUTS: &str = "control/rollouts.json";
-const FOLDER: &str = "control";
 const TICK: Span = Span::from_secs(1);
 const RETRY: Span = Span::from_secs(1);
 /// Each write has all sites, so with more of them it collects more changes.
@@ -42,6 +45,7 @@ const PAUSE_PER_SITE: Span = Span(500_000);
 
 pub(super) struct Control {
     env: Env,
+    keys: Keyring,
     settings: Settings,
     metrics: Metrics,
     state: Mutex<State>,
@@ -69,12 +73,12 @@ impl Control {
     ///
     /// # Errors
     /// When the state cannot be read.
-    pub async fn start(env: Env, settings: Settings, metrics: Metrics) -> io::Result<Arc<Control>> {
+    pub async fn start(env: Env, keys: Keyring, settings: Settings, metrics: Metrics) -> io::Result<Arc<Control>> {
         let (mut rollouts, is_damaged) = match rollouts_file(&env).load_intact().await {
             Err(StateFileError::Damaged(_)) => (Rollouts::default(), true),
             loaded => (loaded.map_err(io::Error::other)?.unwrap_or_default(), false),
         };
-        let heads = load_heads(&env).await?;
+        let heads = heads::load_all(&env, &keys).await?;
         rollouts.wake(env.wall().as_millis());
         for site in &settings.sites {
             rollouts.site(&site.site, &site.tenant);
@@ -82,6 +86,7 @@ impl Control {
         }
         let control = Arc::new(Control {
             env,
+            keys,
             settings,
             metrics,
             state: Mutex::new(State {
@@ -251,18 +256,4 @@ fn state_of(rollouts: &Rollouts, site: &str) -> &'static str {
 
 pub fn rollouts_file(env: &Env) -> StateFile<Rollouts> {
     StateFile::new(env, ROLLOUTS, Encoding::Json)
-}
-
-pub fn head_file(env: &Env, head: &str) -> StateFile<Vec<Text>> {
-    StateFile::new(env, format!("{FOLDER}/head-{head}.json"), Encoding::Json)
-}
-
-async fn load_heads(env: &Env) -> io::Result<BTreeMap<String, Arc<Vec<Text>>>> {
-    let (disk, mut heads) = (env.disk.clone(), BTreeMap::new());
-    let names = env.unblock(move || disk.list(FOLDER)).await.ok_or(io::ErrorKind::Interrupted)??;
-    for head in names.iter().filter_map(|name| name.strip_prefix("head-")?.strip_suffix(".json")) {
-        let texts = head_file(env, head).load().await.map_err(io::Error::other)?;
-        heads.extend(texts.map(|texts| (head.to_owned(), Arc::new(texts))));
-    }
-    Ok(heads)
 }

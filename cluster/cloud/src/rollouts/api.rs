@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::rollouts::{
-    self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi,
-    RolloutAtSite, ShadowRule,
+use millpond_api::{
+    configuration::{SECRET, hide_secrets},
+    rollouts::{
+        self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi,
+        RolloutAtSite, ShadowRule,
+    },
 };
 use millpond_core::time::Span;
 use millpond_proto::uplink::{
@@ -14,7 +17,7 @@ use millpond_proto::uplink::{
 };
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
-use super::{Control, ROLLOUTS, head_file};
+use super::{Control, ROLLOUTS, heads};
 use crate::Cloud;
 
 /// Maximum number of site patterns in one rollout.
@@ -141,10 +144,17 @@ impl Control {
             rollout: known,
             unchanged: known.is_some(),
         };
-        if dry_run || known.is_some() {
+        if dry_run {
             return Ok(answer);
         }
-        self.put_head(&head, texts).await?;
+        // Also for a known rollout, whose file can be damaged or sealed for another identity.
+        let is_saved = self.state.lock().heads.contains_key(&head);
+        if !is_saved {
+            self.put_head(&head, texts).await?;
+        }
+        if known.is_some() {
+            return Ok(answer);
+        }
         let (begun, change) = self.change(|rollouts, now_ms, out| rollouts.begin(now_ms, plan, out));
         self.is_kept(change).await;
         let (Begun::Rollout(number) | Begun::Known(number)) = begun;
@@ -154,7 +164,7 @@ impl Control {
 
     /// Writes a definition set to disk before a rollout refers to it.
     pub(super) async fn put_head(&self, head: &str, texts: Vec<Text>) -> Result<(), ApiError> {
-        if let Err(error) = head_file(&self.env, head).save(texts.clone()).await {
+        if let Err(error) = heads::save(&self.env, &self.keys, head, &texts).await {
             tracing::error!(%error, "a definition set could not be saved");
             return Err(ApiError::Unavailable);
         }
@@ -173,7 +183,10 @@ fn named(texts: &[Text]) -> Vec<CloudDefinition> {
         let (is_entry, Text { kind, name, mut text }) = (text.is_entry(), text.clone());
         if is_entry {
             let mut value = millpond_core::definitions::parse(&text).unwrap_or_default();
-            millpond_api::configuration::hide_secrets(&mut value, &kind);
+            hide_secrets(&mut value, &kind);
+            if kind == "sinks" && value["kind"] == "webhook" {
+                value["target"] = SECRET.into();
+            }
             text = format!("{value:#}");
         }
         CloudDefinition { kind, name, text }

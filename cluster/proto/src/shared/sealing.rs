@@ -29,6 +29,10 @@ pub struct Keyring {
     pub others: BTreeSet<Secret>,
 }
 
+pub fn is_sealed(text: &str) -> bool {
+    text.starts_with(PREFIX)
+}
+
 impl Keyring {
     pub fn seal(&self, place: &str, text: &str) -> String {
         let mut hasher = blake3::Hasher::new_keyed(&self.own.derive("millpond 2026 nonce of an entry"));
