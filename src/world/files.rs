@@ -3,7 +3,7 @@
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
-    io::{self, Write},
+    io::{self, Read, Write},
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown},
     path::{Component, Path, PathBuf},
     sync::Arc,
@@ -86,6 +86,19 @@ fn found(read: io::Result<Vec<u8>>) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
+fn read_up_to(path: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
+    // A pipe or a device can block forever, already when it is opened.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut content = Vec::new();
+    File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut content)?;
+    if content.len() as u64 > bytes_max {
+        return Err(io::Error::other(format!("it is larger than {bytes_max} bytes")));
+    }
+    Ok(content)
+}
+
 impl Disk for Directory {
     fn open(&self, path: &str) -> io::Result<Box<dyn BlockDevice>> {
         let path = self.path(path)?;
@@ -111,8 +124,12 @@ impl Disk for Directory {
         found(fs::read(self.path(path)?))
     }
 
-    fn read_configured(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
-        found(fs::read(path))
+    fn read_configured_up_to(&self, path: &str, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+        found(read_up_to(path, bytes_max))
+    }
+
+    fn without_links(&self, path: &Path) -> io::Result<PathBuf> {
+        fs::canonicalize(path)
     }
 
     fn elsewhere(&self, path: &str) -> io::Result<Arc<dyn Disk>> {
@@ -214,6 +231,35 @@ impl BlockDevice for LockedFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_configured_file_is_read_up_to_a_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Directory::new(dir.path());
+        disk.write("password", b"pond").unwrap();
+        let path = dir.path().join("password").display().to_string();
+        assert_eq!(disk.read_configured_up_to(&path, 4).unwrap(), Some(b"pond".to_vec()));
+        assert!(disk.read_configured_up_to(&path, 3).is_err());
+        assert!(disk.read_configured("/dev/zero").is_err());
+    }
+
+    #[test]
+    fn no_link_leads_out_of_the_shared_folders_or_into_the_data_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Directory::new(dir.path());
+        for name in ["shared/password", "shared/data/admin.token", "other/password"] {
+            disk.write(name, b"pond").unwrap();
+        }
+        let folder = dir.path().join("shared");
+        let shared = millpond_env::SharedFiles { folders: vec![folder.clone()], data: folder.join("data") };
+        let links =
+            [("in", "password", true), ("out", "../other/password", false), ("token", "data/admin.token", false)];
+        for (name, target, is_read) in links {
+            let link = folder.join(name);
+            std::os::unix::fs::symlink(target, &link).unwrap();
+            assert_eq!(shared.resolve(&disk, link.to_str().unwrap()).is_ok(), is_read, "{name}");
+        }
+    }
 
     #[test]
     fn a_file_has_one_owner_at_a_time() {

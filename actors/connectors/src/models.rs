@@ -35,6 +35,8 @@ const LOAD_TIMEOUT: Span = Span::from_secs(60);
 const LOAD_BYTES: usize = 1 << 20;
 /// Maximum number of rows in one run of a model.
 const ROWS_MAX: usize = 256;
+/// ONNX allows no larger file.
+const FILE_BYTES_MAX: u64 = 2 << 30;
 /// After this number of failures, the rows are skipped.
 const ATTEMPTS_MAX: usize = 3;
 
@@ -61,7 +63,7 @@ pub struct ModelSettings {
     /// Time limit for up to 256 rows, from 10ms to 1h. Default: 5s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Span>,
-    /// Memory limit of the model's process in bytes. Default: 134217728 (128 MiB).
+    /// Memory limit of the model's process in bytes, and maximum size of `file`. Default: 134217728 (128 MiB).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
 }
@@ -82,6 +84,15 @@ impl ModelSettings {
         let is_in_range =
             self.timeout.is_none_or(|limit| (Span::from_millis(10)..=Span::from_secs(3600)).contains(&limit));
         check.that(is_in_range, "timeout", "it is not from 10ms to 1h", "");
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.memory_bytes.unwrap_or(128 << 20)
+    }
+
+    /// A larger file does not fit into the model's process.
+    fn file_bytes_max(&self) -> u64 {
+        self.memory_bytes().min(FILE_BYTES_MAX)
     }
 
     /// The metrics that it reads.
@@ -229,7 +240,7 @@ impl Connector for Model {
 impl Model {
     /// Also tries it on a row of zeros.
     async fn load(&self, content: &[u8]) -> Result<Box<dyn Session>> {
-        let loaded = self.runtime.load(content, self.settings.memory_bytes.unwrap_or(128 << 20));
+        let loaded = self.runtime.load(content, self.settings.memory_bytes());
         let mut session = within(&self.node.env, LOAD_TIMEOUT, loaded).await.context("the model cannot be loaded")?;
         self.infer(&mut *session, &[Row { inputs: vec![0.0; self.settings.inputs.len()], ..Row::default() }]).await?;
         Ok(session)

@@ -1,8 +1,16 @@
 //! Files. Paths are relative to the node's data directory and use `/`.
 
-use std::{fmt::Debug, io, sync::Arc};
+use std::{
+    fmt::Debug,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 pub use millpond_core::disk::{BlockDevice, DiskSpace};
+
+/// Maximum size of a file with passwords, keys or certificates.
+pub const CONFIGURED_BYTES_MAX: u64 = 16 << 20;
 
 /// The node's data directory. Calls may block: use them from a [`Worker`](crate::Worker) or before the node runs.
 pub trait Disk: Debug + Send + Sync + 'static {
@@ -13,9 +21,20 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>>;
 
     /// The content of a file that the configuration names, which may be anywhere on the machine; `None` when it does not
-    /// exist. The default implementation has no such files.
-    fn read_configured(&self, _path: &str) -> io::Result<Option<Vec<u8>>> {
+    /// exist. It must be a regular file of at most [`CONFIGURED_BYTES_MAX`].
+    fn read_configured(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
+        self.read_configured_up_to(path, CONFIGURED_BYTES_MAX)
+    }
+
+    /// The same with another limit. The default implementation has no such files.
+    fn read_configured_up_to(&self, _path: &str, _bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
         Ok(None)
+    }
+
+    /// The absolute path of a file or directory anywhere on the machine, without links and `..`. The default
+    /// implementation has no such files.
+    fn without_links(&self, _path: &Path) -> io::Result<PathBuf> {
+        Err(io::ErrorKind::NotFound.into())
     }
 
     /// A directory that exists anywhere on the machine, such as the target of backups. The default implementation has no

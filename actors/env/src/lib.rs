@@ -7,6 +7,7 @@ mod clock;
 mod disk;
 mod entropy;
 mod net;
+mod shared_files;
 mod state_file;
 mod task;
 #[cfg(feature = "testing")]
@@ -15,10 +16,11 @@ pub mod testing;
 use std::sync::Arc;
 
 pub use clock::{Clock, Elapsed, Mono};
-pub use disk::{BlockDevice, Disk, DiskSpace, Medium};
+pub use disk::{BlockDevice, CONFIGURED_BYTES_MAX, Disk, DiskSpace, Medium};
 pub use entropy::Entropy;
 pub use net::{Datagrams, Interface, Listener, Marks, Neighbours, Net, Proxies, SerialMode, Stream};
 pub use rand::rngs::StdRng;
+pub use shared_files::SharedFiles;
 pub use state_file::{DAMAGED_FOLDER, Encoding, StateFile, StateFileError, StateFiles};
 pub use task::{Blocking, Boxed, Placement, Spawner, Trace, Worker, yield_now};
 
@@ -34,4 +36,5 @@ pub struct Env {
     pub trace: Arc<dyn Trace>,
     pub state_files: StateFiles,
     pub proxies: Arc<Proxies>,
+    pub shared_files: Arc<SharedFiles>,
 }

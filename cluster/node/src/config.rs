@@ -32,6 +32,7 @@ use millpond_core::{
     time::Span,
     window::WindowSpec,
 };
+use millpond_env::SharedFiles;
 use millpond_gateway::{auth::AuthSettings, mqtt::MqttSettings};
 use millpond_http::HttpSettings;
 use millpond_query::budget::MemorySettings;
@@ -145,6 +146,7 @@ impl Config {
             auth, mqtt, ingest, site, sources, sinks, models, webhooks, mails, plant, trusted_servers, ..
         } = other;
         self.plant = plant;
+        self.auth.blocked = auth.blocked;
         self.site.address = site.address;
         self.trusted_servers = trusted_servers;
         (self.auth.users, self.auth.roles, self.mqtt.topics) = (auth.users, auth.roles, mqtt.topics);
@@ -234,6 +236,16 @@ pub struct NodeSettings {
     /// variable `NO_PROXY`. Default: empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub no_proxy: Vec<String>,
+    /// Folders with the files that entries of the site and rollouts may name, as in `password_file` or `ca`. Everyone who
+    /// may change entries can make the node send such a file to any server. Files of the data directory are never
+    /// allowed, and links must not lead out of the folders. Default: `["/etc/millpond/shared"]`.
+    pub shared_files: Vec<PathBuf>,
+}
+
+impl NodeSettings {
+    pub fn shared_files(&self) -> SharedFiles {
+        SharedFiles { folders: self.shared_files.clone(), data: self.data.clone() }
+    }
 }
 
 impl Default for NodeSettings {
@@ -247,6 +259,7 @@ impl Default for NodeSettings {
             url: None,
             proxy: None,
             no_proxy: Vec::new(),
+            shared_files: vec!["/etc/millpond/shared".into()],
         }
     }
 }

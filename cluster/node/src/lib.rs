@@ -54,7 +54,7 @@ use millpond_gateway::{
     mqtt,
 };
 use millpond_http as http;
-use millpond_proto::{definitions, replication::JournalId};
+use millpond_proto::{definitions, replication::JournalId, shared::sealing::Keyring};
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::Registry;
 use rustls::crypto::CryptoProvider;
@@ -173,6 +173,7 @@ impl Node {
         config: Config,
         options: Options,
     ) -> Pin<Box<dyn Future<Output = Result<Node, OpenError>> + Send>> {
+        env.shared_files = Arc::new(config.node.shared_files());
         let proxies = Arc::make_mut(&mut env.proxies);
         proxies.except.extend_from_slice(&config.node.no_proxy);
         if let Some(url) = &config.node.proxy {
@@ -291,6 +292,7 @@ impl Parts {
         self.trail = Some(trail.clone());
         let auth = Auth::new(env, &merged.config.auth, users).map_err(OpenError::Users)?;
         let replicas = open_replicas(plane, config, matches!(role, Role::Cloud { .. })).await?;
+        let keys = Keyring { own: identity.sealing_key(), others: known.sealing_keys.clone() };
         let parts = mesh::Parts {
             identity: Arc::new(identity),
             known,
@@ -306,7 +308,7 @@ impl Parts {
         let mesh = self.mesh.insert(MeshHandle::start(plane, &merged.config.site, parts).await?);
         let mut of_cloud = None;
         if let Role::Cloud { parts, location } = role {
-            let cloud = Cloud::start(config.cloud.settings(), replicas.clone(), plane, mesh, parts).await?;
+            let cloud = Cloud::start(config.cloud.settings(), replicas.clone(), plane, mesh, keys, parts).await?;
             of_cloud = cloud.lake().map(|lake| millpond_connectors::Cloud {
                 sites: Arc::new(cloud.clone()),
                 lake,
@@ -339,6 +341,7 @@ impl Parts {
             broker: broker.clone(),
             audit: audit.clone(),
             connectors,
+            parsed: Default::default(),
             state: configuration::State::new(file, merged, carried).into(),
             problems: Default::default(),
             models: Default::default(),

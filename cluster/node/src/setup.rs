@@ -57,7 +57,7 @@ impl Setup {
     async fn browse_of(&self, Browsing { mut source, below, table, first }: Browsing) -> Result<Browse, ApiError> {
         self.configuration.restore_secrets_of_source(&mut source).await?;
         let or = |key: &str, default: Json| source.get(key).cloned().unwrap_or(default);
-        Ok(Browse {
+        let browse = Browse {
             url: read(or("url", "".into()))?,
             login: read(or("login", json!({})))?,
             below,
@@ -68,7 +68,11 @@ impl Setup {
             table: read(table.as_deref().unwrap_or("holding"))?,
             addresses: first..=first.saturating_add(ADDRESSES - 1),
             wait: Span::from_secs(5),
-        })
+        };
+        let name = source["name"].as_str().unwrap_or_default().to_owned();
+        let entry = entries::Entry { kind: entries::SOURCES.into(), name, value: json!({ "login": browse.login }) };
+        let problems = entry.problems_of_files(&self.plane.env.shared_files);
+        if problems.is_empty() { Ok(browse) } else { Err(invalid(problems.join("; "))) }
     }
 
     /// For OPC UA, the work uses the site's latest certificates, and the site gets one that it has created.

@@ -40,9 +40,10 @@ impl Updates<'_> {
     }
 
     pub async fn content(&self) -> Result<Bytes> {
+        let settings = &self.model.settings;
         match self.installed().await? {
             Some((_, content)) => Ok(content),
-            None => configured_files::file(&self.model.node.env, &self.model.settings.file)
+            None => configured_files::file_up_to(&self.model.node.env, &settings.file, settings.file_bytes_max())
                 .await
                 .map(Bytes::from)
                 .map_err(Error::msg),

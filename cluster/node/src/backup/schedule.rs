@@ -24,6 +24,8 @@ use super::{BackupError, Progress, Source, Written, settings::BackupSettings, wr
 pub const LAST_FILE: &str = "backup.json";
 /// How often the node looks whether a backup is due.
 const LOOK_EVERY: Span = Span::from_secs(60);
+/// Maximum size of one of `backup.files`, which the node holds in memory.
+const FILE_BYTES_MAX: u64 = 1 << 30;
 /// Wait after a failed backup, unless the configured time is shorter.
 const RETRY_AFTER: Span = Span::from_secs(600);
 const FILES_MAX: usize = 64;
@@ -148,7 +150,7 @@ impl Backups {
             let mut more = Vec::new();
             for path in paths {
                 let name = name_of(&path);
-                match disk.read_configured(&path.display().to_string()) {
+                match disk.read_configured_up_to(&path.display().to_string(), FILE_BYTES_MAX) {
                     Ok(Some(content)) => more.push((name, content)),
                     // The rest is still worth a backup.
                     found => {

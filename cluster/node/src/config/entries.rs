@@ -2,20 +2,23 @@
 
 use millpond_api::configuration::SECRET;
 use millpond_core::definitions::{self, DefinitionKind};
+use millpond_env::SharedFiles;
 use millpond_gateway::mqtt::TopicSettings;
-use millpond_proto::shared::{QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
+use millpond_proto::shared::{BLOCKED, QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
 use serde_json::{Value, json};
 
 pub const TOPICS: &str = "topics";
 pub const SOURCES: &str = "sources";
 pub const SINKS: &str = "sinks";
 pub const RECEIVERS: &str = "receivers";
+pub const MODELS: &str = "models";
 pub const SETTINGS: &str = "settings";
 
 /// The lists of a configuration: the kind of their entries, the key `kind` that those have, and the place in a file.
-pub(crate) const LISTS: [(&str, &str, &str); 30] = [
+pub(crate) const LISTS: [(&str, &str, &str); 31] = [
     (ROLES, "", "auth.roles"),
     (USERS, "", "auth.users"),
+    (BLOCKED, "", "auth.blocked"),
     (TOPICS, "", "mqtt.topics"),
     ("schemas", "", "schemas"),
     ("device_types", "", "device_types"),
@@ -31,7 +34,7 @@ pub(crate) const LISTS: [(&str, &str, &str); 30] = [
     (SOURCES, "coap", "sources.coap"),
     (TRUSTED_SERVERS, "", "trusted_servers"),
     (SINKS, "", "sinks"),
-    ("models", "", "models"),
+    (MODELS, "", "models"),
     (RECEIVERS, "webhook", "webhooks"),
     (RECEIVERS, "mail", "mails"),
     ("places", "", "plant.places"),
@@ -47,6 +50,28 @@ pub(crate) const LISTS: [(&str, &str, &str); 30] = [
 ];
 /// The single values that a site shares.
 const VALUES: [&str; 3] = ["ingest.time_zone", "site.address", "site.authorities"];
+/// The keys of sources, sinks, receivers and models that name a file for the node to read.
+const FILES: [&str; 13] = [
+    "ca",
+    "dtls_keys",
+    "file",
+    "password_file",
+    "token_file",
+    "login.ca",
+    "login.certificate",
+    "login.key",
+    "login.password_file",
+    "schema_registry.login.ca",
+    "schema_registry.login.certificate",
+    "schema_registry.login.key",
+    "schema_registry.login.password_file",
+];
+/// The keys that decide which server gets the secrets of an entry, and who can read them on the way.
+const DESTINATION: [&str; 6] = ["url", "target", "server", "port", "tls", "security"];
+/// Tables within an entry whose secrets go to a server of their own.
+const OTHER_SERVERS: [&str; 1] = ["schema_registry"];
+/// Secrets that the node sends to no server.
+const NEVER_SENT: [&str; 1] = ["mask_key"];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
@@ -89,9 +114,9 @@ pub fn of_tree(tree: &Value) -> Vec<Entry> {
 }
 
 /// The reverse. Entries without a [place](Entry::place) are omitted.
-pub fn tree_of(entries: &[Entry]) -> Value {
+pub fn tree_of<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Value {
     let mut tree = json!({});
-    for (entry, place) in entries.iter().filter_map(|entry| Some((entry, entry.place().ok()?))) {
+    for (entry, place) in entries.into_iter().filter_map(|entry| Some((entry, entry.place().ok()?))) {
         let at = place.split('.').fold(&mut tree, |tree, key| &mut tree[key]);
         let mut value = entry.named_value();
         if let Some(fields) = value.as_object_mut().filter(|_| [SOURCES, RECEIVERS].contains(&entry.kind.as_str())) {
@@ -183,6 +208,27 @@ impl Entry {
         name_keys(&self.kind).iter().find_map(|key| self.value.get(key)).filter(|name| **name != self.name)
     }
 
+    /// The files that it names, and that an entry of the site may not name at this node.
+    pub fn problems_of_files(&self, shared: &SharedFiles) -> Vec<String> {
+        if ![SOURCES, SINKS, RECEIVERS, MODELS].contains(&self.kind.as_str()) {
+            return Vec::new();
+        }
+        let mut problems = Vec::new();
+        for key in FILES {
+            let Some(path) = key.split('.').fold(&self.value, |value, key| &value[key]).as_str() else { continue };
+            // The node sends a model nowhere, and no secret has such a name.
+            let is_model = self.kind == MODELS && path.ends_with(".onnx");
+            if !is_model && !shared.allows(path) {
+                problems.push(format!(
+                    "{} {}, {key}: this node does not let entries of the site read {path} (hint: the file must be \
+                    outside of the data directory, in a folder that `node.shared_files` lists in the node's own file)",
+                    self.kind, self.name
+                ));
+            }
+        }
+        problems
+    }
+
     /// The value with [`SECRET`] in place of its secrets.
     pub fn shown(&self) -> Value {
         let mut value = self.named_value();
@@ -193,17 +239,42 @@ impl Entry {
     }
 }
 
-/// Replaces each [`SECRET`] by what `stored` has in its place. Returns the key of one that it does not have.
+/// Replaces each [`SECRET`] by what `stored` has in its place. Returns the key of one that it does not have, or has only
+/// for another destination.
 pub(crate) fn restore_secrets(value: &mut Value, stored: &Value) -> Option<String> {
+    let is_moved = has_other_destination(value, stored);
+    restore_within(value, stored, is_moved)
+}
+
+fn restore_within(value: &mut Value, stored: &Value, is_moved: bool) -> Option<String> {
     for (key, field) in value.as_object_mut().into_iter().flatten() {
         if *field == SECRET {
-            let Some(secret) = stored.get(key) else { return Some(key.clone()) };
+            let may_stay = !is_moved || NEVER_SENT.contains(&key.as_str());
+            let Some(secret) = stored.get(key).filter(|_| may_stay) else { return Some(key.clone()) };
             field.clone_from(secret);
-        } else if let Some(within) = restore_secrets(field, &stored[key]) {
+            continue;
+        }
+        let missing = if OTHER_SERVERS.contains(&key.as_str()) {
+            restore_secrets(field, &stored[key])
+        } else {
+            restore_within(field, &stored[key], is_moved)
+        };
+        if let Some(within) = missing {
             return Some(format!("{key}.{within}"));
         }
     }
     None
+}
+
+fn has_other_destination(value: &Value, stored: &Value) -> bool {
+    let is_unset = |field: &Value| field.is_null() || *field == "";
+    let differs = |key: &str| {
+        let is_same = value[key] == stored[key] || is_unset(&value[key]) && is_unset(&stored[key]);
+        !is_same && value[key] != SECRET
+    };
+    // A webhook without an address goes to the service of its format.
+    let has_address = DESTINATION.iter().any(|key| !is_unset(&stored[*key]));
+    DESTINATION.into_iter().any(differs) || !has_address && differs("format")
 }
 
 #[cfg(test)]
@@ -227,5 +298,52 @@ mod tests {
         assert!(!shown.to_string().contains("hunter2"));
         assert_eq!(restore_secrets(&mut shown.clone(), &json!({})).as_deref(), Some("headers.Key"));
         assert_eq!((restore_secrets(&mut shown, &value), shown), (None, value));
+    }
+
+    /// The secret that is needed again after an edit of what the site shows.
+    fn needed_after(kind: &str, stored: Value, key: &str, edited: Value) -> Option<String> {
+        let mut shown = Entry { kind: kind.into(), name: "one".into(), value: stored.clone() }.shown();
+        *key.split('.').fold(&mut shown, |value, key| &mut value[key]) = edited;
+        restore_secrets(&mut shown, &stored)
+    }
+
+    #[test]
+    fn a_changed_destination_needs_the_secret_again() {
+        let source = json!({"url": "opc.tcp://press", "login": {"password": "hunter2"}});
+        let mail = json!({"server": "mail", "password": "hunter2"});
+        let pager = json!({"format": "pagerduty", "token": "hunter2"});
+        let hook = json!({"url": "http://chat/hunter2", "headers": {"Key": "hunter2"}});
+        for (kind, stored, key, edited, needed) in [
+            (SOURCES, &source, "url", json!("opc.tcp://other"), "login.password"),
+            (SOURCES, &source, "security", json!("none"), "login.password"),
+            (RECEIVERS, &mail, "server", json!("other"), "password"),
+            (RECEIVERS, &mail, "port", json!(25), "password"),
+            (RECEIVERS, &pager, "url", json!("http://other"), "token"),
+            (RECEIVERS, &pager, "format", json!("telegram"), "token"),
+            (RECEIVERS, &hook, "url", json!("http://other"), "headers.Key"),
+        ] {
+            assert_eq!(needed_after(kind, stored.clone(), key, edited).as_deref(), Some(needed), "{key}");
+            assert_eq!(needed_after(kind, stored.clone(), "timeout", json!("5s")), None);
+        }
+    }
+
+    #[test]
+    fn each_server_of_a_sink_has_its_own_secrets() {
+        let registry = json!({"url": "http://registry", "login": {"password": "hunter2"}});
+        let sink = json!({"target": "kafka://one", "mask_key": "hunter2", "schema_registry": registry});
+        assert_eq!(needed_after(SINKS, sink.clone(), "target", json!("kafka://two")), None);
+        let needed = needed_after(SINKS, sink, "schema_registry.url", json!("http://other"));
+        assert_eq!(needed.as_deref(), Some("schema_registry.login.password"));
+    }
+
+    #[test]
+    fn an_entry_names_only_files_that_the_node_shares() {
+        let shared = SharedFiles { folders: vec!["/shared".into()], data: "/data".into() };
+        let problems =
+            |kind: &str, value| Entry { kind: kind.into(), name: "one".into(), value }.problems_of_files(&shared).len();
+        assert_eq!(problems(SOURCES, json!({"login": {"password_file": "/data/admin.token", "ca": "/shared/ca"}})), 1);
+        assert_eq!(problems(RECEIVERS, json!({"token_file": "/home/a.onnx", "headers": {"ca": "/x"}})), 1);
+        assert_eq!(problems(MODELS, json!({"file": "/data/admin.token"})), 1);
+        assert_eq!(problems(MODELS, json!({"file": "/home/faults.onnx"})), 0);
     }
 }
