@@ -28,6 +28,7 @@ mod one_site;
 mod queries;
 mod recorded;
 mod replay;
+mod rights;
 mod same_answers;
 mod segments;
 mod setup;

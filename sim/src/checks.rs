@@ -214,6 +214,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 | Promise::HistoryHasCopies
                 | Promise::CorrectionsHold
                 | Promise::ShiftsAgree
+                | Promise::WithdrawalWins
                 | Promise::LikeOneNode
                 | Promise::LedgerCloses
                 | Promise::NobodyImpersonates

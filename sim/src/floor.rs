@@ -8,6 +8,7 @@ mod commander;
 mod corrector;
 mod firmware;
 pub mod foreman;
+mod keeper;
 mod line;
 mod mqtt_client;
 mod operator;
@@ -133,6 +134,14 @@ impl Floor {
             env.spawn(operator::operate(env.clone(), self.clone(), operator.clone(), to));
             if operator.corrects {
                 corrector::start(env, self, operator, operator::Clients::of(env, scenario, operator, addresses));
+            }
+            if operator.withdraws {
+                env.spawn(keeper::run(
+                    env.clone(),
+                    self.clone(),
+                    operator.clone(),
+                    keeper::nodes(env, operator, addresses),
+                ));
             }
             if let Some(machine) = &operator.machine {
                 foreman::start(env, self, machine, operator, operator::Clients::of(env, scenario, operator, addresses));

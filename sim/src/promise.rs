@@ -54,6 +54,7 @@ pub enum Promise {
     HistoryHasCopies,
     CorrectionsHold,
     ShiftsAgree,
+    WithdrawalWins,
 }
 
 impl Promise {
@@ -120,6 +121,10 @@ impl Promise {
             Promise::ShiftsAgree => {
                 "each finished shift is stored once at the end, has the figures of its events, and is the same with its \
                  revisions on all nodes of the site and of its cloud"
+            }
+            Promise::WithdrawalWins => {
+                "a token that was replaced, or whose user was removed, is refused for good by each node that has heard of \
+                 that, and by all nodes at the end, whatever was edited concurrently"
             }
             Promise::KeepsToTerms => {
                 "a node that fetches another site's records has every part of them that the sharing policy permits, \

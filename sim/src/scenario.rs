@@ -372,7 +372,8 @@ impl Scenario {
     /// # Errors
     /// What is wrong with it, and where.
     pub fn parse(text: &str) -> Result<Scenario, BadScenario> {
-        let scenario: Scenario = toml::from_str(text).map_err(|error| BadScenario::Unreadable(error.to_string()))?;
+        let scenario: Scenario =
+            millpond_core::toml_text::parse(text).map_err(|error| BadScenario::Unreadable(error.to_string()))?;
         scenario.check()?;
         Ok(scenario)
     }
@@ -472,7 +473,8 @@ impl Scenario {
             if let Some(node) = operator.nodes.iter().find(|name| !of_site(name)) {
                 return wrong(place + ".nodes", format!("there is no node `{node}` that belongs to a site"));
             }
-            let is_idle = operator.changes.is_empty() && !operator.corrects && operator.machine.is_none();
+            let is_idle =
+                operator.changes.is_empty() && !operator.corrects && operator.machine.is_none() && !operator.withdraws;
             if operator.nodes.is_empty() || is_idle || operator.devices * operator.keys == 0 {
                 return wrong(place, "it has no node, or nothing to change".to_owned());
             }

@@ -40,6 +40,8 @@ struct Plant<'a> {
     of_corrections: StdRng,
     /// For the press that has shifts.
     of_shifts: StdRng,
+    /// For the administrator who withdraws tokens.
+    of_withdrawals: StdRng,
     given: Option<Given<'a>>,
     duration_s: i64,
     nodes: Vec<&'static str>,
@@ -63,6 +65,7 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
         of_copies: StdRng::from_seed(seed_of(seed, "copies")),
         of_corrections: StdRng::from_seed(seed_of(seed, "corrections")),
         of_shifts: StdRng::from_seed(seed_of(seed, "shifts")),
+        of_withdrawals: StdRng::from_seed(seed_of(seed, "withdrawals")),
         given,
         nodes: NODES[..nodes].to_vec(),
         clouds: CLOUD_NODES[..clouds].to_vec(),

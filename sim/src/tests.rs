@@ -15,6 +15,7 @@ mod supervision;
 mod survivors;
 mod swarm;
 mod twins;
+mod withdrawals;
 
 use std::sync::Arc;
 

@@ -32,6 +32,10 @@ pub struct Witness {
     pub replacements: BTreeMap<String, Vec<(i64, f64)>>,
     pub correction_looks: Vec<CorrectionLook>,
     pub shift_looks: Vec<ShiftLook>,
+    /// By token: the node that has acknowledged its withdrawal, and when.
+    pub withdrawn: BTreeMap<String, (String, Instant)>,
+    /// In order of time.
+    pub tries: Vec<TriedToken>,
     /// Malformed payloads that were acknowledged.
     pub malformed_acked: u64,
     /// Publishes that were refused (507, 503, or a connection closed on them) and had to be resent.
@@ -83,6 +87,17 @@ pub struct Device {
     pub fleet: String,
     /// By sequence number - 1.
     pub readings: Vec<Sent>,
+}
+
+/// A node has accepted or refused a token.
+#[derive(Clone, Debug)]
+pub struct TriedToken {
+    pub token: String,
+    pub node: String,
+    pub began: Instant,
+    pub is_accepted: bool,
+    /// The site had settled.
+    pub is_last: bool,
 }
 
 /// The report by shift that a node has returned at the end.

@@ -12,6 +12,9 @@ export const can = (action: Action): boolean => session.value?.can.includes(acti
 /** The login is limited to places, and has only the routes about them. */
 export const isLimited = (): boolean => can('plant') && !can('overview');
 
+/** Figures of the whole site then have only its places. */
+export const hasOnlyPlaces = (): boolean => isLimited() && !session.value?.screen;
+
 export async function logIn(
   login: { user: string; password: string } | { token: string } | { pass: string },
 ): Promise<void> {

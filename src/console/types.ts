@@ -29,6 +29,8 @@ export type Action =
 export interface Session {
   user: string;
   role: string;
+  /** The dashboard that the login is limited to. */
+  screen?: string;
   anonymous: boolean;
   can: Action[];
   node: { name: string; version: string; is_cloud: boolean };

@@ -101,8 +101,13 @@ pub trait NoteApi: Send + Sync {
     /// What the other nodes have noted under a kind and a name.
     fn notes(&self, kind: &str, name: &str) -> Vec<String>;
 
-    /// Whether this node has such a note.
-    fn has_noted(&self, kind: &str, name: &str) -> bool;
+    /// The same without the notes of removed nodes.
+    fn notes_of_members(&self, kind: &str, name: &str) -> Vec<String>;
+
+    fn own_note(&self, kind: &str, name: &str) -> Option<String>;
+
+    /// How many nodes the site has removed.
+    fn removed_nodes(&self) -> usize;
 
     /// Replaces the note of this node. Returns when it is on disk.
     async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError>;

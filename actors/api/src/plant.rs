@@ -127,7 +127,7 @@ impl From<Every> for By {
     }
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct Report {
     /// The whole range, as far as it is over.
     #[serde(flatten)]
@@ -150,7 +150,7 @@ pub struct Report {
     pub warnings: Warnings,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 #[schemars(rename = "ReportPeriod")]
 pub struct Period {
     pub label: String,

@@ -8,6 +8,7 @@ pub mod day;
 pub mod figures;
 pub mod history;
 pub mod ledger;
+pub mod screen;
 mod shifts;
 mod spans;
 mod spec;

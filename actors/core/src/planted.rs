@@ -147,6 +147,8 @@ pub enum Bug {
     OverlookLateEvents,
     /// Computes finished shifts with the newest version of a machine.
     UndatedModel,
+    /// Replaces the token of a user without noting that the old one is withdrawn.
+    ForgetWithdrawals,
 }
 
 #[cfg(feature = "planted-bugs")]

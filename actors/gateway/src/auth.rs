@@ -55,7 +55,7 @@ use password::{Remembered, Verifier};
 use refusal::Failures;
 pub use refusal::{Reason, Refusal, Way};
 pub use session::SESSION_LASTS;
-pub use settings::{AuthSettings, Role, RoleSettings, UserSettings};
+pub use settings::{AuthSettings, BlockedSettings, Role, RoleSettings, UserSettings};
 use tokio::sync::Semaphore;
 
 use self::grants::Grants;
@@ -150,6 +150,12 @@ impl Auth {
         Ok(())
     }
 
+    /// Ends what the sessions of a removed node have opened.
+    pub async fn node_removed(&self) {
+        self.changed();
+        self.review().await;
+    }
+
     /// The users of a running node.
     pub fn of_node(self, site: Arc<dyn SiteApi>, notes: Arc<dyn NoteApi>, audit: Arc<dyn AuditApi>) -> Auth {
         Auth { site: Some(site), notes: Some(notes), audit: Some(audit), ..self }
@@ -236,7 +242,8 @@ impl Auth {
     pub async fn login_of(&self, credential: Arc<Credential>) -> Result<Login, Reason> {
         let generation = self.generation();
         let mut login = match &*credential {
-            Credential::Cookie { number, until_ms, of } => {
+            Credential::Cookie { signer, .. } if !self.trusts_signer(*signer).await => return Err(Reason::Wrong),
+            Credential::Cookie { number, until_ms, of, .. } => {
                 let mut login = self.look_up(of).await?;
                 self.check_session(login.id(), *number).await?;
                 let until = Timestamp::from_millis(*until_ms);
@@ -420,6 +427,10 @@ impl Auth {
 
     fn notes(&self, kind: &str, name: &str) -> Vec<String> {
         self.notes.as_ref().map(|notes| notes.notes(kind, name)).unwrap_or_default()
+    }
+
+    fn notes_of_members(&self, kind: &str, name: &str) -> Vec<String> {
+        self.notes.as_ref().map(|notes| notes.notes_of_members(kind, name)).unwrap_or_default()
     }
 
     async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError> {

@@ -11,7 +11,7 @@ use axum::{
 use base64ct::{Base64, Encoding};
 use futures_util::stream;
 use http_body_util::StreamBody;
-use hyper::{HeaderMap, Method, header};
+use hyper::{HeaderMap, Method, Uri, header};
 use millpond_gateway::{
     auth::{Login, Reason, Refusal, Role, Way, telemetry_of},
     listeners::Caller,
@@ -117,20 +117,29 @@ pub(super) struct Gate {
 pub(super) const OF_DEVICE: &str = "/v1/devices/{device}";
 
 impl Gate {
-    fn check(&self, who: &Who, method: &Method, path: &str) -> Result<(), Problem> {
-        let login = &who.login;
-        let because = if !who.may(self.access) || !login.may_call(method.as_str(), path) {
-            format!("the role of `{}` does not allow this", login.name)
-        } else if !self.of_tenants && login.tenant.is_some() {
-            format!("`{}` is limited to one tenant, and this route is not", login.name)
-        } else if !self.of_places && login.places().is_some() {
-            format!("`{}` is limited to parts of the plant, and this route is not", login.name)
-        } else if let Some(device) = path.split('/').nth(3).filter(|_| self.path.starts_with(OF_DEVICE)) {
-            return who.must_see(&self.server, &percent_encoding::percent_decode_str(device).decode_utf8_lossy());
-        } else {
-            return Ok(());
+    /// Returns the user in the roles that permit the request.
+    fn check(&self, who: &Who, method: &Method, uri: &Uri) -> Result<Who, Problem> {
+        let path = uri.path();
+        let refusal = |login: &Login| {
+            if !(Who { login: login.clone(), ..*who }).may(self.access) || !login.may_call(method.as_str(), path) {
+                Some(format!("the role of `{}` does not allow this", login.name))
+            } else if !self.of_tenants && login.tenant.is_some() {
+                Some(format!("`{}` is limited to one tenant, and this route is not", login.name))
+            } else if !self.of_places && login.places().is_some() {
+                Some(format!("`{}` is limited to parts of the plant, and this route is not", login.name))
+            } else {
+                None
+            }
         };
-        Err(Problem::new(Code::NotAllowed).because(because))
+        let who = Who { login: who.login.acting(|login| refusal(login).is_none()), ..*who };
+        if let Some(because) = refusal(&who.login) {
+            return Err(Problem::new(Code::NotAllowed).because(because));
+        }
+        let device = path.split('/').nth(3).filter(|_| self.path.starts_with(OF_DEVICE));
+        let device = device.map(|device| percent_encoding::percent_decode_str(device).decode_utf8_lossy());
+        device.iter().try_for_each(|device| who.must_see(&self.server, device))?;
+        who.must_be_on_screen(&self.server, self.path, device.as_deref(), uri)?;
+        Ok(who)
     }
 }
 
@@ -142,8 +151,8 @@ pub(super) async fn admit(State(gate): State<Gate>, mut request: Request, next: 
     let who = identify(server, gate.access, request.extensions().get(), request.method(), request.headers()).await;
     who.iter().flatten().for_each(|who| crate::audited::identified(&request, who));
     let mut response = match who {
-        Ok(Some(who)) => match gate.check(&who, request.method(), request.uri().path()) {
-            Ok(()) => {
+        Ok(Some(who)) => match gate.check(&who, request.method(), request.uri()) {
+            Ok(who) => {
                 request.extensions_mut().insert(who.clone());
                 while_permitted(&gate, &who, request, next).await
             }
@@ -173,9 +182,8 @@ async fn while_permitted(gate: &Gate, who: &Who, request: Request, next: Next) -
     let places = who.login.places().map(<[_]>::to_vec);
     let is_enough = move |login: &Login| {
         let who = Who { login: login.clone(), anonymous: false };
-        login.places() == places.as_deref()
-            && gate.access != Access::Anyone
-            && gate.check(&who, &method, uri.path()).is_ok()
+        gate.access != Access::Anyone
+            && gate.check(&who, &method, &uri).is_ok_and(|who| who.login.places() == places.as_deref())
     };
     const WITHDRAWN: &str = "the login was withdrawn or changed while the request was running";
     let response = tokio::select! {

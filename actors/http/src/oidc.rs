@@ -96,7 +96,9 @@ async fn come_back(
         }
         let login = server.auth.redeem(&attempt, &code, caller.peer.ip()).await?;
         let by = auth::author(Some(&login), Some(caller.peer.ip()));
-        drop(server.node.audit.record(AuditRecord::new(by, format!("GET {CALLBACK}"), "session"), None));
+        let after = serde_json::json!({ "sub": login.subject() });
+        let record = AuditRecord { after, ..AuditRecord::new(by, format!("GET {CALLBACK}"), "session") };
+        drop(server.node.audit.record(record, None));
         server.auth.begin_session(&login).await.map_err(|reason| reason.to_string())
     };
     match session.await {

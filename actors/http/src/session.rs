@@ -56,6 +56,9 @@ pub(super) struct Session {
     user: Arc<str>,
     role: Role,
     tenant: Option<Arc<str>>,
+    /// The dashboard that it is limited to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    screen: Option<String>,
     /// The listener accepts requests without a login, and this one has none.
     anonymous: bool,
     /// What the login may do besides reading, such as `acknowledge` and `command`.
@@ -191,18 +194,22 @@ async fn session(server: &Server, who: &Who) -> Session {
     let routes = routes();
     let is_allowed = |method: &str, path: &str| {
         let route = routes.iter().find(|route| route.method == method && route.path == path);
-        route.is_some_and(|route| {
-            who.may(route.access)
-                && who.login.may_call(method, path)
-                && (route.of_tenants || tenant.is_none())
-                && (route.of_places || who.login.places().is_none())
-        })
+        let permits = |login: &Login| {
+            route.is_some_and(|route| {
+                Who { login: login.clone(), ..*who }.may(route.access)
+                    && login.may_call(method, path)
+                    && (route.of_tenants || tenant.is_none())
+                    && (route.of_places || login.places().is_none())
+            })
+        };
+        permits(&who.login.acting(permits))
     };
     let can = ABILITIES.iter().filter(|(_, method, path)| is_allowed(method, path)).map(|(ability, ..)| *ability);
     Session {
         user: name.clone(),
         role: if who.anonymous { Role::Admin } else { *role },
         tenant: tenant.clone(),
+        screen: who.login.screen().map(str::to_owned),
         anonymous: who.anonymous,
         can: can.collect(),
         node: Node {

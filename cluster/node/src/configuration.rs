@@ -14,7 +14,9 @@
 //! The mesh applies definitions and trust itself.
 
 mod change;
+mod logins;
 mod merged;
+mod parsed;
 mod reload;
 mod versions;
 
@@ -78,6 +80,7 @@ pub struct Configuration {
     pub opcua: Arc<crate::opcua::Certificates>,
     pub connectors: mpsc::UnboundedSender<millpond_connectors::Settings>,
     pub state: Mutex<State>,
+    pub parsed: parking_lot::Mutex<parsed::Parsed>,
     /// Why entries are not in effect, for health.
     pub problems: parking_lot::Mutex<Vec<String>>,
     /// Those in force.
@@ -87,16 +90,26 @@ pub struct Configuration {
 pub struct State {
     /// The parts of the file that are in force.
     file: Config,
-    merged: Merged,
+    merged: Arc<Merged>,
+    /// The entries that `merged` has. `None` until the mesh has given any.
+    merged_from: Option<Arc<shared::Entries>>,
     carried: Carried,
     /// The entries about quarantine that the data plane has got.
     quarantine: BTreeMap<String, bool>,
+    withdrawals: logins::Withdrawals,
 }
 
 impl State {
     /// The node has started with `merged`.
     pub fn new(file: Config, merged: Merged, carried: Carried) -> State {
-        State { file, merged, carried, quarantine: BTreeMap::new() }
+        State {
+            file,
+            merged: Arc::new(merged),
+            merged_from: None,
+            carried,
+            quarantine: BTreeMap::new(),
+            withdrawals: logins::Withdrawals::default(),
+        }
     }
 }
 
@@ -131,15 +144,18 @@ impl Configuration {
     /// With `is_reload`, the files that the settings of logins name are read again.
     async fn apply(&self, state: &mut State, is_reload: bool) -> bool {
         let entries = self.mesh.entries();
-        let merged = Merged::for_node(&state.file, live(&entries));
+        let is_known = !is_reload && state.merged_from.as_ref().is_some_and(|known| Arc::ptr_eq(known, &entries));
+        let merged = if is_known {
+            state.merged.clone()
+        } else {
+            let site = self.parsed.lock().entries(&entries).values().cloned().collect();
+            Arc::new(Merged::for_node(&state.file, site, Some(&state.merged)))
+        };
         let (before, config) = (&state.merged.config, &merged.config);
         let mut problems: Vec<String> = merged.problems.values().flatten().cloned().collect();
-        if is_reload || before.auth != config.auth {
-            problems.extend(self.auth.replace(&config.auth).await.err().iter().flatten().map(ToString::to_string));
-        }
-        if before.auth != config.auth {
-            self.broker.follow_users(&self.auth);
-        }
+        let logins =
+            self.apply_logins(&mut state.withdrawals, &config.auth, &entries, is_reload || before.auth != config.auth);
+        problems.extend(logins.await.err().iter().flatten().map(ToString::to_string));
         if before != config {
             self.broker.set_topics(&config.mqtt.topics);
             self.models.lock().clone_from(&config.models);
@@ -149,11 +165,12 @@ impl Configuration {
         }
         self.address.configure(config);
         self.opcua.configure(config, &entries);
-        let known = std::mem::replace(&mut *self.problems.lock(), problems.clone());
-        for problem in problems.iter().filter(|problem| !known.contains(problem)) {
+        let known = BTreeSet::from_iter(std::mem::replace(&mut *self.problems.lock(), problems.clone()));
+        for problem in problems.iter().filter(|problem| !known.contains(*problem)) {
             tracing::error!(problem, "an entry of the configuration is not in effect");
         }
         state.merged = merged;
+        state.merged_from = Some(entries.clone());
         let is_written = self.write_versions(|_| false).await.is_ok();
         self.quarantine(&mut state.quarantine, &entries).await.is_ok() && is_written
     }
@@ -205,22 +222,33 @@ impl Configuration {
     }
 
     /// Returns the entries that conflict with those of the site.
-    async fn share_carried(&self, State { file, carried, .. }: &State) -> Result<Vec<Entry>, ApiError> {
+    async fn share_carried(&self, State { file, merged, carried, .. }: &State) -> Result<Vec<Entry>, ApiError> {
         let (mut site, mut left_out) = (self.site().await?, Vec::new());
         let (mut entries, mut definitions) = (shared::Entries::new(), DefinitionEdits::new());
         let mut all: Vec<(Entry, &String)> =
             carried.0.iter().filter_map(|(key, text)| Some((Entry::of_text(key.clone(), text)?, text))).collect();
         all.sort_by_key(|(entry, _)| entries::kinds().iter().position(|kind| *kind == entry.kind));
+        let with = |site: &Site, more: &[&Entry]| {
+            let mut site = site.clone();
+            for entry in more {
+                site.entry(entry.key()).or_insert_with(|| Arc::new(Entry::clone(entry)));
+            }
+            site
+        };
+        // Each check reads the whole site, so entries are checked one by one only if they do not fit together.
+        let mut new = Vec::from_iter(all.iter().map(|(entry, _)| entry));
+        new.retain(|entry| !logins::was_taken_away(&self.mesh.entries(), entry));
+        let do_all_fit = change::problems_after(file, merged, &site, &with(&site, &new)).is_empty();
         for (entry, text) in all {
             let problems = match site.get(&entry.key()) {
                 Some(there) if there.named_value() == entry.named_value() => continue,
                 Some(_) => vec!["the site has another one with this name".to_owned()],
                 None if self.plane.progress.is_alone() => Vec::new(),
-                None => change::problems_after(
-                    file,
-                    &site,
-                    &site.clone().into_iter().chain([(entry.key(), entry.clone())]).collect(),
-                ),
+                None if logins::was_taken_away(&self.mesh.entries(), &entry) => {
+                    vec!["the site has removed it".to_owned()]
+                }
+                None if do_all_fit => Vec::new(),
+                None => change::problems_after(file, merged, &site, &with(&site, &[&entry])),
             };
             if !problems.is_empty() {
                 let (kind, name, problems) = (&entry.kind, &entry.name, problems.join("; "));
@@ -238,16 +266,15 @@ impl Configuration {
                 Some(kind) => drop(definitions.insert((kind, entry.name.clone()), Some(text.clone()))),
                 None => drop(entries.insert(entry.key(), Some(text.clone()))),
             }
-            site.insert(entry.key(), entry);
+            site.insert(entry.key(), Arc::new(entry));
         }
+        entries.extend(logins::carried(carried, &site));
         self.mesh.share(entries, definitions).await.map(|()| left_out)
     }
 
     async fn site(&self) -> Result<Site, ApiError> {
-        let definitions = self.mesh.definition_texts().await?.into_iter();
-        let definitions =
-            definitions.filter_map(|((kind, name), text)| Entry::of_text((kind.name().to_owned(), name), &text));
-        Ok(definitions.chain(live(&self.mesh.entries())).map(|entry| (entry.key(), entry)).collect())
+        let definitions = self.mesh.definition_texts().await?;
+        Ok(self.parsed.lock().site(&self.mesh.entries(), definitions))
     }
 
     /// Fills in the secrets that the site has for a source with this name and address.
@@ -256,7 +283,7 @@ impl Configuration {
             .site()
             .await?
             .remove(&(entries::SOURCES.to_owned(), source["name"].as_str().unwrap_or_default().to_owned()));
-        let stored = stored.filter(|stored| stored.shown()["url"] == source["url"]).map(|stored| stored.value);
+        let stored = stored.filter(|stored| stored.shown()["url"] == source["url"]).map(|stored| stored.value.clone());
         let missing = entries::restore_secrets(source, &stored.unwrap_or_default());
         missing.map_or(Ok(()), |key| Err(ApiError::Invalid(format!("enter `{key}` again"))))
     }
@@ -270,7 +297,10 @@ impl Configuration {
 impl State {
     fn shown(&self, entry: &Entry, from: Provenance) -> api::Entry {
         let nodes = Vec::from_iter((from == Provenance::File).then(|| self.file.node.name.clone()));
-        let problem = self.merged.problems.get(&entry.key()).map(|problems| problems.join("; "));
+        let mut problem = self.merged.problems.get(&entry.key()).map(|problems| problems.join("; "));
+        if entry.kind == shared::USERS && self.withdrawals.users.contains(&entry.name) {
+            problem = Some(logins::IS_WITHDRAWN.to_owned());
+        }
         api::Entry { kind: entry.kind.clone(), name: entry.name.clone(), from, nodes, value: entry.shown(), problem }
     }
 }
@@ -312,7 +342,7 @@ impl ConfigurationApi for Configuration {
         let of_file = entries::of_tree(&json!(state.file));
         let all = site
             .values()
-            .map(|entry| (entry, Provenance::Site))
+            .map(|entry| (&**entry, Provenance::Site))
             .chain(of_file.iter().map(|entry| (entry, Provenance::File)));
         let found = all.clone().find(|(entry, _)| entry.kind == kind && entry.name == name);
         found
@@ -323,11 +353,13 @@ impl ConfigurationApi for Configuration {
     async fn change(&self, changes: Changes, by: Option<Author>) -> Result<Applied, ApiError> {
         let (mut state, is_dry_run) = (self.state.lock().await, changes.dry_run);
         let before = self.site().await?;
-        let after = change::checked(&state.file, &before, changes)?;
+        let with_secrets = logins::with_secrets(&changes);
+        let after = change::checked(&state.file, &state.merged, &before, changes)?;
         let (mut applied, mut records) = (Applied::default(), Vec::new());
         let (mut entries, mut definitions) = (shared::Entries::new(), DefinitionEdits::new());
-        for key @ (kind, name) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            let (object, [old, new]) = (format!("{kind}/{name}"), [&before, &after].map(|site| site.get(key)));
+        for key @ (kind, name) in change::differences(&before, &after) {
+            let (object, [old, new]) =
+                (format!("{kind}/{name}"), [&before, &after].map(|site| site.get(key).map(Arc::as_ref)));
             match (old.map(Entry::named_value), new.map(Entry::named_value)) {
                 (old, new) if old == new => continue,
                 (None, _) => applied.added.push(object.clone()),
@@ -341,6 +373,9 @@ impl ConfigurationApi for Configuration {
             let [before, after] = [old, new].map(|entry| entry.map_or(Value::Null, Entry::shown));
             records.extend(by.clone().map(|by| AuditRecord { before, after, ..AuditRecord::new(by, APPLY, object) }));
         }
+        self.mesh.check_size(entries.clone(), definitions.clone()).await?;
+        let of_file = &state.file.auth.users;
+        entries.extend(logins::of_change(&self.mesh.entries(), of_file, [&before, &after], &entries, &with_secrets)?);
         if !is_dry_run {
             self.mesh.share(entries, definitions).await?;
             self.apply(&mut state, false).await;

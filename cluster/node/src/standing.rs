@@ -63,7 +63,7 @@ impl Standing {
                 "the documents of the node's earlier site could not be deleted: is its disk full?".into(),
             ));
         }
-        let merged = Merged::for_node(config, live(&stored.entries));
+        let merged = Merged::for_node(config, live(&stored.entries), None);
         Ok(Standing {
             identity,
             is_saved,

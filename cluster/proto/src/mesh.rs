@@ -311,6 +311,7 @@ pub struct MeshCore<R> {
     entries: Arc<Entries>,
     /// The history of the document from which they were read.
     entries_read: Option<(u32, [u8; 16])>,
+    entry_fingerprints: crate::shared::Fingerprints,
     /// When the first peer introduced itself.
     first_greeted: Option<Mono>,
     /// When peers were last told all duties and cursors.
@@ -365,6 +366,7 @@ impl<R: RngExt> MeshCore<R> {
             keys: saved.keys,
             entries: Arc::default(),
             entries_read: None,
+            entry_fingerprints: crate::shared::Fingerprints::new(),
             first_greeted: None,
             introduced: now,
             duties: Duties::new(me.origin),

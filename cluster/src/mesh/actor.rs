@@ -224,6 +224,7 @@ impl Mesh {
         let sites = Sites::new(&node, me, transport.clone(), actor.clone(), sites)?;
         let metrics = MeshMetrics::new(&node.registry)?;
         let published = Arc::<Published>::default();
+        published.revoke(&identity.revoked);
         let api = MeshApi {
             env: env.clone(),
             node: node.clone(),

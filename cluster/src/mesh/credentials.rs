@@ -281,6 +281,7 @@ impl Mesh {
             }
         }
         self.context.transport.set_revoked(revoked.clone());
+        self.published.revoke(&revoked);
         self.credentials.revoked.clone_from(&revoked);
         self.admit_known();
         self.input(Input::Revoked(revoked));

@@ -9,7 +9,7 @@ use std::{
 use async_trait::async_trait;
 use millpond_actors::OpenJournal;
 use millpond_api::configuration::NoteApi;
-use millpond_core::{definitions::DefinitionSet, record::Class};
+use millpond_core::{definitions::DefinitionSet, ids::Origin, record::Class};
 use millpond_proto::{
     definitions::{self, Texts},
     documents::{Documents, Kind},
@@ -32,7 +32,16 @@ const SITE: Rows<[u8; 32]> = Rows::new(RowKind::DocumentsOf);
 #[derive(Default)]
 pub(super) struct Published {
     entries: RwLock<Arc<Entries>>,
+    /// Their notes stay, but vouch for nothing.
+    revoked: RwLock<BTreeSet<Origin>>,
     changed: Notify,
+}
+
+impl Published {
+    pub(super) fn revoke(&self, revoked: &BTreeSet<Origin>) {
+        self.revoked.write().clone_from(revoked);
+        self.changed.notify_one();
+    }
 }
 
 /// The entries about trusted sites, and what this node has last written to them.
@@ -170,6 +179,15 @@ impl MeshApi {
         self.published.entries.read().clone()
     }
 
+    fn notes_except(&self, kind: &str, name: &str, nodes: &[Origin]) -> Vec<String> {
+        let entries = self.entries();
+        let prefix = format!("{name}/");
+        let nodes = Vec::from_iter(nodes.iter().map(Origin::to_string));
+        let others =
+            of_kind(&entries, kind, &prefix).filter(|(name, _)| !nodes.iter().any(|node| name.ends_with(node)));
+        others.filter_map(|(_, text)| text.clone()).collect()
+    }
+
     /// Resolves when the entries may have changed since the last call resolved. For one waiter.
     pub async fn entries_changed(&self) {
         self.published.changed.notified().await;
@@ -182,6 +200,11 @@ impl MeshApi {
     /// Whether this node has what its site had configured at its start.
     pub async fn is_in_step(&self) -> Result<bool, ApiError> {
         self.read(|mesh| mesh.core.is_in_step(mesh.context.time())).await
+    }
+
+    /// Fails if the edits would make the site's configuration too large.
+    pub async fn check_size(&self, entries: Entries, definitions: DefinitionEdits) -> Result<(), ApiError> {
+        self.read(move |mesh| mesh.core.check_size(&entries, &definitions)).await?.map_err(super::documents::refused)
     }
 
     /// Writes entries and definitions that the caller has checked. Returns when they are on disk, and when the
@@ -209,15 +232,21 @@ impl MeshApi {
 #[async_trait]
 impl NoteApi for MeshApi {
     fn notes(&self, kind: &str, name: &str) -> Vec<String> {
-        let (entries, prefix, own) = (self.entries(), format!("{name}/"), self.me.origin.to_string());
-        of_kind(&entries, kind, &prefix)
-            .filter(|(name, _)| !name.ends_with(&own))
-            .filter_map(|(_, text)| text.clone())
-            .collect()
+        self.notes_except(kind, name, &[self.me.origin])
     }
 
-    fn has_noted(&self, kind: &str, name: &str) -> bool {
-        self.entries().contains_key(&(kind.to_owned(), format!("{name}/{}", self.me.origin)))
+    fn notes_of_members(&self, kind: &str, name: &str) -> Vec<String> {
+        let mut nodes = Vec::from_iter(self.published.revoked.read().iter().copied());
+        nodes.push(self.me.origin);
+        self.notes_except(kind, name, &nodes)
+    }
+
+    fn own_note(&self, kind: &str, name: &str) -> Option<String> {
+        self.entries().get(&(kind.to_owned(), format!("{name}/{}", self.me.origin)))?.clone()
+    }
+
+    fn removed_nodes(&self) -> usize {
+        self.published.revoked.read().len()
     }
 
     async fn note(&self, kind: &str, name: &str, text: String) -> Result<(), ApiError> {

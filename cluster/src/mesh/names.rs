@@ -25,7 +25,7 @@ impl MeshApi {
     pub async fn share_name(&self, config: &SiteSettings) -> Result<(), ApiError> {
         match config.advertised_name() {
             Some(name) => self.note(NAMES, "", name.to_owned()).await,
-            None if self.has_noted(NAMES, "") => self.note(NAMES, "", String::new()).await,
+            None if self.own_note(NAMES, "").is_some() => self.note(NAMES, "", String::new()).await,
             None => Ok(()),
         }
     }

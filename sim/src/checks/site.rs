@@ -20,6 +20,7 @@ mod survivors;
 mod twice;
 mod twins;
 mod unanswered;
+mod withdrawals;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,6 +95,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             Promise::LikeOneNode => like_one_node::check(&site, &mut said),
             Promise::CorrectionsHold => corrections::check(&site, &mut said),
             Promise::ShiftsAgree => shifts::check(&site, &mut said),
+            Promise::WithdrawalWins => withdrawals::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),
             Promise::NobodyImpersonates => ledger::nobody_impersonates(&site, &mut said),

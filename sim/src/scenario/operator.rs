@@ -24,6 +24,9 @@ pub struct OperatorSpec {
     /// It also corrects and renames the devices of the fleets at its nodes, and undoes some of that. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub corrects: bool,
+    /// It also replaces the tokens of users, edits and removes these, and tries all tokens at all its nodes. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub withdraws: bool,
     /// A press of the plant's model, for which it gives reasons, chooses products, enters scrap and edits the cycle. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,

@@ -130,6 +130,16 @@ impl Plant<'_> {
             };
             self.add("operator", corrector);
         }
+        if self.of_withdrawals.random_bool(0.4) {
+            let keeper = toml! {
+                name = "keeper"
+                nodes = (self.nodes.clone())
+                changes = []
+                withdraws = true
+                every = (range(1000, 5000))
+            };
+            self.add("operator", keeper);
+        }
     }
 
     /// A node, and the other ones in the order in which its clients try them.

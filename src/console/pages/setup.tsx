@@ -17,6 +17,7 @@ import type { JsonObject } from '../types';
 
 const NEW: Record<string, JsonObject> = {
   users: { role: 'viewer' },
+  roles: { publish: [], subscribe: [] },
   receivers: { kind: 'mail' },
   schemas: { version: 1 },
   reports: { decimal_comma: decimalMark === 'comma' },

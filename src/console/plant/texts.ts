@@ -23,7 +23,10 @@ export const plant = {
   wall: 'Wall',
   link: 'Link for a screen',
   linkHelp:
-    'Whoever has this link can read this part of the plant. It is not shown again. To withdraw it, delete its user under Setup:',
+    'Anyone with this link can read what the tiles of this dashboard show, also after an edit. It is not shown again. To withdraw it, delete its user under Setup:',
+  earlierLinks: 'These earlier links can read more than one dashboard.',
+  narrow: 'Limit to this dashboard',
+  notOfSite: 'This link may not read the whole site',
   createLink: 'Create the link',
   withdrawn: 'This link is not valid any more.',
   lost: (since: string) => `No connection since ${since}`,

@@ -5,6 +5,7 @@ import { HOUR, MINUTE, parseDuration, roughly, SECOND } from '../format';
 import { Empty, Loading, Problem } from '../parts/basics';
 import type { Span } from '../parts/chart';
 import { href } from '../router';
+import { hasOnlyPlaces } from '../session';
 import { t } from '../texts';
 import { Bars } from './bars';
 import { Curve } from './curve';
@@ -52,10 +53,13 @@ export function Content({ tile }: { tile: Tile }) {
 
 function OfReport(tile: Tile) {
   const { kind, place = '', figure = 'oee', by, range = '7d' } = tile;
+  // A wall has no one who knows that its login is limited.
+  const isOnWall = location.hash.startsWith('#/wall/');
   const url = path(['plant', 'report'], { place, by, last: kind === 'bars' ? range : '' });
   const { data, error } = useShared<Report>(url, kind === 'bars' ? 5 * MINUTE : 5 * SECOND);
   if (error?.status) return <Problem error={error} />;
   if (!data) return <Loading />;
+  if (isOnWall && !place && hasOnlyPlaces()) return <Empty title={t.plant.notOfSite} />;
   if (kind === 'bars') return <Bars report={data} figure={figure} marks={marksOf(tile)} params={{ place }} />;
   if (kind === 'table') return <FigureTable rows={data.rows} />;
   const [row] = data.rows;

@@ -1,13 +1,13 @@
-// Makes the link for a screen on the wall: a viewer with a token, who sees no more than needed.
+// Makes the link for a screen on the wall: a viewer with a token, who reads only what the tiles show.
 import { useState } from 'preact/hooks';
-import { send } from '../api';
+import { path, send } from '../api';
 import { lastingOrigin } from '../failover';
-import { Dialog } from '../parts/action';
-import { Card, Copyable } from '../parts/basics';
+import { useLoaded } from '../loaded';
+import { Dialog, useAction } from '../parts/action';
+import { Card, Copyable, Problem } from '../parts/basics';
 import { href } from '../router';
-import { change } from '../setup/entries';
+import { change, type Entry } from '../setup/entries';
 import { t } from '../texts';
-import { partOf } from './model';
 import type { Dashboard } from './types';
 
 export function WallLink({ board, onCancel }: { board: Dashboard; onCancel: () => void }) {
@@ -15,17 +15,16 @@ export function WallLink({ board, onCancel }: { board: Dashboard; onCancel: () =
   let isMade = false;
   const create = async () => {
     const { token, token_hash } = await send<{ token: string; token_hash: string }>('POST', '/v1/setup/secrets');
-    const further = board.tiles.flatMap(({ more = [] }) => more.map(({ device }) => device));
-    const shown = [...board.tiles.map(({ device, place }) => device ?? place ?? ''), ...further];
-    const places = partOf(board.name) && !shown.includes('') ? { places: [...new Set([board.name, ...shown])] } : {};
     const name = `wall-${token_hash.slice(0, 6)}`;
-    await change('users', name, { role: 'viewer', token_hash, subscribe: [], ...places });
+    await change('users', name, { role: 'viewer', token_hash, screen: board.name });
     isMade = true;
     setMade({ name, token });
   };
   if (!made)
     return (
-      <Dialog title={t.plant.link} verb={t.plant.createLink} action={create} onClose={() => isMade || onCancel()} />
+      <Dialog title={t.plant.link} verb={t.plant.createLink} action={create} onClose={() => isMade || onCancel()}>
+        <EarlierLinks board={board} />
+      </Dialog>
     );
   return (
     <Card title={t.plant.link}>
@@ -34,5 +33,38 @@ export function WallLink({ board, onCancel }: { board: Dashboard; onCancel: () =
       </p>
       <Copyable text={`${lastingOrigin()}/${href(['wall', board.name], { key: made.token })}`} />
     </Card>
+  );
+}
+
+/** Links that earlier versions have made are viewers of places or of the site. */
+function EarlierLinks({ board }: { board: Dashboard }) {
+  const users = useLoaded<{ entries: Entry[] }>(path(['site', 'config', 'users']));
+  const [narrowed, setNarrowed] = useState<string[]>([]);
+  const { run, error } = useAction();
+  const isWide = ({ name, from, value }: Entry) =>
+    /^wall-[0-9a-f]{6}$/.test(name) && from === 'site' && !value.screen && !narrowed.includes(name);
+  const wide = users.data?.entries.filter(isWide) ?? [];
+  const narrow = async ({ name, value }: Entry) => {
+    await change('users', name, { role: 'viewer', token_hash: value.token_hash, screen: board.name });
+    setNarrowed([...narrowed, name]);
+  };
+  return (
+    <>
+      {wide.length > 0 && <p>{t.plant.earlierLinks}</p>}
+      <ul class="rows">
+        {wide.map((user) => (
+          <li key={user.name}>
+            <span class="what">
+              {user.name}
+              <small>{Array.isArray(user.value.places) ? user.value.places.join(', ') : t.plant.site}</small>
+            </span>
+            <button type="button" onClick={() => run(() => narrow(user))}>
+              {t.plant.narrow}
+            </button>
+          </li>
+        ))}
+      </ul>
+      <Problem error={error ?? users.error} />
+    </>
   );
 }

@@ -15,7 +15,7 @@ export const GROUPS = {
   in: ['sources', 'topics', 'device_types', 'schemas'],
   plant: ['places', 'machines', 'computed', 'shifts', 'holidays', 'reasons'],
   out: ['receivers', 'reports', 'sinks'],
-  people: ['users', 'roles'],
+  people: ['users', 'roles', 'blocked'],
 };
 
 /** Their edits hold from a date, so that earlier shifts keep their figures. */
@@ -41,8 +41,8 @@ export const FIRST: Record<string, string> = {
   reports: 'name receiver every place after decimal_comma',
   sinks: 'name target topic table classes plant',
   login: 'user password password_file ca',
-  users: 'name role places publish',
-  roles: 'name like places routes',
+  users: 'name role places publish subscribe',
+  roles: 'name like places routes publish subscribe',
 };
 
 export const nameOf = ({ name, pattern, preset }: JsonObject, kind: string): string =>

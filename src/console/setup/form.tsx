@@ -21,6 +21,10 @@ const SECRETS = ['password', 'token', 'mask_key'];
 /** The form of a user has a password instead. */
 const HIDDEN = ['password_hash', 'token_hash'];
 
+/** In the entries that grant, these lists mean a default when they are missing, and nothing when they are empty. */
+const PERMISSIONS = ['publish', 'subscribe', 'routes', 'places'];
+const GRANTING = ['users', 'roles'];
+
 const objectOf = (value: Json | undefined): JsonObject => (isObject(value) ? value : {});
 const orNothing = <T extends object>(value: T): T | undefined => (Object.keys(value).length > 0 ? value : undefined);
 const rowOf = ({ items, additionalProperties: of }: Schema) =>
@@ -56,6 +60,8 @@ export function Form({
       onChange: (next: Json | undefined) => onChange(withKey(value, key, next)),
     };
     const [label, hint, error] = [t.setup.word(key, of), hintOf(inner), problems?.get(key)];
+    if (PERMISSIONS.includes(key) && GRANTING.includes(of))
+      return <Permission key={key} {...props} within={of} hint={hint} error={error} />;
     if (!inner.properties && !rowOf(inner) && !inner.items?.enum) {
       return (
         <Field key={key} label={label} hint={hint} error={error}>
@@ -95,6 +101,32 @@ export function Form({
   );
 }
 
+function Permission({
+  within,
+  hint,
+  error,
+  ...props
+}: Props & { within: string; hint: string; error: string | undefined }) {
+  const { of, value, onChange } = props;
+  const isDefault = value === undefined;
+  return (
+    <div>
+      <Field label={t.setup.word(of, within)} hint={hint} error={error}>
+        <Input
+          {...props}
+          within={within}
+          placeholder={isDefault ? t.setup.unlimited(of) : t.none}
+          onChange={(next) => onChange(next ?? [])}
+        />
+      </Field>
+      <label>
+        <input type="checkbox" checked={isDefault} onChange={() => onChange(isDefault ? [] : undefined)} />{' '}
+        {t.setup.unlimited(of)}
+      </label>
+    </div>
+  );
+}
+
 function read(text: string, { type, items }: Schema): Json | undefined {
   if (text.trim() === '') return undefined;
   if (items) return text.split(',').flatMap((part) => read(part.trim(), items) ?? []);
@@ -115,7 +147,8 @@ function Input({
   onChange,
   isRequired,
   isFixed,
-}: Props & { within: string; isRequired?: boolean; isFixed?: boolean }) {
+  placeholder = schema.items ? t.setup.commas : '',
+}: Props & { within: string; isRequired?: boolean; isFixed?: boolean; placeholder?: string }) {
   // What is typed stays as it is while it means the value.
   const [typed, setTyped] = useState('');
   const written = Array.isArray(value)
@@ -162,7 +195,7 @@ function Input({
       {...text}
       type="text"
       list={listFor(within, of)}
-      placeholder={schema.items ? t.setup.commas : ''}
+      placeholder={placeholder}
       spellcheck={false}
       autoCapitalize="none"
       autoComplete="off"

@@ -14,6 +14,7 @@ const kinds: Record<string, [title: string, create: string, help: string]> = {
   reports: ['Reports by mail', 'New report', 'After each shift, day or week.'],
   sinks: ['Sinks', 'New sink', 'Databases and brokers that get the data.'],
   users: ['Users', 'New user', 'Logins of people, devices and screens.'],
+  blocked: ['Blocked people', 'Block a person', 'Accounts of your company that this site refuses.'],
   roles: ['Roles', 'New role', 'Permissions that several users share.'],
 };
 
@@ -77,6 +78,9 @@ export const setup = {
   standard: 'Default',
   yes: 'Yes',
   no: 'No',
+  unlimited: (list: string) =>
+    ({ places: 'As much of the site as the role has', routes: 'All that the role may request' })[list] ??
+    'The usual topics of the role',
   commas: 'Separated by commas',
   add: (what: string) => `Add to ${what.toLowerCase()}`,
   taken: (name: string) => `The name ${name} is taken. Choose another one, or open that entry to change it.`,

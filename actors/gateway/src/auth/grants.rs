@@ -1,8 +1,21 @@
 //! What a login may do: topics, and the routes of an own role.
 
+use std::collections::BTreeSet;
+
 use super::settings::{AuthSettings, Role, RoleSettings, UserSettings};
 
-#[derive(Debug, PartialEq, Eq)]
+/// What the tiles of dashboards request.
+const OF_SCREENS: [&str; 7] = [
+    "/v1/session/consoles",
+    "/v1/plant",
+    "/v1/plant/values",
+    "/v1/plant/report",
+    "/v1/devices/+/timeline",
+    "/v1/query",
+    "/v1/alerts",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Grants {
     publish: Vec<Box<str>>,
     subscribe: Vec<Box<str>>,
@@ -12,6 +25,7 @@ pub(super) struct Grants {
     pub has_own_list: bool,
     /// `None`: the whole site.
     pub places: Option<Vec<String>>,
+    pub screen: Option<String>,
 }
 
 impl Grants {
@@ -22,6 +36,7 @@ impl Grants {
             routes: None,
             has_own_list: false,
             places: None,
+            screen: None,
         }
     }
 
@@ -37,6 +52,11 @@ impl Grants {
         }
         if let Some(subscribe) = &user.subscribe {
             grants.subscribe = boxed(subscribe);
+        }
+        if user.screen.is_some() {
+            grants.screen.clone_from(&user.screen);
+            grants.subscribe.clear();
+            grants.routes = Some(OF_SCREENS.map(|path| ("GET".into(), path.into())).into());
         }
         grants
     }
@@ -66,7 +86,18 @@ impl Grants {
             routes,
             has_own_list: false,
             places,
+            screen: None,
         }
+    }
+
+    pub(super) fn with_topics_of(&self, all: &[&Grants]) -> Grants {
+        let [publish, subscribe] =
+            [0, 1].map(|list| BTreeSet::from_iter(all.iter().flat_map(|grants| grants.lists()[list]).cloned()));
+        Grants { publish: Vec::from_iter(publish), subscribe: Vec::from_iter(subscribe), ..self.clone() }
+    }
+
+    pub(super) fn with_places(&self, places: BTreeSet<String>) -> Grants {
+        Grants { places: Some(Vec::from_iter(places)), ..self.clone() }
     }
 
     /// Whether the role permits a request, if its predefined role does.

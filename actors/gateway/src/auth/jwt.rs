@@ -1,6 +1,7 @@
 //! JSON Web Tokens (RFC 7519): logins that another system issues, for example an OpenID Connect provider.
 
 mod keys;
+mod known;
 pub mod oidc;
 
 use std::sync::Arc;
@@ -21,6 +22,8 @@ use keys::{Key, Verifier};
 
 /// Tolerated difference between the clocks of node and issuer.
 const LEEWAY: Span = Span::from_secs(60);
+/// As OpenID Connect limits it.
+const SUBJECT_BYTES_MAX: usize = 255;
 /// The audience of a node whose configuration names none.
 const AUDIENCE: &str = "millpond";
 
@@ -100,6 +103,11 @@ pub struct Claims {
     /// Fingerprints of the key that signed it, and of the settings by which it was read.
     key: u64,
     settings: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    subject: Option<String>,
+    /// For a login through OpenID Connect: the fingerprint of issuer and subject.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    person: Option<u64>,
 }
 
 /// Why a token was refused.
@@ -127,6 +135,13 @@ pub enum BadToken {
     BadTenant,
     #[error("`auth.jwt.roles` names none of its roles {0:?}; add an entry such as `admin = \"admin\"`")]
     NoRole(Vec<String>),
+    #[error(
+        "the provider has left out its groups, because there are too many; in Microsoft Entra ID, send only the groups that \
+         are assigned to the application, or use app roles with `role_claim = \"roles\"`"
+    )]
+    TooManyGroups,
+    #[error("`auth.blocked` names it")]
+    Blocked,
     #[error("`auth.jwt` has changed")]
     OtherSettings,
 }
@@ -147,7 +162,7 @@ impl Auth {
             Ok(key) => key,
             // The issuer may have a new key.
             Err(_) => {
-                self.read_keys().await;
+                self.look_for_new_keys().await;
                 verify(self.keys_of(settings).await)?
             }
         };
@@ -165,15 +180,18 @@ impl Auth {
     pub(super) async fn login_of_claims(&self, directory: &Directory, claims: &Claims) -> Result<Login, BadToken> {
         let settings = directory.settings.jwt.as_ref().filter(|settings| settings.fingerprint() == claims.settings);
         let settings = settings.ok_or(BadToken::OtherSettings)?;
-        if !self.keys_of(settings).await.iter().any(|key| key.fingerprint == claims.key) {
+        let is_blocked = |name: &String| *name == claims.name || Some(name) == claims.subject.as_ref();
+        if directory.settings.blocked.iter().any(|blocked| is_blocked(&blocked.name)) {
+            return Err(BadToken::Blocked);
+        }
+        if !self.has_key(settings, claims.key).await {
             return Err(BadToken::UnknownKey);
         }
         let login_as = |role| directory.login_as(LoginKind::Jwt, &claims.name, claims.tenant.as_deref(), role);
         let login = match &claims.roles {
             None => login_as(Role::Device.name()),
-            // Of several roles the one with the most permissions applies.
             Some(values) => {
-                values.iter().filter_map(|value| login_as(settings.role_of(value)?)).max_by_key(|login| login.role)
+                Login::of_several(values.iter().filter_map(|value| login_as(settings.role_of(value)?)).collect())
             }
         };
         let mut login = login.ok_or_else(|| BadToken::NoRole(claims.roles.clone().unwrap_or_default()))?;
@@ -181,23 +199,10 @@ impl Auth {
             return Err(BadToken::BadTenant);
         }
         login.expires = claims.expires_ms.map(Timestamp::from_millis);
+        if let Some(person) = claims.person {
+            login.identify(person);
+        }
         Ok(login)
-    }
-
-    /// Reads the keys of the issuer if they are due.
-    pub(super) async fn read_keys(&self) {
-        if let Some(settings) = &self.directory().settings.jwt
-            && self.keys.read(&self.env, &settings.keys, settings.oidc.as_ref().and_then(|of| of.ca.as_deref())).await
-        {
-            self.changed();
-        }
-    }
-
-    async fn keys_of(&self, settings: &JwtSettings) -> Arc<[Key]> {
-        if self.keys.of(&settings.keys).is_none() {
-            self.read_keys().await;
-        }
-        self.keys.of(&settings.keys).unwrap_or_default()
     }
 }
 
@@ -239,6 +244,12 @@ impl JwtSettings {
             found.ok_or_else(|| BadToken::NoClaim(name.clone()))
         };
         let name = claim(&self.name_claim)?.as_str().ok_or_else(|| BadToken::NoClaim(self.name_claim.clone()))?;
+        // Microsoft Entra ID then names where the groups can be fetched.
+        let is_left_out =
+            |of: &String| claim(of).is_err() && (!claims["_claim_names"][of].is_null() || claims["hasgroups"] == true);
+        if self.role_claim.as_ref().is_some_and(is_left_out) {
+            return Err(BadToken::TooManyGroups);
+        }
         let roles = self.role_claim.as_ref().map(claim).transpose()?;
         let tenant = match self.tenant_claim.as_ref().map(claim).transpose()?.map(texts).as_deref() {
             None | Some(["*"]) => None,
@@ -252,6 +263,8 @@ impl JwtSettings {
             expires_ms: expires.map(Timestamp::as_millis),
             key,
             settings: self.fingerprint(),
+            subject: claims["sub"].as_str().filter(|subject| subject.len() <= SUBJECT_BYTES_MAX).map(str::to_owned),
+            person: None,
         })
     }
 
@@ -361,7 +374,10 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    use super::{keys::read_set, *};
+    use super::{
+        keys::{list_of, read_keys},
+        *,
+    };
 
     fn settings() -> JwtSettings {
         JwtSettings {
@@ -393,7 +409,7 @@ mod tests {
             "x": "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU",
             "y": "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0",
         }]});
-        let keys = read_set(set.to_string().as_bytes()).unwrap();
+        let keys = read_keys(&list_of(set.to_string().as_bytes()).unwrap());
         assert!(is_jwt(token));
         assert_eq!(Signed::read(token).unwrap().verify(&keys), Ok(&keys[0]));
         let other = token.replace("DtEh", "DtEi");
@@ -413,6 +429,16 @@ mod tests {
         all.extend(change.as_object().unwrap().clone());
         all.retain(|_, value| !value.is_null());
         settings.accept(&claims, 1, Timestamp(at_s * 1_000_000_000))
+    }
+
+    #[test]
+    fn groups_that_the_provider_has_left_out_are_named() {
+        let settings = serde_json::from_value(json!({ "keys": "keys.json", "role_claim": "groups" })).unwrap();
+        assert_eq!(
+            accepted(&settings, json!({ "_claim_names": { "groups": "src1" } }), 1500),
+            Err(BadToken::TooManyGroups)
+        );
+        assert_eq!(accepted(&settings, json!({}), 1500), Err(BadToken::NoClaim("groups".into())));
     }
 
     #[test]
@@ -476,7 +502,7 @@ mod tests {
             let keys = vec![Key { id: None, verifier: Verifier::Secret(vec![1]), fingerprint: 1 }];
             let token = parts.join(".");
             prop_assert!(Signed::read(&token).is_none_or(|signed| signed.verify(&keys).is_err()));
-            let _ = read_set(token.as_bytes());
+            let _ = list_of(token.as_bytes());
         }
     }
 }

@@ -18,6 +18,8 @@ pub struct Login {
     kind: LoginKind,
     id: Arc<str>,
     grants: Arc<Grants>,
+    /// All roles of a person who has several. Each request uses [those that permit it](Self::acting).
+    roles: Option<Arc<[(Role, Arc<Grants>)]>>,
     pub(super) credential: Arc<Credential>,
     pub(super) expires: Option<Timestamp>,
     /// The value of `Auth::generation` before the credential was checked.
@@ -70,6 +72,9 @@ pub enum Credential {
         number: u64,
         until_ms: i64,
         of: Box<Credential>,
+        /// The fingerprint of the key that has signed it. `None` for a cookie of an earlier version.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        signer: Option<u64>,
     },
 }
 
@@ -105,6 +110,7 @@ impl Login {
             kind,
             id: id.into(),
             grants,
+            roles: None,
             credential: Arc::new(Credential::Anonymous),
             expires: None,
             generation: 0,
@@ -115,6 +121,39 @@ impl Login {
     /// may publish and subscribe to everything.
     pub fn anonymous() -> Login {
         Login::new(LoginKind::Anonymous, "anonymous", None, Role::Device, Arc::new(Grants::everything()))
+    }
+
+    /// One login for the roles of a person, with the topics of all. `None` without any.
+    pub(super) fn of_several(mut logins: Vec<Login>) -> Option<Login> {
+        // The last one has the most permissions.
+        logins.sort_by_key(|login| (login.places().is_none(), login.role));
+        if logins.len() <= 1 {
+            return logins.pop();
+        }
+        let all = Vec::from_iter(logins.iter().map(|login| &*login.grants));
+        let roles = Arc::<[_]>::from_iter(logins.iter().map(|of| (of.role, Arc::new(of.grants.with_topics_of(&all)))));
+        let (role, grants) = roles.last()?.clone();
+        Some(Login { role, grants, roles: Some(roles), ..logins.pop()? })
+    }
+
+    /// The login in those of its roles that permit a request. Their places add up, but no role gets the routes or the places
+    /// of another that does not permit it.
+    #[must_use]
+    pub fn acting(&self, permits: impl Fn(&Login) -> bool) -> Login {
+        let each = self.roles.iter().flat_map(|roles| roles.iter().cloned());
+        let able = Vec::from_iter(each.map(|(role, grants)| Login { role, grants, ..self.clone() }).filter(permits));
+        match (able.first(), able.last()) {
+            (Some(least), Some(most)) if most.places().is_some() => {
+                let places = able.iter().filter_map(Login::places).flatten().cloned().collect();
+                Login { grants: Arc::new(least.grants.with_places(places)), ..least.clone() }
+            }
+            (_, most) => most.unwrap_or(self).clone(),
+        }
+    }
+
+    /// Tells people with the same name apart.
+    pub(super) fn identify(&mut self, person: u64) {
+        self.id = self.id.replacen('/', &format!("-{person:016x}/"), 1).into();
     }
 
     pub fn kind(&self) -> LoginKind {
@@ -136,7 +175,7 @@ impl Login {
     }
 
     pub(super) fn has_permissions_of(&self, other: &Login) -> bool {
-        (self.role, &self.grants) == (other.role, &other.grants)
+        (self.role, &self.grants, &self.roles) == (other.role, &other.grants, &other.roles)
     }
 
     /// Whether the login, under the name `client_id`, may publish on `topic`.
@@ -160,6 +199,11 @@ impl Login {
     /// The places of the plant that the login is limited to.
     pub fn places(&self) -> Option<&[String]> {
         self.grants.places.as_deref()
+    }
+
+    /// The dashboard whose tiles are all that the login may read.
+    pub fn screen(&self) -> Option<&str> {
+        self.grants.screen.as_deref()
     }
 
     /// The patterns of the topics that the login may publish on and subscribe to.
@@ -210,5 +254,44 @@ pub fn author(login: Option<&Login>, address: Option<IpAddr>) -> Author {
         address: address.map(|address| address.to_canonical().to_string()).unwrap_or_default(),
         via: "http".to_owned(),
         tenant: login.and_then(|login| login.tenant.as_deref()).map(str::to_owned),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::auth::directory::Directory;
+
+    fn person(roles: &[&str]) -> Login {
+        let settings = json!({ "roles": [
+            { "name": "line-1", "like": "operator", "places": ["line-1"], "publish": ["one/#"] },
+            { "name": "line-2", "like": "operator", "places": ["line-2"], "publish": ["two/#"] },
+            { "name": "auditor", "like": "admin", "routes": ["GET /v1/audit"], "publish": [] },
+        ] });
+        let directory = Directory::new(&serde_json::from_value(settings).unwrap(), &[]).unwrap();
+        Login::of_several(
+            roles.iter().filter_map(|role| directory.login_as(LoginKind::Jwt, "anna", None, role)).collect(),
+        )
+        .unwrap()
+    }
+
+    /// The places for which a request is permitted; `*` for all.
+    fn permitted(login: &Login, least: Role, path: &str) -> String {
+        let permits = |login: &Login| login.role >= least && login.may_call("GET", path);
+        let acting = Some(login.acting(permits)).filter(permits);
+        acting.map(|login| login.places().map_or("*".to_owned(), |places| places.join(" "))).unwrap_or_default()
+    }
+
+    #[test]
+    fn the_roles_of_a_person_add_up_and_lend_each_other_nothing() {
+        for roles in [["line-1", "line-2", "auditor", "viewer"], ["viewer", "auditor", "line-2", "line-1"]] {
+            let login = person(&roles);
+            assert_eq!(permitted(&login, Role::Viewer, "/v1/devices"), "*");
+            assert_eq!(permitted(&login, Role::Operator, "/v1/commands"), "line-1 line-2");
+            assert_eq!(["/v1/audit", "/v1/site/config"].map(|path| permitted(&login, Role::Admin, path)), ["*", ""]);
+            assert_eq!(["one/a", "two/a", "three/a"].map(|topic| login.may_publish("", topic)), [true, true, false]);
+        }
     }
 }

@@ -8,7 +8,10 @@
 //! ```
 //!
 //! The number is the time of the login in microseconds, and stays when the cookie is renewed. The key is in the data
-//! directory, so that a restart logs no one out. The other nodes of the site get it, and accept the cookie too.
+//! directory, so that a restart logs no one out. The signature is Ed25519, followed by a dot and the public key's
+//! fingerprint. The other nodes of the site get only the public key, so a node that is removed can sign nothing.
+//!
+//! Versions up to 0.3 sign with a keyed hash whose key all nodes have. Such cookies count until the site removes a node.
 
 use std::sync::Arc;
 
@@ -17,9 +20,10 @@ use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Boxed, Env};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
+use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use tokio::sync::OnceCell;
 
-use super::{Auth, Credential, Login, Reason, password::Verifier};
+use super::{Auth, Credential, Login, Reason, login::fingerprint, password::Verifier};
 
 /// Name of the file with the key, in the data directory.
 const KEY_FILE: &str = "session.key";
@@ -27,21 +31,41 @@ const KEY_FILE: &str = "session.key";
 pub const SESSION_LASTS: Span = Span::from_secs(30 * 24 * 3600);
 /// How long a page can take its session to another node.
 const PASS_LASTS: Span = Span::from_secs(15 * 60);
-/// The kind of the notes with the keys of the nodes.
-const COOKIE_KEYS: &str = "cookie-keys";
+/// The kinds of the notes with the public keys of the nodes, and with the keys of earlier versions.
+const PUBLIC_KEYS: &str = "cookie-public-keys";
+const SHARED_KEYS: &str = "cookie-keys";
 /// The kind of the notes with the hash of a node's own administrator's token. Its peers accept that login only as a session.
 const OWN_ADMINS: &str = "own-admins";
 const KEY_CONTEXT: &str = "millpond 2026 session";
+const SIGNING_CONTEXT: &str = "millpond 2026 signature of a session";
 
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    key: OnceCell<[u8; 32]>,
+    keys: OnceCell<Keys>,
     last_number: Mutex<u64>,
 }
 
+struct Keys {
+    signing: Ed25519KeyPair,
+    /// That of earlier versions.
+    shared: [u8; 32],
+}
+
+/// How a cookie is signed.
+enum Signature {
+    Public { signer: u64, key: Vec<u8>, bytes: Vec<u8> },
+    Shared { keys: Vec<[u8; 32]>, hash: blake3::Hash },
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Keys")
+    }
+}
+
 impl Sessions {
-    async fn key(&self, env: &Env) -> &[u8; 32] {
-        self.key
+    async fn keys(&self, env: &Env) -> &Keys {
+        self.keys
             .get_or_init(|| async {
                 let (disk, fresh) = (env.disk.clone(), env.entropy.seed("session.key"));
                 let kept = env.unblock(move || match disk.read(KEY_FILE)? {
@@ -53,7 +77,11 @@ impl Sessions {
                     tracing::warn!(%error, "cannot save the key of browser sessions: a restart will log users out");
                     fresh.to_vec()
                 });
-                blake3::derive_key(KEY_CONTEXT, &secret)
+                let signing = Ed25519KeyPair::from_seed_unchecked(&blake3::derive_key(SIGNING_CONTEXT, &secret));
+                Keys {
+                    signing: signing.expect("any 32 bytes are a seed"),
+                    shared: blake3::derive_key(KEY_CONTEXT, &secret),
+                }
             })
             .await
     }
@@ -122,9 +150,9 @@ impl Auth {
             _ => return Err(Reason::Wrong),
         };
         let until_ms = self.env.wall().saturating_add(lasts).as_millis();
-        let key = self.sessions.key(&self.env).await;
+        let key = &self.sessions.keys(&self.env).await.signing;
         let shared = async {
-            self.note(COOKIE_KEYS, "", hex::encode(key)).await?;
+            self.note(PUBLIC_KEYS, "", hex::encode(key.public_key())).await?;
             match self.own_admin() {
                 Some(hash) if Verifier::of_token(hash).ok() == verifier => self.note(OWN_ADMINS, "", hash.into()).await,
                 _ => Ok(()),
@@ -133,8 +161,9 @@ impl Auth {
         if let Err(error) = shared.await {
             tracing::warn!(%error, "cannot share the key of browser sessions: other nodes will ask for a login");
         }
-        let mark = mark(key, name, until_ms, verifier.as_ref(), &rest);
-        Ok(format!("{}~{until_ms}~{}~{rest}", Base64UrlUnpadded::encode_string(name.as_bytes()), mark.to_hex()))
+        let signature = key.sign(&signed(name, until_ms, verifier.as_ref(), &rest));
+        let [name, signature] = [name.as_bytes(), signature.as_ref()].map(Base64UrlUnpadded::encode_string);
+        Ok(format!("{name}~{until_ms}~{signature}.{:x}~{rest}", fingerprint(&[key.public_key().as_ref()])))
     }
 
     /// Ends the sessions of this node's own administrator at its peers, if the token has changed.
@@ -143,7 +172,7 @@ impl Auth {
     /// When that could not be saved.
     pub async fn share_own_admin(&self) -> Result<(), ApiError> {
         match &self.notes {
-            Some(notes) if notes.has_noted(OWN_ADMINS, "") => {
+            Some(notes) if notes.own_note(OWN_ADMINS, "").is_some() => {
                 notes.note(OWN_ADMINS, "", self.own_admin().unwrap_or_default().to_owned()).await
             }
             _ => Ok(()),
@@ -156,7 +185,39 @@ impl Auth {
 
     /// The hashes of the tokens of the peers' own administrators.
     pub(super) fn admins_of_peers(&self) -> Vec<String> {
-        self.notes(OWN_ADMINS, "")
+        self.notes_of_members(OWN_ADMINS, "")
+    }
+
+    /// The public key with this fingerprint, if it is that of a member of the site.
+    async fn public_key(&self, signer: u64) -> Option<Vec<u8>> {
+        let own = self.sessions.keys(&self.env).await.signing.public_key().as_ref().to_vec();
+        let of_peers = self.notes_of_members(PUBLIC_KEYS, "").into_iter().filter_map(|key| hex::decode(key).ok());
+        std::iter::once(own).chain(of_peers).find(|key| fingerprint(&[key]) == signer)
+    }
+
+    /// Whether what has signed a cookie still counts. `None` stands for a key of an earlier version.
+    pub(super) async fn trusts_signer(&self, signer: Option<u64>) -> bool {
+        match signer {
+            Some(signer) => self.public_key(signer).await.is_some(),
+            None => self.notes.as_ref().is_none_or(|notes| notes.removed_nodes() == 0),
+        }
+    }
+
+    async fn read_signature(&self, text: &str) -> Option<Signature> {
+        let Some((bytes, signer)) = text.split_once('.') else {
+            let of_peers = self.notes(SHARED_KEYS, "").into_iter().filter_map(|key| hex::FromHex::from_hex(key).ok());
+            let own = self.sessions.keys(&self.env).await.shared;
+            return Some(Signature::Shared {
+                keys: of_peers.chain([own]).collect(),
+                hash: blake3::Hash::from_hex(text).ok()?,
+            });
+        };
+        let signer = u64::from_str_radix(signer, 16).ok()?;
+        Some(Signature::Public {
+            signer,
+            key: self.public_key(signer).await?,
+            bytes: Base64UrlUnpadded::decode_vec(bytes).ok()?,
+        })
     }
 
     /// The login of a cookie.
@@ -177,12 +238,8 @@ impl Auth {
         let name: Arc<str> = String::from_utf8(Base64UrlUnpadded::decode_vec(name).ok()?).ok()?.into();
         let (rest, directory) = (parts.next().unwrap_or_default(), self.directory());
         let (number, claims) = rest.split_once('~').map_or((rest, None), |(number, claims)| (number, Some(claims)));
-        let of_peers = self.notes(COOKIE_KEYS, "").into_iter().filter_map(|key| hex::FromHex::from_hex(key).ok());
-        let keys: Vec<[u8; 32]> = of_peers.chain([*self.sessions.key(&self.env).await]).collect();
-        let given = blake3::Hash::from_hex(given).ok()?;
-        // `Hash` compares in constant time.
-        let is_signed =
-            |verifier: Option<&Verifier>| keys.iter().any(|key| mark(key, &name, until_ms, verifier, rest) == given);
+        let signature = self.read_signature(given).await?;
+        let is_signed = |verifier: Option<&Verifier>| signature.confirms(&signed(&name, until_ms, verifier, rest));
         let of = if let Some(claims) = claims {
             let claims = Base64UrlUnpadded::decode_vec(claims).ok().filter(|_| is_signed(None))?;
             Credential::Jwt(serde_json::from_slice(&claims).ok()?)
@@ -194,17 +251,27 @@ impl Auth {
             Credential::AdminOfPeer { name: name.clone(), token_hash }
         };
         let number = if rest.is_empty() { 0 } else { number.parse().ok()? };
-        Some(Credential::Cookie { number, until_ms, of: Box::new(of) })
+        let signer = if let Signature::Public { signer, .. } = signature { Some(signer) } else { None };
+        Some(Credential::Cookie { number, until_ms, of: Box::new(of), signer })
     }
 }
 
-/// The signature. It covers what the user logs in with, so that a new password ends all sessions.
-fn mark(key: &[u8; 32], name: &str, until_ms: i64, verifier: Option<&Verifier>, rest: &str) -> blake3::Hash {
-    let mut hasher = blake3::Hasher::new_keyed(key);
-    hasher.update(&(name.len() as u64).to_le_bytes()).update(name.as_bytes()).update(&until_ms.to_le_bytes());
-    hasher.update(verifier.map_or(b"jwt", Verifier::as_bytes));
-    if !rest.is_empty() {
-        hasher.update(b"~").update(rest.as_bytes());
+impl Signature {
+    fn confirms(&self, message: &[u8]) -> bool {
+        match self {
+            Signature::Public { key, bytes, .. } => {
+                UnparsedPublicKey::new(&ED25519, key).verify(message, bytes).is_ok()
+            }
+            // `Hash` compares in constant time.
+            Signature::Shared { keys, hash } => keys.iter().any(|key| blake3::keyed_hash(key, message) == *hash),
+        }
     }
-    hasher.finalize()
+}
+
+/// What is signed. It has what the user logs in with, so that a new password ends all sessions.
+fn signed(name: &str, until_ms: i64, verifier: Option<&Verifier>, rest: &str) -> Vec<u8> {
+    let length = (name.len() as u64).to_le_bytes();
+    let verifier = verifier.map_or(&b"jwt"[..], Verifier::as_bytes);
+    let separator = if rest.is_empty() { "" } else { "~" };
+    [&length, name.as_bytes(), &until_ms.to_le_bytes(), verifier, separator.as_bytes(), rest.as_bytes()].concat()
 }

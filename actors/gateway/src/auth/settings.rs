@@ -20,6 +20,9 @@ pub struct AuthSettings {
     /// Own roles, besides `device`, `viewer`, `operator` and `admin`. Default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<RoleSettings>,
+    /// People and devices whose JSON Web Tokens and sessions are refused, whatever their issuer says. Default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<BlockedSettings>,
     /// Logins with JSON Web Tokens. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jwt: Option<JwtSettings>,
@@ -35,9 +38,23 @@ pub struct AuthSettings {
 
 impl Default for AuthSettings {
     fn default() -> AuthSettings {
-        let (users, roles, lock_for) = (Vec::new(), Vec::new(), Span::from_secs(300));
-        AuthSettings { users, roles, jwt: None, disconnect_expired: false, lock_after: 5, lock_for }
+        AuthSettings {
+            users: Vec::new(),
+            roles: Vec::new(),
+            blocked: Vec::new(),
+            jwt: None,
+            disconnect_expired: false,
+            lock_after: 5,
+            lock_for: Span::from_secs(300),
+        }
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BlockedSettings {
+    /// The claim `sub` of the person, which the audit trail has for each login, or the name, which can change.
+    pub name: String,
 }
 
 /// One user. Exactly one of `password_hash`, `token_hash` and `certificate` must be given.
@@ -69,6 +86,9 @@ pub struct UserSettings {
     /// lists. Default: those of the role, or else the whole site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub places: Option<Vec<String>>,
+    /// The dashboard that a viewer is limited to. It reads what the tiles show at that time, and has no topics. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub screen: Option<String>,
     /// Topics the user may publish on; `+` and `#` as in MQTT, `{user}` is the user's name and `{client}` the client
     /// identifier. Default: those of the role, which are `devices/{user}/#` for a device, everything for an admin, and
     /// nothing for others.
@@ -151,6 +171,7 @@ impl UserSettings {
             role: role.name().into(),
             tenant: None,
             places: None,
+            screen: None,
             publish: None,
             subscribe: None,
         }
@@ -172,6 +193,17 @@ pub(super) fn check(user: &UserSettings, role: Role, place: &str, problems: &mut
     }
     check_topics(place, &user.publish, &user.subscribe, problems);
     problems.extend(check_places(place, role, &user.places));
+    let has_topics = user.publish.iter().chain(&user.subscribe).any(|topics| !topics.is_empty());
+    let is_plain_viewer =
+        user.role == Role::Viewer.name() && user.places.is_none() && user.tenant.is_none() && !has_topics;
+    if user.screen.is_some() && !is_plain_viewer {
+        problems.push(problem(
+            place,
+            "screen",
+            "only a viewer without places, tenant and topics can be a screen",
+            None,
+        ));
+    }
     if let Some(tenant) = &user.tenant {
         if !is_name(tenant) {
             let hint = Some("1 to 64 letters, digits, `-` and `_`");

@@ -46,7 +46,14 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
         let why = format!("`search` can have up to {SEARCH_CHARS_MAX} characters");
         return Err(Problem::new(Code::BadParameter).because(why));
     }
-    let (limit, keys) = (limit(lines), call.who.machines(call.server(), place)?);
+    let limit = limit(lines);
+    // A screen without a tile for all alerts gets those that color its values.
+    let screen =
+        call.who.screen(call.server()).filter(|screen| !screen.has_alerts(place.as_deref().unwrap_or_default()));
+    let keys = match &screen {
+        Some(screen) => Some(screen.devices().map(str::to_owned).collect()),
+        None => call.who.machines(call.server(), place)?,
+    };
     if let Some(site) = &site {
         let only_here = [
             ("device", device.is_some()),
@@ -64,7 +71,14 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
     let (key, is_acknowledged, order) = (device, acknowledged, sort.unwrap_or_default());
     let asked =
         AlertQuery { state, rule, key, tenant, keys, search, is_acknowledged, order, limit, ..AlertQuery::default() };
-    Ok(OfSite::Own(call.node().alerts.counted_alerts(asked).await?))
+    let mut found = call.node().alerts.counted_alerts(asked).await?;
+    if let Some(screen) = screen {
+        let listed = found.alerts.len();
+        found.alerts.retain(|alert| screen.has_value(&alert.key, &alert.metric));
+        found.total = found.total.map(|total| total.saturating_sub(listed - found.alerts.len()));
+        found.unacknowledged = None;
+    }
+    Ok(OfSite::Own(found))
 }
 
 async fn one(call: Call) -> Result<Alert, Problem> {

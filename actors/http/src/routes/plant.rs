@@ -76,16 +76,22 @@ fn range(call: &Call, start: Option<At>, end: Option<At>) -> Result<(Option<Time
 
 async fn model(call: Call) -> Result<PlantModel, Problem> {
     let plant = call.node().plant.model();
-    let spec = call.who.login.places().map_or_else(|| plant.spec.clone(), |places| plant.part(places));
+    let spec = match (call.who.screen(call.server()), call.who.login.places()) {
+        (Some(screen), _) => screen.model(&plant),
+        (None, Some(places)) => plant.part(places),
+        (None, None) => plant.spec.clone(),
+    };
     Ok(PlantModel { spec, time_zone: plant.time_zone.clone() })
 }
 
 async fn values(call: Call) -> Result<PlantValues, Problem> {
-    let asked: Vec<(String, String)> = call.params()?;
+    let mut asked: Vec<(String, String)> = call.params()?;
     if asked.len() > DEVICES_MAX || asked.iter().any(|(name, _)| name != "device") {
         return Err(ApiError::Invalid(format!("the only parameter is `device`, up to {DEVICES_MAX} times")).into());
     }
     asked.iter().try_for_each(|(_, device)| call.who.must_see(call.server(), device))?;
+    let screen = call.who.screen(call.server());
+    asked.retain(|(_, device)| screen.as_ref().is_none_or(|screen| screen.devices().any(|shown| shown == device)));
     let (node, meter) = (call.node(), &call.meter()?);
     let read = stream::iter(asked).map(|(_, device)| async move {
         match latest(node, &device, meter.clone()).await {
@@ -98,6 +104,9 @@ async fn values(call: Call) -> Result<PlantValues, Problem> {
     let (mut devices, mut warnings): (Vec<Latest>, _) =
         (read.buffered(AT_ONCE).try_collect().await?, Warnings::default());
     devices.iter_mut().for_each(|device| warnings.add(std::mem::take(&mut device.warnings)));
+    for Latest { device_id, values, .. } in &mut devices {
+        values.retain(|value| screen.as_ref().is_none_or(|screen| screen.has_value(device_id, &value.metric)));
+    }
     Ok(PlantValues { now: call.wall().as_millis(), devices, warnings })
 }
 
@@ -129,7 +138,16 @@ async fn timeline(call: Call) -> Result<Timeline, Problem> {
 
 async fn report(call: Call) -> Result<Report, Problem> {
     let meter = call.meter()?;
-    report_with(&call, meter).await
+    let mut report = report_with(&call, meter).await?;
+    if let Some(screen) = call.who.screen(call.server()) {
+        if !screen.has_table(&report.whole.rows[0].name) {
+            report.whole.rows.truncate(1);
+        }
+        report.periods.iter_mut().for_each(|period| period.rows.truncate(1));
+        let Report { whole, periods, warnings, .. } = report;
+        report = Report { whole, periods, warnings, ..Report::default() };
+    }
+    Ok(report)
 }
 
 async fn report_with(call: &Call, meter: Meter) -> Result<Report, Problem> {

@@ -1,6 +1,9 @@
 //! Checks changes of the site's configuration, with the checks of a configuration file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_api::configuration::{Change, Changes};
 use millpond_connectors::sources::modbus;
@@ -22,7 +25,7 @@ use crate::config::{
 };
 
 /// All entries of the site, also its definitions.
-pub type Site = BTreeMap<Key, Entry>;
+pub type Site = BTreeMap<Key, Arc<Entry>>;
 
 pub fn known_kind(kind: &str) -> Result<(), ApiError> {
     let kinds = entries::kinds();
@@ -37,12 +40,19 @@ pub fn not_found<'a>(kind: &str, name: &str, entries: impl Iterator<Item = &'a E
     ApiError::NotFound(format!("{kind} has no entry `{name}`{meant}"))
 }
 
-/// The site after the changes.
+/// The site after the changes. Unchanged entries keep their addresses. `applied` is the configuration in force.
 ///
 /// # Errors
 /// All problems that the changes cause.
-pub fn checked(file: &Config, before: &Site, Changes { changes, prune, .. }: Changes) -> Result<Site, ApiError> {
-    let (of_file, mut problems, mut named) = (entries::of_tree(&json!(file)), Vec::new(), BTreeSet::new());
+pub fn checked(
+    file: &Config,
+    applied: &Merged,
+    before: &Site,
+    Changes { changes, prune, .. }: Changes,
+) -> Result<Site, ApiError> {
+    let of_file = BTreeMap::from_iter(entries::of_tree(&json!(file)).into_iter().map(|entry| (entry.key(), entry)));
+    let mut problems = Vec::new();
+    let mut named = BTreeSet::new();
     let mut after = before.clone();
     let mut written = Vec::new();
     if prune {
@@ -53,7 +63,7 @@ pub fn checked(file: &Config, before: &Site, Changes { changes, prune, .. }: Cha
     for Change { kind, name, value } in changes {
         known_kind(&kind)?;
         let key = (kind.clone(), name.clone());
-        let in_file = of_file.iter().find(|entry| entry.key() == key);
+        let in_file = of_file.get(&key);
         if !named.insert(key.clone()) {
             problems.push(format!("{kind} {name}: two entries have this name"));
         }
@@ -67,18 +77,20 @@ pub fn checked(file: &Config, before: &Site, Changes { changes, prune, .. }: Cha
                     "`{name}` is in the configuration file: remove it there, and run `millpond reload`"
                 ))
             };
-            return Err(in_file.map_or_else(|| not_found(&kind, &name, before.values()), |_| is_in_file()));
+            return Err(
+                in_file.map_or_else(|| not_found(&kind, &name, before.values().map(Arc::as_ref)), |_| is_in_file())
+            );
         };
         let mut entry = Entry { kind, name, value };
-        match complete(&mut entry, before.get(&key).or(in_file), &file.node.name) {
+        match complete(&mut entry, before.get(&key).map(Arc::as_ref).or(in_file), &file.node.name) {
             Ok(()) => written.push(entry),
             Err(problem) => problems.push(format!("{} {}: {problem}", entry.kind, entry.name)),
         }
     }
     problems.extend(problems_of_keys(&written));
-    after.extend(written.into_iter().map(|entry| (entry.key(), entry)));
+    after.extend(written.into_iter().map(|entry| (entry.key(), Arc::new(entry))));
     if problems.is_empty() {
-        problems = problems_after(file, before, &after);
+        problems = problems_after(file, applied, before, &after);
     }
     if problems.is_empty() { Ok(after) } else { Err(ApiError::Invalid(problems.join("; "))) }
 }
@@ -95,7 +107,7 @@ fn complete(entry: &mut Entry, stored: Option<&Entry>, node: &str) -> Result<(),
     entry.value = entry.named_value();
     if let Some(key) = entries::restore_secrets(&mut entry.value, stored.map_or(&Value::Null, |stored| &stored.value)) {
         return Err(format!(
-            "the site has no secret for `{key}` (hint: write the secret itself, or use a key such as `password_file`)"
+            "the site has no secret for `{key}` with this address (hint: write the secret itself, or use a key such as `password_file`)"
         ));
     }
     let keys = entry.value.as_object().map_or(0, serde_json::Map::len);
@@ -130,35 +142,68 @@ fn problems_of_keys(written: &[Entry]) -> Vec<String> {
         .filter(|entry| entry.kind == SOURCES)
         .filter_map(|entry| entry.value.as_object_mut())
         .for_each(|fields| drop(fields.remove("nodes")));
-    let (mut problems, mut counts) = (problems_of::<Config>("", &entries::tree_of(&all)), BTreeMap::<_, usize>::new());
+    let mut lists = BTreeMap::<&str, Vec<&Entry>>::new();
     for (entry, place) in all.iter().filter_map(|entry| Some((entry, entry.place().ok()?))) {
-        let at = counts.entry(place).or_default();
-        let (by_number, by_name) = (format!("{place}[{at}]"), format!("{}[{}]", entry.kind, entry.name));
-        problems.iter_mut().for_each(|problem| *problem = problem.replace(&by_number, &by_name));
-        *at += 1;
+        lists.entry(place).or_default().push(entry);
+    }
+    let by_name =
+        |problem| lists.iter().fold(problem, |problem: String, (place, list)| with_names(&problem, place, list));
+    problems_of::<Config>("", &entries::tree_of(&all)).into_iter().map(by_name).collect()
+}
+
+/// Replaces each `PLACE[NUMBER]` by the kind and the name of that entry of the list.
+fn with_names(problem: &str, place: &str, list: &[&Entry]) -> String {
+    let start = format!("{place}[");
+    let mut parts = problem.split(&start);
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        text += &match part.split_once(']').and_then(|(at, rest)| Some((list.get(at.parse::<usize>().ok()?)?, rest))) {
+            Some((entry, rest)) => format!("{}[{}]{rest}", entry.kind, entry.name),
+            None => format!("{start}{part}"),
+        };
+    }
+    text
+}
+
+/// The keys of the entries that are not the same in both.
+pub fn differences<'a>(before: &'a Site, after: &'a Site) -> BTreeSet<&'a Key> {
+    let changed = after.iter().filter(|(key, new)| before.get(*key).is_none_or(|old| !Arc::ptr_eq(old, new)));
+    let removed = before.keys().filter(|key| !after.contains_key(*key));
+    changed.map(|(key, _)| key).chain(removed).collect()
+}
+
+fn definitions_of(site: &Site, kinds: &[DefinitionKind]) -> Texts {
+    let kind_of = |entry: &Entry| DefinitionKind::named(&entry.kind).filter(|kind| kinds.contains(kind));
+    site.values().filter_map(|entry| Some(((kind_of(entry)?, entry.name.clone()), entry.text()))).collect()
+}
+
+/// The problems that `after` has and `before` does not.
+pub fn problems_after(file: &Config, applied: &Merged, before: &Site, after: &Site) -> Vec<String> {
+    let mut problems = Vec::new();
+    if differences(before, after).iter().any(|(kind, _)| DefinitionKind::named(kind).is_some()) {
+        let [(was_defined, was_unreadable), (defined, unreadable)] = [before, after].map(|site| {
+            let mut defined = file.definitions();
+            let unreadable = defined.add_all(&definitions::named(&definitions_of(site, &DefinitionKind::ALL)));
+            (defined, unreadable)
+        });
+        problems.extend(without(unreadable, &was_unreadable));
+        problems.extend(defined.problems_after(&was_defined));
+    }
+    let found = problems_of_entries(file, applied, after);
+    if !found.is_empty() {
+        problems.extend(without(found, &problems_of_entries(file, applied, before)));
     }
     problems
 }
 
-pub fn definitions_of(site: &Site) -> Texts {
-    site.values()
-        .filter_map(|entry| Some(((DefinitionKind::named(&entry.kind)?, entry.name.clone()), entry.text())))
-        .collect()
+fn problems_of_entries(file: &Config, applied: &Merged, site: &Site) -> Vec<String> {
+    let defined = definitions::with(&file.definitions(), &definitions_of(site, &[DefinitionKind::DeviceTypes]));
+    let config = Config { device_types: defined.device_types, rules: Vec::new(), ..file.clone() };
+    Merged::for_site(&config, site.values().cloned().collect(), applied).problems.into_values().flatten().collect()
 }
 
-/// The problems that `after` has and `before` does not.
-pub fn problems_after(file: &Config, before: &Site, after: &Site) -> Vec<String> {
-    let (texts, mut defined) = (definitions_of(after), file.definitions());
-    let was_defined = definitions::with(&defined, &definitions_of(before));
-    let was_unreadable = file.definitions().add_all(&definitions::named(&definitions_of(before)));
-    let mut problems = defined.add_all(&definitions::named(&texts));
-    problems.retain(|problem| !was_unreadable.contains(problem));
-    problems.extend(defined.problems_after(&was_defined));
-    let [known, found] = [(was_defined, before), (defined, after)].map(|(defined, site)| {
-        let mut config = Config { device_types: defined.device_types, ..file.clone() };
-        config.rules.clear();
-        Merged::for_site(&config, site.values().cloned().collect()).problems.into_values().flatten().collect::<Vec<_>>()
-    });
-    problems.extend(found.into_iter().filter(|problem| !known.contains(problem)));
+fn without(mut problems: Vec<String>, known: &[String]) -> Vec<String> {
+    let known = BTreeSet::from_iter(known);
+    problems.retain(|problem| !known.contains(problem));
     problems
 }

@@ -1,10 +1,12 @@
 //! Documents: edits of people on this node, changes of others, and what follows from them.
 
-use millpond_core::{definitions::DefinitionSet, problem::did_you_mean, record::Class};
+use millpond_core::{
+    definitions::DefinitionSet, limits::SITE_CONFIGURATION_BYTES_MAX, problem::did_you_mean, record::Class,
+};
 use rand::RngExt;
 use serde_json::{Value as Json, json};
 
-use super::{DOCUMENTS_TICK_MAX, Effect, MeshCore, Time};
+use super::{DOCUMENTS_TICK_MAX, DefinitionEdits, Effect, MeshCore, Time};
 use crate::{
     definitions::{self, Heads, Rejected, cloud},
     devices::{InvalidName, check_name},
@@ -27,6 +29,11 @@ pub enum EditError {
     NoDefinition { kind: Kind, name: String, meant: String },
     #[error("{}", .0.join("\n"))]
     Problems(Vec<String>),
+    #[error(
+        "the site's configuration would have {bytes} bytes, and can have at most {SITE_CONFIGURATION_BYTES_MAX} \
+         (hint: remove entries or definitions that are not needed)"
+    )]
+    SiteTooLarge { bytes: usize },
 }
 
 impl EditError {
@@ -192,6 +199,9 @@ impl<R: RngExt> MeshCore<R> {
         effects: &mut Vec<Effect>,
     ) -> Result<(), EditError> {
         self.definitions.check(&self.documents, kind, name, Some(text))?;
+        if let Some(kind) = kind.definition() {
+            self.check_size(&shared::Entries::new(), &[((kind, name.to_owned()), Some(text.to_owned()))].into())?;
+        }
         let edit = self.documents.put_text(time.now, time.wall.as_millis(), kind, name, text);
         self.edit(time, edit, effects)
     }
@@ -279,6 +289,9 @@ impl<R: RngExt> MeshCore<R> {
             return Err(EditError::Problems(problems));
         }
         let cloud::Changes { put, remove, replaced } = cloud::changes(configured, &self.documents, cloud, order);
+        let mut edits = DefinitionEdits::from_iter(remove.iter().map(|key| (key.clone(), None)));
+        edits.extend(put.iter().map(|(key, text)| (key.clone(), Some(text.clone()))));
+        self.check_size(&shared::Entries::new(), &edits)?;
         let (wall_ms, mut edited) = (time.wall.as_millis(), Vec::new());
         for ((kind, name), text) in put {
             let kind = kind.into();

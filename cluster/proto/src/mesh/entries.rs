@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{definitions::DefinitionKind, time::Span};
+use millpond_core::{definitions::DefinitionKind, limits::SITE_CONFIGURATION_BYTES_MAX, time::Span};
 use rand::RngExt;
 
 use super::{EditError, Effect, MeshCore, Time};
@@ -14,6 +14,8 @@ use crate::{
 
 /// A node has the documents of its site when it has had a link for this long, and is not synchronizing.
 const CATCHING_UP: Span = Span::from_secs(3);
+/// What an entry or a definition counts beyond its name and its text, so that many short ones are limited too.
+const OVERHEAD_BYTES: usize = 256;
 
 /// Definitions to write, or with `None` to remove.
 pub type DefinitionEdits = BTreeMap<(DefinitionKind, String), Option<String>>;
@@ -34,6 +36,7 @@ impl<R: RngExt> MeshCore<R> {
     pub fn set_keys(&mut self, time: Time, keys: Keyring, effects: &mut Vec<Effect>) {
         if self.keys != keys {
             (self.keys, self.entries_read) = (keys, None);
+            self.entry_fingerprints.clear();
             self.read_entries(time, effects);
         }
     }
@@ -64,6 +67,29 @@ impl<R: RngExt> MeshCore<R> {
             }
         }
         self.write_texts(time, texts, effects)
+    }
+
+    /// Checks the size of the site's configuration after an edit of a person or a cloud. The nodes' own notes are not
+    /// checked, and concurrent edits can exceed the limit together. So an edit that adds nothing is always accepted.
+    ///
+    /// # Errors
+    /// When the configuration would grow beyond [`SITE_CONFIGURATION_BYTES_MAX`].
+    pub fn check_size(&self, entries: &Entries, definitions: &DefinitionEdits) -> Result<(), EditError> {
+        let size = |name: &str, text: Option<&String>| text.map_or(0, |text| OVERHEAD_BYTES + name.len() + text.len());
+        let defined = self.definition_texts();
+        let mut before: usize = self.entries.iter().map(|((_, name), text)| size(name, text.as_ref())).sum();
+        before += defined.iter().map(|((_, name), text)| size(name, Some(text))).sum::<usize>();
+        let mut after = before;
+        for (key @ (_, name), text) in entries {
+            after = after + size(name, text.as_ref()) - size(name, self.entries.get(key).and_then(Option::as_ref));
+        }
+        for (key @ (_, name), text) in definitions {
+            after = after + size(name, text.as_ref()) - size(name, defined.get(key));
+        }
+        if after > before.max(SITE_CONFIGURATION_BYTES_MAX) {
+            return Err(EditError::SiteTooLarge { bytes: after });
+        }
+        Ok(())
     }
 
     /// The site's definitions.
@@ -103,7 +129,9 @@ impl<R: RngExt> MeshCore<R> {
         if history == self.entries_read || !self.documents.are_settled(Kind::Configuration) {
             return;
         }
-        let shared::Read { entries, to_write, unreadable } = shared::read(&self.documents, &self.keys);
+        let shared::Read { entries, to_write, unreadable, fingerprints } =
+            shared::read_again(&self.documents, &self.keys, &self.entries, &self.entry_fingerprints);
+        self.entry_fingerprints = fingerprints;
         (self.entries, self.entries_read) = (Arc::new(entries), history);
         self.logins_version += 1;
         effects.push(Effect::EntriesChanged { unreadable });

@@ -81,6 +81,42 @@ fn every_node_has_a_command_and_the_one_where_its_device_subscribes_delivers_it(
     assert_eq!(site.delivered, [(2, "stop".to_owned())]);
 }
 
+/// Dashboards with these numbers, each with a text of so many bytes.
+fn dashboards(numbers: std::ops::Range<usize>, bytes: usize) -> crate::shared::Entries {
+    numbers.map(|number| (("dashboards".to_owned(), format!("d{number}")), Some("x".repeat(bytes)))).collect()
+}
+
+fn share(site: &mut Site, entries: crate::shared::Entries) {
+    site.edit(0, |core, time, effects| core.share(time, entries, [].into(), effects)).expect("each entry fits");
+    site.run(2_000);
+}
+
+#[test]
+fn a_configuration_cannot_grow_beyond_its_total_size() {
+    let site = Site::new(1, 1);
+    let check = |entries| site.core(0).check_size(&entries, &[].into());
+    assert_eq!(check(dashboards(0..40, 200_000)), Ok(()));
+    assert!(check(dashboards(0..42, 200_000)).is_err());
+    assert!(check(dashboards(0..40_000, 2)).is_err());
+}
+
+#[test]
+fn a_configuration_that_is_too_large_can_shrink() {
+    let mut site = Site::new(1, 1);
+    share(&mut site, dashboards(0..48, 180_000));
+    let check = |entries| site.core(0).check_size(&entries, &[].into());
+    assert_eq!(check(dashboards(0..1, 179_999)), Ok(()));
+    assert!(check(dashboards(0..1, 180_001)).is_err());
+}
+
+#[test]
+fn an_edited_entry_is_read_again_beside_unchanged_ones() {
+    let mut site = Site::new(1, 1);
+    share(&mut site, dashboards(0..2, 1));
+    share(&mut site, dashboards(1..2, 2));
+    assert_eq!(Vec::from_iter(site.core(0).entries().values().flatten()), ["x", "xx"]);
+}
+
 #[test]
 fn a_node_that_fails_is_replaced_by_one_holder_until_it_is_back() {
     let mut site = Site::new(4, 4);

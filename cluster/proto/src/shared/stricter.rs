@@ -5,13 +5,13 @@
 //! | user, role | a removal; the lower role; of one role, the topics and routes that both versions permit |
 //! | trust | a removal; the classes and devices that both share, with the masks and addresses of both |
 //! | trusted server | a removal |
-//! | quarantine | the quarantine |
+//! | quarantine, block, withdrawal | it holds |
 //! | all others | the later edit |
 
 use millpond_core::budget::BudgetSpec;
 use serde_json::{Value as Json, json};
 
-use super::{QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
+use super::{BLOCKED, QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS, withdrawn::WITHDRAWN};
 use crate::identity::Trusted;
 
 /// From the lowest. An own role ranks by what it can be at most.
@@ -36,7 +36,7 @@ pub fn of(kind: &str, name: &str, later: Option<String>, earlier: Option<String>
             Some(merged.map_or(later, |merged| merged.to_json()))
         }
         TRUSTED_SERVERS => earlier.and(later),
-        QUARANTINE => later.or(earlier),
+        QUARANTINE | BLOCKED | WITHDRAWN => later.or(earlier),
         _ => later,
     }
 }
@@ -74,8 +74,10 @@ fn permissions(mut later: Json, earlier: Json) -> Json {
     {
         own.retain(|place| theirs.contains(place));
     }
-    if let Some(tenant) = earlier.get("tenant") {
-        fields.entry("tenant").or_insert_with(|| tenant.clone());
+    for key in ["tenant", "screen"] {
+        if let Some(limit) = earlier.get(key) {
+            fields.entry(key).or_insert_with(|| limit.clone());
+        }
     }
     later
 }

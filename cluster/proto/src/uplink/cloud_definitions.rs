@@ -27,6 +27,7 @@ pub const KINDS: [&str; 4] = ["schemas", "device_types", "windows", "rules"];
 pub const ENTRY_KINDS: &[&str] = &[
     "roles",
     "users",
+    "blocked",
     "topics",
     "sources",
     "sinks",

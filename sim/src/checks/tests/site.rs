@@ -21,7 +21,7 @@ use crate::{
     excuse::Excuse,
     promise::Promise,
     scenario::{Fault, Injection, Range, Scenario},
-    witness::{Sent, ShiftLook},
+    witness::{Sent, ShiftLook, TriedToken},
 };
 
 const SCENARIO: &str = r#"
@@ -468,4 +468,28 @@ fn a_shift_is_stored_and_the_same_at_all_nodes() {
     assert!(found(look("west", 7, false)).contains("not stored once"));
     let wrong = found(look("west", 8, true));
     assert!(wrong.contains("the figures of their events") && wrong.contains("differ between nodes"), "{wrong}");
+}
+
+#[test]
+fn a_withdrawn_token_works_only_at_a_node_that_has_not_heard_of_that() {
+    let found = |node: &str, accepted: &[bool]| {
+        let mut stage = Pair::honest().stage();
+        let witness = &mut stage.evidence.witness;
+        witness.withdrawn.insert("old".into(), ("edge".into(), second(10)));
+        for (at, is_accepted) in (11..).zip(accepted.iter().copied()) {
+            let began = second(at);
+            witness.tries.push(TriedToken {
+                token: "old".into(),
+                node: node.into(),
+                began,
+                is_accepted,
+                is_last: false,
+            });
+        }
+        said(&mut stage, Promise::WithdrawalWins).len()
+    };
+    assert_eq!(
+        [found("west", &[false, true, true, false]), found("west", &[true, false, true]), found("edge", &[true])],
+        [0, 1, 1]
+    );
 }

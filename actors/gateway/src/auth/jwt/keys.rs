@@ -1,7 +1,8 @@
 //! The keys of the issuer.
 //!
 //! The node reads them when it needs them for the first time, at each reload, and then regularly: a file every two
-//! seconds, an address every minute. When that fails, the earlier keys stay, so that a site works without its uplink.
+//! seconds, an address every minute, and at once for a token with an unknown key. When that fails, the
+//! [known](super::known) keys stay, so that a site works without its uplink.
 
 use std::sync::Arc;
 
@@ -16,6 +17,10 @@ use crate::auth::login::fingerprint;
 
 const READ_FILE_EVERY: Span = Span::from_secs(2);
 const FETCH_EVERY: Span = Span::from_secs(60);
+/// Anyone can send a token with an unknown key.
+const HURRY_EVERY: Span = Span::from_secs(5);
+/// The members of a public key that its check needs.
+const PUBLIC: [&str; 8] = ["kid", "kty", "use", "crv", "n", "e", "x", "y"];
 const FETCH_WAIT: Span = Span::from_secs(10);
 const SET_BYTES_MAX: usize = 1 << 20;
 
@@ -35,6 +40,11 @@ struct State {
     read_at: Option<Mono>,
     /// The last error that was logged.
     error: Option<String>,
+    /// The public keys of the last attempt, unless it has failed.
+    fetched: Option<Vec<Value>>,
+    /// That attempt has not been noted yet.
+    is_news: bool,
+    hurried_at: Option<Mono>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -70,6 +80,31 @@ impl KeySet {
         self.state.lock().read_at = None;
     }
 
+    /// Makes them due, unless that was done a moment ago.
+    pub fn hurry(&self, now: Mono) {
+        let mut state = self.state.lock();
+        if is_address(&state.source) && state.hurried_at.is_none_or(|last| last.after(HURRY_EVERY) <= now) {
+            state.hurried_at = Some(now);
+            state.read_at = None;
+        }
+    }
+
+    pub fn fetched(&self) -> Option<Vec<Value>> {
+        self.state.lock().fetched.clone()
+    }
+
+    pub fn take_news(&self) -> bool {
+        std::mem::take(&mut self.state.lock().is_news)
+    }
+
+    /// Takes keys that another read has found. Returns whether they differ.
+    pub fn take(&self, source: &str, keys: &[Value]) -> bool {
+        let keys: Arc<[Key]> = read_keys(keys).into();
+        let mut state = self.state.lock();
+        source.clone_into(&mut state.source);
+        std::mem::replace(&mut state.keys, keys.clone()) != keys
+    }
+
     /// Reads the keys if they are due, after a read that is running. Returns whether they have changed.
     pub async fn read(&self, env: &Env, source: &str, ca: Option<&str>) -> bool {
         let _reading = self.reading.lock().await;
@@ -77,15 +112,17 @@ impl KeySet {
             return false;
         }
         self.state.lock().read_at = Some(env.now());
-        let read = fetch(env, source, ca).await.and_then(|json| read_set(&json));
+        let read = fetch(env, source, ca).await.and_then(|json| list_of(&json));
         let mut state = self.state.lock();
         let before = state.keys.clone();
         if state.source != source {
             (state.source, state.keys) = (source.to_owned(), Arc::default());
         }
+        state.fetched = read.as_deref().ok().map(public_parts);
+        state.is_news = read.is_ok();
         let error = match read {
             Ok(keys) => {
-                state.keys = keys.into();
+                state.keys = read_keys(&keys).into();
                 state.keys.is_empty().then(|| "it has no key for signatures".to_owned())
             }
             Err(error) => Some(error),
@@ -98,7 +135,7 @@ impl KeySet {
     }
 }
 
-fn is_address(source: &str) -> bool {
+pub(super) fn is_address(source: &str) -> bool {
     source.starts_with("https://")
 }
 
@@ -118,10 +155,24 @@ async fn fetch(env: &Env, source: &str, ca: Option<&str>) -> Result<Vec<u8>, Str
     }
 }
 
-/// Reads a JWK set (RFC 7517). Keys of unknown types are ignored.
-pub(super) fn read_set(json: &[u8]) -> Result<Vec<Key>, String> {
+/// The keys of a JWK set (RFC 7517).
+pub(super) fn list_of(json: &[u8]) -> Result<Vec<Value>, String> {
     let set: Value = serde_json::from_slice(json).map_err(|error| format!("not JSON: {error}"))?;
-    Ok(set["keys"].as_array().ok_or("it has no list `keys`")?.iter().filter_map(read_key).collect())
+    set["keys"].as_array().cloned().ok_or_else(|| "it has no list `keys`".to_owned())
+}
+
+/// Keys of unknown types are ignored.
+pub(super) fn read_keys(keys: &[Value]) -> Vec<Key> {
+    keys.iter().filter_map(read_key).collect()
+}
+
+/// In an order that does not depend on that of the response.
+fn public_parts(keys: &[Value]) -> Vec<Value> {
+    let public =
+        |key: &Value| Value::from_iter(PUBLIC.into_iter().filter_map(|name| Some((name, key.get(name)?.clone()))));
+    let mut all = Vec::from_iter(keys.iter().map(public).filter(|key| read_key(key).is_some()));
+    all.sort_by_cached_key(Value::to_string);
+    all
 }
 
 fn read_key(key: &Value) -> Option<Key> {

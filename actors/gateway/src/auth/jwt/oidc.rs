@@ -8,7 +8,10 @@ use millpond_client::{
     configured_files,
     http::{Call, Client, Response, basic, escape},
 };
-use millpond_core::{problem::SpecProblem, time::Span};
+use millpond_core::{
+    problem::SpecProblem,
+    time::{Span, Timestamp},
+};
 use millpond_env::Boxed;
 use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
@@ -16,9 +19,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{JwtSettings, Signed};
-use crate::auth::{Auth, Credential, Login, Refusal, Way};
+use crate::auth::{Auth, Credential, Login, Refusal, Way, login::fingerprint};
 
 const WAIT: Span = Span::from_secs(10);
+/// A person has ten minutes for the provider's page, and the clocks may differ.
+const ASKED_WITHIN: Span = Span::from_secs(900);
 const BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -34,11 +39,21 @@ pub struct OidcSettings {
     pub ca: Option<String>,
     /// How long such a login lasts. Default: 12h.
     pub lasts: Span,
+    /// Lets the provider log a browser in without asking who is there. The next person at a terminal then gets the login of
+    /// the last one, also after a logout. Default: false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub single_sign_on: bool,
 }
 
 impl Default for OidcSettings {
     fn default() -> OidcSettings {
-        OidcSettings { secret_file: None, scope: "openid profile".into(), ca: None, lasts: Span::from_secs(12 * 3600) }
+        OidcSettings {
+            secret_file: None,
+            scope: "openid profile".into(),
+            ca: None,
+            lasts: Span::from_secs(12 * 3600),
+            single_sign_on: false,
+        }
     }
 }
 
@@ -95,6 +110,31 @@ impl Provider {
     }
 }
 
+/// What section 3.1.3.7 asks of an ID token, besides the checks of every token. Returns its subject.
+fn subject_of<'a>(claims: &'a Value, client_id: &str, asked_since: Option<Timestamp>) -> Result<&'a str, String> {
+    if claims["exp"].is_null() {
+        return Err("the ID token lacks the claim `exp`".to_owned());
+    }
+    let has_other_audiences = super::texts(&claims["aud"]).iter().any(|audience| *audience != client_id);
+    if claims["azp"] != client_id && (has_other_audiences || !claims["azp"].is_null()) {
+        return Err("the claim `azp` of the ID token does not name this client".to_owned());
+    }
+    let asked_at = claims["auth_time"].as_f64().map(|seconds| Timestamp((seconds * 1e9) as i64));
+    if asked_at.is_some() && asked_at < asked_since {
+        let hint = "`auth.jwt.oidc.single_sign_on = true` accepts that";
+        return Err(format!("the provider has not asked who is there, or the node's clock is wrong; {hint}"));
+    }
+    let subject = claims["sub"].as_str().filter(|subject| (1..=super::SUBJECT_BYTES_MAX).contains(&subject.len()));
+    subject.ok_or_else(|| "the ID token lacks the claim `sub`".to_owned())
+}
+
+impl Login {
+    /// The claim `sub` of its token.
+    pub fn subject(&self) -> Option<&str> {
+        if let Credential::Jwt(claims) = &**self.credential() { claims.subject.as_deref() } else { None }
+    }
+}
+
 impl Auth {
     pub fn has_provider(&self) -> bool {
         self.directory().settings.jwt.as_ref().is_some_and(|jwt| jwt.oidc.is_some())
@@ -123,7 +163,7 @@ impl Auth {
     /// When the provider cannot be asked for it.
     pub async fn provider_page(&self, attempt: &Attempt) -> Result<String, String> {
         let (provider, state) = (self.provider().await?, attempt.state());
-        let query = form(&[
+        let mut query = form(&[
             ("response_type", "code"),
             ("client_id", &provider.client_id),
             ("redirect_uri", &attempt.callback),
@@ -133,6 +173,9 @@ impl Auth {
             ("code_challenge", &Base64UrlUnpadded::encode_string(digest(&SHA256, attempt.secret.as_bytes()).as_ref())),
             ("code_challenge_method", "S256"),
         ]);
+        if !provider.settings.single_sign_on {
+            query += "&prompt=login";
+        }
         let page = provider.endpoint("authorization_endpoint")?;
         Ok(format!("{page}{}{query}", if page.contains('?') { '&' } else { '?' }))
     }
@@ -161,13 +204,19 @@ impl Auth {
             let url = provider.endpoint("token_endpoint")?.to_owned();
             let answer =
                 ask(&provider.client, Call { method: "POST", url, headers, body: form(&pairs).into() }).await?;
-            let is_own =
-                |token: &&str| Signed::read(token).is_some_and(|token| token.claims["nonce"] == attempt.state());
-            let token =
-                answer["id_token"].as_str().filter(is_own).ok_or("the provider has sent no ID token for this login")?;
+            let token = answer["id_token"].as_str().unwrap_or_default();
+            let signed = Signed::read(token).filter(|signed| signed.claims["nonce"] == attempt.state());
+            let signed = signed.ok_or("the provider has sent no ID token for this login")?;
+            let asked_since = (!provider.settings.single_sign_on).then(|| self.env.wall().saturating_sub(ASKED_WITHIN));
+            let subject = subject_of(&signed.claims, &provider.client_id, asked_since)?;
+            let issuer = signed.claims["iss"].as_str().unwrap_or_default();
+            // Only the provider can cause this, so its keys are fetched however recently that was done.
+            self.keys.expire();
+            self.read_keys().await;
             let login = async {
                 let mut claims =
                     self.read_token(token).await.map_err(|error| Refusal::new(Way::Jwt, "", from, error.into()))?;
+                claims.person = Some(fingerprint(&[issuer.as_bytes(), subject.as_bytes()]));
                 // The token's own time is only that for which it proves the login.
                 claims.expires_ms = Some(self.env.wall().saturating_add(provider.settings.lasts).as_millis());
                 self.log_in(Credential::Jwt(claims.clone()))
@@ -176,5 +225,27 @@ impl Auth {
             };
             self.noted(login.await).map_err(|reason| reason.to_string())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_id_token_needs_an_end_a_subject_and_this_client() {
+        let problem = |name: &str, value: Value| {
+            let mut claims = json!({ "exp": 5000, "sub": "4711", "aud": "console", "auth_time": 1000 });
+            claims[name] = value;
+            subject_of(&claims, "console", Some(Timestamp::from_millis(900_000))).err().unwrap_or_default()
+        };
+        assert_eq!([problem("azp", json!("console")), problem("auth_time", Value::Null)], [""; 2]);
+        assert!(problem("exp", Value::Null).contains("`exp`"));
+        assert!(problem("sub", json!("")).contains("`sub`"));
+        assert!(problem("azp", json!("shop")).contains("`azp`"));
+        assert!(problem("aud", json!(["console", "shop"])).contains("`azp`"));
+        assert!(problem("auth_time", json!(100)).contains("single_sign_on"));
     }
 }
