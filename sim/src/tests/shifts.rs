@@ -10,8 +10,10 @@ use crate::promise::Promise;
 
 const PLANT: &str = r#"
 trusts = [{ site = "cloud", classes = ["alert", "state", "pane", "raw"], uplink = true }]
-config.plant.machines = [{ name = "shifts-press-0001", state = "state", pieces = "strokes", cycle = "1s" }]
-config.plant.shifts = [
+
+[node.config]
+plant.machines = [{ name = "shifts-press-0001", state = "state", pieces = "strokes", cycle = "1s" }]
+plant.shifts = [
     { name = "early", hours = "08:08:00-08:08:15" },
     { name = "late", hours = "08:08:15-08:08:30" },
     { name = "night", hours = "08:08:35-08:08:50" },
@@ -45,7 +47,7 @@ lasts = "20s"
 "#;
 
 fn scenario() -> String {
-    site("local", "", FLOOR).replace("site = \"mill\"\n", &format!("site = \"mill\"{PLANT}"))
+    site("local", "", FLOOR).replace("\n[node.config]\n", PLANT)
 }
 
 #[test]
