@@ -163,8 +163,11 @@ export function ProductDialog(props: {
   const products = [...new Set(chosen.flatMap(({ cycles = {} }) => Object.keys(cycles)))];
   const save = async () => {
     const entry = { product: text.trim(), at: nodeTime() };
-    for (const { name } of chosen) await enter(name, 'product', entry);
+    // One machine's refusal does not keep the product from the rest.
+    const results = await Promise.allSettled(chosen.map(({ name }) => enter(name, 'product', entry)));
     props.onDone();
+    const failed = results.find((result) => result.status === 'rejected');
+    if (failed) throw failed.reason;
   };
   return (
     <Dialog title={t.operate.changeProduct} verb={t.save} action={save} onClose={props.onClose}>

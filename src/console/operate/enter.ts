@@ -1,5 +1,5 @@
 // Sends what an operator enters.
-import { path, request } from '../api';
+import { ApiError, path, request } from '../api';
 import { SECOND } from '../format';
 import { t } from '../texts';
 
@@ -12,8 +12,9 @@ export async function enter(device: string, what: 'stops' | 'scrap' | 'product',
   try {
     await request('POST', path(['devices', device, what]), body, waiting.signal);
   } catch (error) {
-    const why = waiting.signal.aborted || !(error instanceof Error) ? t.operate.noResponse : error.message;
-    throw new Error(t.operate.notConfirmed(why.replace(/^./, (first) => first.toUpperCase())));
+    const why = error instanceof ApiError ? error.message.replaceAll('`', '') : t.operate.noResponse;
+    const isRefused = error instanceof ApiError && error.status >= 400 && error.status < 500;
+    throw new Error(isRefused ? t.operate.refused(why) : t.operate.notConfirmed(why));
   } finally {
     clearTimeout(timer);
   }

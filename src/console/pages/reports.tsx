@@ -62,13 +62,16 @@ export function Reports() {
     <>
       <div class="title">
         <h1>{t.pages.reports}</h1>
-        {!site && canOperate(place) && (
-          <a class="button end" href={href(place ? ['operate', place] : ['operate'])}>
-            {t.operate.link}
-          </a>
-        )}
+        <div class="buttons end">
+          {!site && canOperate(place) && (
+            <a class="button" href={href(place ? ['operate', place] : ['operate'])}>
+              {t.operate.link}
+            </a>
+          )}
+          <Csv asked={asked} />
+        </div>
       </div>
-      <Filters view={view} report={data} products={names} asked={asked} />
+      <Filters view={view} report={data} products={names} />
       {!site && plant.value && zone !== timeZone && <p class="type">{t.plant.zone(zone)}</p>}
       <Problem error={error ?? products.error} />
       {!data || !isCurrent ? (
@@ -81,7 +84,7 @@ export function Reports() {
           {products.data && products.isCurrent && !product && names.some(Boolean) && (
             <Products report={products.data} asked={ofProducts} />
           )}
-          <Details view={view} report={data} onChange={reload} />
+          <Details view={view} report={data} onChange={() => Promise.all([reload(), products.reload()])} />
         </>
       )}
     </>
@@ -115,7 +118,7 @@ const Csv = ({ asked }: { asked: Params }) => (
 const optionsOf = (names: string[]) =>
   [...new Set(names)].filter(Boolean).map((name): [string, string] => [name, name]);
 
-function Filters(props: { view: View; report: Report | undefined; products: string[]; asked: Params }) {
+function Filters(props: { view: View; report: Report | undefined; products: string[] }) {
   const { isCloud, hasOwnPlant, site, place, product, last, from, to } = props.view;
   const sites = useLoaded<{ sites: CloudSite[] }>(isCloud ? '/v1/cloud/sites' : null);
   const siteNames = [...(sites.data?.sites.map((of) => of.site) ?? []), site].filter((name) => name !== ALL_SITES);
@@ -155,7 +158,6 @@ function Filters(props: { view: View; report: Report | undefined; products: stri
             />
           </Field>
         ))}
-        <Csv asked={props.asked} />
       </div>
       <Problem error={sites.error} />
     </>
@@ -185,6 +187,7 @@ function Totals({ view, report }: { view: View; report: Report }) {
           title={t.plant.bySite(t.plant.figures[figure])}
           rows={compared.sort((a, b) => b.size - a.size)}
           shown={Infinity}
+          full={1}
         />
       )}
       {all?.losses && all.losses.planned_s > 0 && <Waterfall losses={all.losses} />}
@@ -195,7 +198,9 @@ function Totals({ view, report }: { view: View; report: Report }) {
 function Products({ report, asked }: { report: Report; asked: Params }) {
   const rows = report.periods.flatMap(({ label, rows }) => {
     const row = rows.find(({ name }) => name === report.rows[0]?.name);
-    return row ? [{ ...row, name: label, label: label || t.plant.noProduct, is_machine: true }] : [];
+    // Machines without products make a period too, also where they do not count for the place.
+    const counts = row && (row.pieces !== null || Object.keys(row.states).length > 0);
+    return counts ? [{ ...row, name: label, label: label || t.plant.noProduct, is_machine: true }] : [];
   });
   return (
     <Card title={t.plant.byProduct} actions={<Csv asked={asked} />}>

@@ -24,7 +24,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
   const { user, anonymous, node } = session.value ?? { user: '', anonymous: true, node: undefined };
   const pages: IconName[] = isLimited() ? ['devices', 'alerts'] : [...PAGES];
   if (can('plant')) pages.splice(isLimited() ? 0 : 1, 0, 'plant', 'reports');
-  if (canOperate('')) pages.splice(pages.indexOf('reports'), 0, 'operate');
+  if (canOperate('')) pages.splice(startPage() === 'operate' ? 0 : pages.indexOf('alerts') + 1, 0, 'operate');
   if (can('sources')) pages.push('sources');
   if (can('sinks')) pages.push('sinks');
   if (node?.is_cloud) pages.push('cloud');

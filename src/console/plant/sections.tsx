@@ -78,7 +78,7 @@ export function Outside({ periods }: { periods: Period[] }) {
       <ul class="rows">
         {shown.map((period) => {
           const machines = period.rows.filter((row) => row.is_machine);
-          const rows = machines.length > 0 ? machines : period.rows;
+          const rows = machines.length > 0 ? machines : period.rows.filter(({ name }) => name);
           return (
             <li key={period.start}>
               <span class="number">{nameOf(period)}</span>

@@ -19,8 +19,16 @@ export interface Ranked {
   text: string;
 }
 
-export function Ranking({ title, rows, shown = SHOWN }: { title: string; rows: Ranked[]; shown?: number }) {
-  const longest = Math.max(...rows.slice(0, shown).map(({ size }) => size)) || 1;
+interface RankingProps {
+  title: string;
+  rows: Ranked[];
+  shown?: number;
+  /** The size that fills the width, unless a row is larger. */
+  full?: number;
+}
+
+export function Ranking({ title, rows, shown = SHOWN, full = 0 }: RankingProps) {
+  const longest = Math.max(full, ...rows.slice(0, shown).map(({ size }) => size)) || 1;
   return (
     <Card title={title}>
       {rows.length === 0 && <Empty title={t.none} />}
