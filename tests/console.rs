@@ -111,6 +111,44 @@ fn a_doubted_figure_is_corrected_in_the_console() {
     node.terminate();
 }
 
+/// Runs a script that sets up the line of `line.mjs` in an empty site.
+fn at_the_line(name: &str) {
+    let folder = folder();
+    let config = write(folder.path(), "edge.toml", "");
+    let (place, node) = Place::found("mill", "north", &config, &LOGINS);
+    let arguments = [script(name), format!("http://{}", node.http), admin(&place.data())];
+    run(Command::new("node").args(arguments).arg(folder.path()));
+    node.terminate();
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn an_operator_names_a_stop_with_one_touch() {
+    at_the_line("console/operate.mjs");
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn tiles_show_targets_limits_and_alerts() {
+    at_the_line("console/tiles.mjs");
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn reports_show_losses_products_revisions_and_sites() {
+    let folder = folder();
+    let config = write(folder.path(), "empty.toml", "");
+    let cloud_data = folder.path().join("cloud");
+    let above = cloud(&cloud_data, &config, &["site.listen=127.0.0.1:0", LOGINS[0]]);
+    let (mill, node) = Place::found("mill", "north", &config, &LOGINS);
+    connect(std::slice::from_ref(&mill), &above, &cloud_data);
+    run(Command::new("node")
+        .args([script("console/reports.mjs"), format!("http://{}", node.http), admin(&mill.data())])
+        .args([format!("http://{}", above.http), admin(&cloud_data)])
+        .arg(folder.path()));
+    node.terminate();
+}
+
 /// A node with the configuration of `plant.mjs`, and the login of its administrator.
 fn node_of_the_plant() -> (Place, Node, String) {
     let (place, node) = Place::found("plant-7", "line-1", Path::new(&script("console/plant.toml")), &LOGINS);

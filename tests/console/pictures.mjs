@@ -14,6 +14,7 @@ const BYTES_MAX = 160_000;
 const COMPUTER = { viewport: { width: 1200, height: 780 }, colorScheme: 'light' };
 const DARK = { ...COMPUTER, colorScheme: 'dark' };
 const PHONE = { viewport: { width: 390, height: 780 }, isMobile: true, hasTouch: true };
+const TABLET = { viewport: { width: 1024, height: 768 }, hasTouch: true };
 const PINS = [
   ['press-04', 'temperature'],
   ['press-04', 'vibration'],
@@ -37,10 +38,11 @@ const views = {
   first: { route: '#/rules', ready: firstEvent, height: 600 },
   wall: { route: '#/wall/hall', ready: tiles },
   line: { route: '#/plant/stamping', ready: tiles, height: 1000 },
+  operate: { route: '#/operate/stamping', ready: operate },
   reports: {
     route: '#/reports?place=stamping&last=7d&by=day',
     ready: (page) => page.locator('.bars').waitFor(),
-    height: 1320,
+    height: 1640,
   },
   setup: { route: '#/setup', ready: (page) => page.getByText('Get data in').waitFor(), height: 960 },
   source: {
@@ -83,6 +85,12 @@ async function overview(page) {
     .locator('.pinned .curve path')
     .nth(2 * PINS.length - 1)
     .waitFor();
+}
+
+async function operate(page) {
+  await page.locator('.gauge').waitFor();
+  await page.locator('.chosen-stop').waitFor();
+  await page.locator('header .state[data-kind]').waitFor();
 }
 
 async function alert(page) {
@@ -164,6 +172,7 @@ try {
     'wall',
     await photograph(browser, { ...DARK, viewport: { width: 1920, height: 1080 } }, ['wall']),
   );
+  await save(browser, 'operate', await photograph(browser, TABLET, ['operate']), { width: 1024 });
   const pages = [
     'overview',
     'line',

@@ -176,11 +176,11 @@ const { stops } = await (
   await fetch(`http://${httpAddress}/v1/plant/report?last=7d&place=stamping`, { headers })
 ).json();
 const reasons = {
-  fault: ['Sheet stuck', 'Sheet stuck', 'Tool broken'],
-  idle: ['No material', 'No material', 'Container full'],
+  fault: ['sheet', 'sheet', 'tool-broken'],
+  idle: ['material', 'tool-change', 'container'],
 };
 for (const [at, { device_id, start, end, kind }] of stops.slice(3).entries()) {
-  const body = JSON.stringify({ start, end, reason: reasons[kind]?.[at % 3] ?? 'No orders' });
+  const body = JSON.stringify({ start, end, reason: reasons[kind]?.[at % 3] ?? 'orders' });
   await fetch(`http://${httpAddress}/v1/devices/${device_id}/stops`, { method: 'POST', headers, body });
 }
 
