@@ -170,6 +170,24 @@ fn a_stop_over_several_days_is_one_stop_with_one_reason() {
 }
 
 #[test]
+fn the_weeks_of_a_report_have_the_figures_of_their_days() {
+    let folder = folder();
+    let day = midnight() - 22 * DAY;
+    let node = lone_node(folder.path(), PRESS);
+    send(&node, day, (0..23 * 1440).step_by(4), 5000..20_000);
+    stored(&node, day + 21 * DAY);
+    let whole = |by: &str| {
+        let mut found = node.get(&format!("/v1/plant/report?start={day}&end={}&by={by}", day + 22 * DAY));
+        ["rows", "reasons", "stops", "revision"].map(|key| found[key].take())
+    };
+    assert_eq!(whole("week"), whole("day"));
+    post(&node, "/v1/devices/press/scrap", &json!({ "pieces": 64, "at": day + 14 * DAY + 7 * HOUR }));
+    assert_eq!(whole("week"), whole("day"));
+    stored(&node, day + 14 * DAY);
+    assert_eq!((whole("week"), &whole("week")[0][0]["scrap"]), (whole("day"), &json!(64.0)));
+}
+
+#[test]
 fn a_report_with_thousands_of_states_keeps_to_the_limit_of_queries() {
     let folder = folder();
     let day = midnight() - 60 * DAY;

@@ -16,6 +16,7 @@ pub mod stops;
 #[cfg(test)]
 mod tests;
 pub mod totals;
+pub mod week;
 pub mod worked;
 
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 use millpond_core::plant::{
     clock::Date,
-    ledger::{Packed, Row, day_key, stops_key},
+    ledger::{Packed, Row, day_key, stops_key, week_key},
 };
 use millpond_query::{ApiError, budget::Meter};
 
@@ -41,13 +41,28 @@ impl DataPlaneHandle {
         dates: RangeInclusive<Date>,
         meter: Meter,
     ) -> Result<Vec<Packed>, ApiError> {
-        let first = day_key(site, machine, *dates.start());
-        let last = day_key(site, machine, *dates.end());
+        self.packed(day_key(site, machine, *dates.start()), day_key(site, machine, *dates.end()), meter).await
+    }
+
+    /// The same for the weeks that begin on these days.
+    ///
+    /// # Errors
+    /// When the store cannot be read, or the meter's limit is reached.
+    pub async fn weeks(
+        &self,
+        machine: &str,
+        dates: RangeInclusive<Date>,
+        meter: Meter,
+    ) -> Result<Vec<Packed>, ApiError> {
+        self.packed(week_key(machine, *dates.start()), week_key(machine, *dates.end()), meter).await
+    }
+
+    async fn packed(&self, first: Vec<u8>, last: Vec<u8>, meter: Meter) -> Result<Vec<Packed>, ApiError> {
         self.read(move |reader| {
             let mut days = Vec::new();
             let mut charged = Ok(());
             let read = PLANT.range(reader, &first, |key, row| match row {
-                Row::Day(day) if key <= &last[..] && charged.is_ok() => {
+                Row::Day(day) | Row::Week(day) if key <= &last[..] && charged.is_ok() => {
                     charged = meter.add(DECODED * day.bytes.len());
                     days.push(day);
                     ControlFlow::Continue(())

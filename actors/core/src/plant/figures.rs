@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     correction::Added,
-    signal::{Doubt, Doubts, KNOWN_MIN, LastReading, Reason, Step},
+    signal::{Doubt, KNOWN_MIN, LastReading, Reason, Step},
     time::{Span, Timestamp},
     value::rounded,
 };
@@ -254,12 +254,7 @@ impl<'a> Sheet<'a> {
 
     fn doubt(&mut self, at: usize, metric: Option<&str>, doubt: Doubt) {
         self.lines[at].part.totals.doubts.add(doubt);
-        let by_metric = &mut self.results[self.lines[at].shift].worked.doubts;
-        let metric = metric.unwrap_or("product");
-        match by_metric.iter_mut().find(|(of, _)| of == metric) {
-            Some((_, doubts)) => doubts.add(doubt),
-            None => by_metric.push((metric.to_owned(), Doubts::of(doubt))),
-        }
+        self.results[self.lines[at].shift].worked.doubt(metric.unwrap_or("product"), doubt);
     }
 
     /// Adds the next step of a counter. One across a gap is spread over the time in which the machine may have run.

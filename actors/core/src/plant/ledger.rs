@@ -6,6 +6,7 @@
 //! m machine 0 change date node          a mark
 //! d site 0 machine 0 date               the figures of a day
 //! s 0 machine 0 date                    its stops, which stay in the site
+//! w 0 machine 0 date                    the sum of a week, which does too
 //! ```
 //!
 //! Numbers are big-endian, and dates have their sign flipped. The site is empty except in a cloud. Values are MessagePack
@@ -20,7 +21,8 @@ use super::{
     Plant,
     clock::Date,
     day::{Day, GRACE},
-    history::{Version, Versions},
+    history::{Version, Versions, mix},
+    week::Week,
     worked::Stop,
 };
 use crate::{
@@ -43,6 +45,7 @@ pub enum Row {
     Mark(Mark),
     Day(Packed),
     Stops(Packed),
+    Week(Packed),
 }
 
 /// Says that something has happened which may revise the shifts around one day. It is written in the commit of its
@@ -66,7 +69,7 @@ pub enum Change {
     Entry,
 }
 
-/// A [`Day`] or its stops, encoded.
+/// A [`Day`], its stops or a [`Week`], encoded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Packed {
     pub site: String,
@@ -117,6 +120,10 @@ pub fn stops_key(machine: &str, date: Date) -> Vec<u8> {
     [b"s\0", machine.as_bytes(), &[0], &date_bytes(date)].concat()
 }
 
+pub fn week_key(machine: &str, monday: Date) -> Vec<u8> {
+    [b"w\0", machine.as_bytes(), &[0], &date_bytes(monday)].concat()
+}
+
 impl Row {
     pub fn key(&self) -> Vec<u8> {
         match self {
@@ -128,6 +135,7 @@ impl Row {
             }
             Row::Day(day) => day_key(&day.site, &day.machine, day.date),
             Row::Stops(stops) => stops_key(&stops.machine, stops.date),
+            Row::Week(week) => week_key(&week.machine, week.date),
         }
     }
 
@@ -139,7 +147,7 @@ impl Row {
         let number = match self {
             Row::Version(_) => 0,
             Row::Mark(mark) => mark.count,
-            Row::Day(packed) | Row::Stops(packed) => packed.stamp.0,
+            Row::Day(packed) | Row::Stops(packed) | Row::Week(packed) => packed.stamp.0,
         };
         (number, self.encode())
     }
@@ -148,18 +156,21 @@ impl Row {
 impl Packed {
     /// The rows of a day, and of its stops if these are given. They replace those with the stamp `known`.
     pub fn rows(machine: &str, day: &Day, stops: Option<&[Stop]>, known: Stamp, now: Timestamp) -> Vec<Row> {
-        let bytes = encode(day);
+        let packed = Packed::after(machine, day.date, encode(day), known, now);
+        let of_stops =
+            |stops| Packed { bytes: lz4_flex::compress_prepend_size(&encode(&stops)).into(), ..packed.clone() };
+        let stops = stops.map(of_stops).map(Row::Stops);
+        stops.into_iter().chain([Row::Day(packed)]).collect()
+    }
+
+    pub fn of_week(machine: &str, week: &Week, known: Stamp, now: Timestamp) -> Packed {
+        Packed::after(machine, week.sum.date, encode(week), known, now)
+    }
+
+    fn after(machine: &str, date: Date, bytes: Vec<u8>, known: Stamp, now: Timestamp) -> Packed {
         let seconds = ((known.0 >> 32) + 1).max((now.as_millis() / 1000).max(0) as u64).min(u64::from(u32::MAX) - 1);
         let stamp = Stamp(seconds << 32 | u64::from(crc32fast::hash(&bytes)));
-        let packed = |bytes: Vec<u8>| Packed {
-            site: String::new(),
-            machine: machine.to_owned(),
-            date: day.date,
-            stamp,
-            bytes: bytes.into(),
-        };
-        let stops = stops.map(|stops| Row::Stops(packed(lz4_flex::compress_prepend_size(&encode(&stops)))));
-        stops.into_iter().chain([Row::Day(packed(bytes))]).collect()
+        Packed { site: String::new(), machine: machine.to_owned(), date, stamp, bytes: bytes.into() }
     }
 
     /// No later version replaces it.
@@ -171,6 +182,10 @@ impl Packed {
     pub fn day(&self) -> Option<Day> {
         let has_name = (1..=DEVICE_NAME_BYTES_MAX).contains(&self.machine.len()) && !self.machine.contains('\0');
         record::decode(&self.bytes).ok().filter(|day: &Day| has_name && day.date == self.date && day.is_valid())
+    }
+
+    pub fn week(&self) -> Option<Week> {
+        record::decode(&self.bytes).ok().filter(|week: &Week| week.sum.is_valid())
     }
 
     pub fn stops(&self) -> Option<Vec<Stop>> {
@@ -215,7 +230,7 @@ impl Ledger {
                 let known = self.days.entry(site).or_default().entry(machine).or_default().insert(date, stamp);
                 self.count += usize::from(known.is_none());
             }
-            Row::Stops(_) => {}
+            Row::Stops(_) | Row::Week(_) => {}
         }
     }
 
@@ -234,6 +249,12 @@ impl Ledger {
     pub fn stamps(&self, site: &str) -> &Stamps {
         static NONE: Stamps = Stamps::new();
         self.days.get(site).unwrap_or(&NONE)
+    }
+
+    /// The digest of the stamps of a machine's days in a week.
+    pub fn week_stamps(&self, machine: &str, monday: Date) -> u64 {
+        let days = self.stamps("").get(machine).into_iter().flat_map(|days| days.range(monday..monday.plus(7)));
+        days.fold(0, |digest, (_, stamp)| mix(digest, stamp.0))
     }
 
     /// Those that have delivered days to this cloud.

@@ -8,7 +8,11 @@ use super::{
     history::mix,
     totals::{self, Totals, is_near},
 };
-use crate::{ids::device_hash, signal::Doubts, time::Timestamp};
+use crate::{
+    ids::device_hash,
+    signal::{Doubt, Doubts},
+    time::Timestamp,
+};
 
 /// A report lists so many stops, so a shift keeps no more.
 pub const STOPS_MAX: usize = 500;
@@ -160,6 +164,10 @@ impl Standing {
 }
 
 impl Part {
+    pub fn has_pieces(&self) -> bool {
+        self.totals.pieces.is_some_and(|pieces| pieces != 0.0)
+    }
+
     pub(super) fn add_rank(&mut self, more: Rank) {
         match self.ranks.binary_search_by(|rank| (rank.is_given, &rank.reason).cmp(&(more.is_given, &more.reason))) {
             Ok(at) => {
@@ -196,6 +204,13 @@ impl Worked {
         let mut all = Totals::default();
         self.parts.iter().for_each(|part| all.add(&part.totals));
         all
+    }
+
+    pub(super) fn doubt(&mut self, metric: &str, doubt: Doubt) {
+        match self.doubts.iter_mut().find(|(of, _)| of == metric) {
+            Some((_, doubts)) => doubts.add(doubt),
+            None => self.doubts.push((metric.to_owned(), Doubts::of(doubt))),
+        }
     }
 
     pub fn headline(&self) -> Headline {

@@ -7,6 +7,8 @@ use millpond_core::{
         calendar::Shift,
         clock::Date,
         day::{Changes, Day, GRACE, settled},
+        ledger::{Packed, Row},
+        week::Week,
         worked::{Cause, Stop},
     },
     time::{Span, Timestamp},
@@ -42,10 +44,10 @@ pub struct Current {
     pub day: Day,
     /// The machine in whose rows it is stored. `None` when it differs from these.
     pub stored_as: Option<String>,
-    stops: Stops,
+    pub stops: Stops,
 }
 
-enum Stops {
+pub enum Stops {
     /// In the rows of this machine.
     Stored(String),
     Computed(Vec<Stop>),
@@ -57,6 +59,11 @@ struct Job<'s> {
     shifts: &'s [Shift],
     finished: &'s [Shift],
     causes: Vec<Cause>,
+}
+
+pub fn of_week(shifts: &[Shift], monday: Date) -> &[Shift] {
+    let later = &shifts[shifts.partition_point(|shift| shift.date < monday)..];
+    &later[..later.partition_point(|shift| shift.date < monday.plus(7))]
 }
 
 impl<'a> Days<'a> {
@@ -131,18 +138,62 @@ impl<'a> Days<'a> {
         Ok(days)
     }
 
-    pub async fn stops(&self, current: &Current) -> Result<Vec<Stop>, ApiError> {
-        match &current.stops {
+    pub async fn stops(&self, date: Date, stops: &Stops) -> Result<Vec<Stop>, ApiError> {
+        match stops {
             Stops::Computed(stops) => Ok(stops.clone()),
-            Stops::Stored(_) if !current.day.has_stops => Ok(Vec::new()),
             Stops::Stored(machine) => {
-                let stops = self.survey.floor.plane.stops(machine, current.day.date).await?;
+                let stops = self.survey.floor.plane.stops(machine, date).await?;
                 // A node that catches up gets a day before its stops.
-                stops.and_then(|stops| stops.stops()).ok_or_else(|| {
-                    ApiError::Busy(format!("this node lacks the stops of {machine} on {}", current.day.date))
-                })
+                let lacking = || ApiError::Busy(format!("this node lacks the stops of {machine} on {date}"));
+                stops.and_then(|stops| stops.stops()).ok_or_else(lacking)
             }
         }
+    }
+
+    /// By Monday, the stored weeks among these shifts that are up to date.
+    pub async fn weeks(&mut self, shifts: &[Shift]) -> Result<BTreeMap<Date, Week>, ApiError> {
+        let Survey { floor, machine, now, .. } = self.survey;
+        let mut weeks = BTreeMap::new();
+        let Some((first, last)) = shifts.first().zip(shifts.last()) else { return Ok(weeks) };
+        let stored =
+            floor.plane.weeks(machine.name, first.date..=last.date.plus(-6), self.survey.meter.clone()).await?;
+        for week in stored.iter().filter_map(Packed::week) {
+            let monday = week.sum.date;
+            let has_days = week.stamps == floor.plane.site.rows.ledger().week_stamps(machine.name, monday);
+            let is_own = has_days && self.changes.owns(&week.sum) && week.sum.end() <= now;
+            if is_own && self.why_again(&week.sum, of_week(shifts, monday), None).await?.is_none() {
+                weeks.insert(monday, week);
+            }
+        }
+        Ok(weeks)
+    }
+
+    /// The rows of the weeks that differ from the sums of these days, which are stored. The shifts cover whole weeks.
+    pub async fn week_rows(&self, shifts: &[Shift], days: &BTreeMap<Date, Current>) -> Result<Vec<Row>, ApiError> {
+        let Survey { floor, history, machine, now, .. } = self.survey;
+        let mut rows = Vec::new();
+        for monday in days.keys().copied().filter(|date| date.weekday() == 0) {
+            let shifts = of_week(shifts, monday);
+            let of_days = Vec::from_iter(days.range(monday..monday.plus(7)).map(|(_, current)| &current.day));
+            let is_current = |day: &&Day| {
+                let own = &shifts[shifts.partition_point(|shift| shift.date < day.date)..];
+                day.causes(&self.changes.basis(history, machine, own, day)).is_empty()
+            };
+            let stamps = floor.plane.site.rows.ledger().week_stamps(machine.name, monday);
+            let week = Week::of(&of_days, stamps).filter(|_| of_days.iter().all(is_current));
+            let Some(mut week) = week.filter(|week| shifts.last().is_some_and(|last| last.end == week.sum.end()))
+            else {
+                continue;
+            };
+            week.sum.seal(history, machine, shifts, &self.changes);
+            let known = floor.plane.weeks(machine.name, monday..=monday, self.survey.meter.clone()).await?.pop();
+            let packed =
+                Packed::of_week(machine.name, &week, known.as_ref().map(|of| of.stamp).unwrap_or_default(), now);
+            if known.is_none_or(|known| known.bytes != packed.bytes) {
+                rows.push(Row::Week(packed));
+            }
+        }
+        Ok(rows)
     }
 
     async fn load(&self, first: Date, last: Date) -> Result<BTreeMap<Date, Current>, ApiError> {
@@ -155,7 +206,8 @@ impl<'a> Days<'a> {
                 let day = packed.day().ok_or_else(unreadable)?;
                 // A day that ends in the future was stored with a wrong clock.
                 if self.changes.owns(&day) && day.end() <= *now {
-                    let stops = Stops::Stored(name.to_owned());
+                    let stops =
+                        if day.has_stops { Stops::Stored(name.to_owned()) } else { Stops::Computed(Vec::new()) };
                     days.insert(day.date, Current { day, stored_as: Some(name.to_owned()), stops });
                 }
             }

@@ -6,13 +6,14 @@ use std::{
     ops::Range,
 };
 
-use millpond_api::plant::{self as api, PlantApi, Report, ReportQuery, Start};
+use millpond_api::plant::{self as api, By, PlantApi, Report, ReportQuery, Start};
 use millpond_core::{
     plant::{
         calendar::{Calendar, Shift, period_name},
         clock::Date,
         history::{History, Machine},
         ledger::REACH,
+        week::Week,
         worked::{STOPS_MAX, Stop},
     },
     time::Timestamp,
@@ -21,7 +22,7 @@ use millpond_query::{ApiError, Query, corrected};
 
 use super::{
     Floor,
-    days::{Current, Days},
+    days::{Days, Stops, of_week},
     sums::{Sums, Tally},
     survey::{BATCH, Survey},
 };
@@ -42,9 +43,9 @@ struct Reporter<'a> {
 }
 
 /// Where the stops of some shifts are.
-enum StopsOf<'a> {
+enum StopsOf {
     /// Those of a stored day within a range.
-    Day(&'a Current, Range<Timestamp>),
+    Day(Date, Stops, Range<Timestamp>),
     Computed(Vec<Stop>),
 }
 
@@ -146,14 +147,57 @@ impl Reporter<'_> {
         };
         let calendar = &calendar[calendar.partition_point(|shift| shift.date < first.date)..];
         let calendar = &calendar[..calendar.partition_point(|shift| shift.date <= last.date)];
-        let is_as_stored = !self.asked.view.is_as_sent && self.asked.view.trial.is_none();
-        let stored = if is_as_stored { days.current(calendar, false).await? } else { BTreeMap::new() };
-        self.sums.warnings.add(std::mem::take(&mut days.warnings));
-
+        let is_by_week = self.asked.by == By::Week && self.asked.product.is_none() && self.only.is_none();
+        let mut weeks = if is_by_week && self.is_as_stored() { days.weeks(calendar).await? } else { BTreeMap::new() };
+        weeks.retain(|_, week| self.range.start <= week.sum.start() && week.sum.end() <= self.range.end);
         let mut stops = Vec::new();
+        let mut rest = calendar;
+        for (monday, week) in weeks {
+            let (before, later) = rest.split_at(rest.partition_point(|shift| shift.date < monday));
+            self.add_days(&mut days, &mut tally, before, &mut stops).await?;
+            self.add_week(machine.name, &mut tally, &week, &mut stops)?;
+            rest = &later[of_week(later, monday).len()..];
+        }
+        self.add_days(&mut days, &mut tally, rest, &mut stops).await?;
+        self.add_stops(&days, stops).await?;
+        self.sums.end(tally)
+    }
+
+    fn is_as_stored(&self) -> bool {
+        !self.asked.view.is_as_sent && self.asked.view.trial.is_none()
+    }
+
+    fn add_week(
+        &mut self,
+        machine: &str,
+        tally: &mut Tally<'_>,
+        week: &Week,
+        stops: &mut Vec<StopsOf>,
+    ) -> Result<(), ApiError> {
+        let Week { sum, revised, days_with_stops, .. } = week;
+        for worked in &sum.shifts {
+            self.sums.add(tally, sum.date, worked, &sum.standings[worked.standing], true)?;
+        }
+        if self.sums.wants(machine, &sum.standings[0]) {
+            revised.iter().for_each(|(date, worked)| self.sums.add_revisions(machine, *date, worked));
+        }
+        let stored = |date: &Date| StopsOf::Day(*date, Stops::Stored(machine.to_owned()), sum.start()..sum.end());
+        stops.extend(days_with_stops.iter().map(stored));
+        Ok(())
+    }
+
+    async fn add_days(
+        &mut self,
+        days: &mut Days<'_>,
+        tally: &mut Tally<'_>,
+        calendar: &[Shift],
+        stops: &mut Vec<StopsOf>,
+    ) -> Result<(), ApiError> {
+        let mut stored = if self.is_as_stored() { days.current(calendar, false).await? } else { BTreeMap::new() };
+        self.sums.warnings.add(std::mem::take(&mut days.warnings));
         let mut unstored = Vec::new();
         for shifts in calendar.chunk_by(|a, b| a.date == b.date) {
-            let current = stored.get(&shifts[0].date);
+            let current = stored.remove(&shifts[0].date);
             let whole = current.iter().flat_map(|current| &current.day.shifts).filter(|worked| {
                 let is_within = self.range.start <= worked.start && worked.end <= self.range.end;
                 is_within && self.wants(shifts[0].date, worked.label.as_deref(), worked.start, worked.end)
@@ -164,21 +208,20 @@ impl Reporter<'_> {
             let wanted = |shift: &&Shift| self.wants(shift.date, shift.label.as_deref(), shift.start, shift.end);
             let later = Vec::from_iter(shifts.iter().filter(wanted).filter(|shift| shift.start >= after).cloned());
             unstored.extend(shifts.iter().filter(wanted).filter(|shift| shift.end <= before).cloned());
-            if let Some((current, covered)) = current.zip(covered) {
-                self.compute(&days.survey, &mut tally, &std::mem::take(&mut unstored), &mut stops).await?;
-                let day = &current.day;
-                self.sums.note(machine.name, day);
+            if let Some(day) = current.as_ref().map(|current| &current.day).filter(|_| covered.is_some()) {
+                self.compute(&days.survey, tally, &std::mem::take(&mut unstored), stops).await?;
+                self.sums.note(days.survey.machine.name, day);
+                let is_stored = current.as_ref().is_some_and(|current| current.stored_as.is_some());
                 for worked in whole {
-                    let standing = &day.standings[worked.standing];
-                    self.sums.add(&mut tally, day.date, worked, standing, current.stored_as.is_some())?;
+                    self.sums.add(tally, day.date, worked, &day.standings[worked.standing], is_stored)?;
                 }
-                stops.push(StopsOf::Day(current, covered));
+            }
+            if let Some((current, covered)) = current.zip(covered) {
+                stops.push(StopsOf::Day(current.day.date, current.stops, covered));
             }
             unstored.extend(later);
         }
-        self.compute(&days.survey, &mut tally, &unstored, &mut stops).await?;
-        self.add_stops(&days, stops).await?;
-        self.sums.end(tally)
+        self.compute(&days.survey, tally, &unstored, stops).await
     }
 
     async fn compute(
@@ -186,7 +229,7 @@ impl Reporter<'_> {
         survey: &Survey<'_>,
         tally: &mut Tally<'_>,
         mut shifts: &[Shift],
-        stops: &mut Vec<StopsOf<'_>>,
+        stops: &mut Vec<StopsOf>,
     ) -> Result<(), ApiError> {
         while let Some((first, last)) = shifts.first().zip(shifts.last()) {
             let mut until = first.start.saturating_add(BATCH);
@@ -211,17 +254,17 @@ impl Reporter<'_> {
     }
 
     /// Reads the stops of a machine from the newest on, as long as they can be among the newest of the report.
-    async fn add_stops(&mut self, days: &Days<'_>, sources: Vec<StopsOf<'_>>) -> Result<(), ApiError> {
+    async fn add_stops(&mut self, days: &Days<'_>, sources: Vec<StopsOf>) -> Result<(), ApiError> {
         let machine = days.survey.machine;
         let oldest_ms = self.stops.get(STOPS_MAX - 1).map(|stop| stop.start);
         let mut own = VecDeque::<Stop>::new();
         for source in sources.into_iter().rev() {
             let is_whole = own.front().is_none_or(|stop| !stop.is_continued);
             let stops = match source {
-                StopsOf::Day(_, range) if is_whole && Some(range.end.as_millis()) < oldest_ms => break,
+                StopsOf::Day(.., range) if is_whole && Some(range.end.as_millis()) < oldest_ms => break,
                 _ if is_whole && own.iter().filter(|stop| stop.seconds > 0.0).count() >= STOPS_MAX => break,
-                StopsOf::Day(current, range) => {
-                    let mut stops = days.stops(current).await?;
+                StopsOf::Day(date, stops, range) => {
+                    let mut stops = days.stops(date, &stops).await?;
                     stops.retain(|stop| range.contains(&stop.start));
                     stops
                 }

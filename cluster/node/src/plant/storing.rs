@@ -22,8 +22,8 @@ const EVERY: Span = Span::from_secs(3);
 const LOOK_EVERY: Span = Span::from_secs(20);
 /// It waits for the end of an import, so that this causes one revision, but no longer than this.
 const CHANGING_MAX: Span = Span::from_secs(300);
-/// So many days are stored in one commit.
-const WINDOW_DAYS: i32 = 32;
+/// So many days are stored in one commit. They are whole weeks.
+const WINDOW_DAYS: i32 = 28;
 
 #[derive(Default)]
 struct Storer {
@@ -159,11 +159,12 @@ impl Agenda {
         let Survey { floor, history, machine, now, .. } = days.survey;
         let today = history.clock.date(now);
         self.waits.clear();
-        let mut first = first_date(days, history).await?.unwrap_or(today);
+        let mut first = first_date(days, history).await?.unwrap_or(today).monday();
         while first <= today {
             let shifts = history.shifts(&machine.calendar, first..=first.plus(WINDOW_DAYS - 1).min(today));
             let mut rows = Vec::new();
-            for (date, current) in days.current(&shifts, true).await? {
+            let all = days.current(&shifts, true).await?;
+            for (date, current) in &all {
                 for input in &current.day.inputs {
                     if let Some(last) = input.waits_after {
                         let earliest = self.waits.entry(input.metric.clone()).or_insert(last);
@@ -171,16 +172,15 @@ impl Agenda {
                     }
                 }
                 if current.stored_as.as_deref() != Some(machine.name) {
-                    let stops = Some(days.stops(&current).await?).filter(|_| current.day.has_stops);
+                    let stops = Some(days.stops(*date, &current.stops).await?).filter(|_| current.day.has_stops);
                     let ledger = floor.plane.site.rows.ledger();
-                    let known = ledger.stamps("").get(machine.name).and_then(|stamps| stamps.get(&date));
+                    let known = ledger.stamps("").get(machine.name).and_then(|stamps| stamps.get(date));
                     let known = known.copied().unwrap_or_default();
                     rows.extend(Packed::rows(machine.name, &current.day, stops.as_deref(), known, now));
                 }
             }
-            if !rows.is_empty() {
-                floor.plane.store_plant(rows).await?;
-            }
+            floor.plane.store_plant(rows).await?;
+            floor.plane.store_plant(days.week_rows(&shifts, &all).await?).await?;
             first = first.plus(WINDOW_DAYS);
         }
         self.blocked = days.blocked.take();

@@ -169,6 +169,13 @@ impl<'a> Sums<'a> {
         }
     }
 
+    pub fn add_revisions(&mut self, machine: &str, date: Date, worked: &Worked) {
+        self.revisions.extend(revisions_of(machine, date, worked));
+        if self.revisions.len() > 2 * REVISIONS_MAX {
+            keep_newest(&mut self.revisions);
+        }
+    }
+
     /// Adds the next shift of a machine.
     pub fn add(
         &mut self,
@@ -187,16 +194,13 @@ impl<'a> Sums<'a> {
         if let Some(last) = worked.parts.last() {
             tally.product.clone_from(&last.product);
         }
-        self.revisions.extend(revisions_of(tally.name, date, worked));
-        if self.revisions.len() > 2 * REVISIONS_MAX {
-            keep_newest(&mut self.revisions);
-        }
+        self.add_revisions(tally.name, date, worked);
         self.whole.revision += u64::from(worked.revision);
         let mut revision = worked.revision;
         let is_outside = worked.label.is_none();
         for part in &worked.parts {
             let is_wanted = self.asked.product.as_ref().is_none_or(|product| *product == part.product);
-            if !is_wanted || is_outside && part.totals.pieces.is_none_or(|pieces| pieces == 0.0) {
+            if !is_wanted || is_outside && !part.has_pieces() {
                 continue;
             }
             let key = match (self.asked.by, &worked.label) {
