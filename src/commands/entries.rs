@@ -186,11 +186,27 @@ fn detail(value: &Value) -> Option<String> {
     (!shown.is_empty()).then(|| shown.join(" "))
 }
 
+/// Keys without a value are left out, because TOML has no null.
+pub fn toml_of(mut tree: Value) -> anyhow::Result<String> {
+    let mut pending = vec![&mut tree];
+    while let Some(value) = pending.pop() {
+        match value {
+            Value::Object(keys) => {
+                keys.retain(|_, value| !value.is_null());
+                pending.extend(keys.values_mut());
+            }
+            Value::Array(items) => pending.extend(items),
+            _ => {}
+        }
+    }
+    Ok(toml::to_string(&tree)?)
+}
+
 fn show(remote: &Remote, entry: &Entry) -> anyhow::Result<()> {
     if remote.json {
         return out(format!("{}\n", json!(entry)));
     }
-    out(toml::to_string(&entry.value)?)?;
+    out(toml_of(entry.value.clone())?)?;
     eprintln!("from: {}", provenance(entry));
     entry.problem.iter().for_each(|problem| warn(problem));
     Ok(())

@@ -13,7 +13,8 @@ from typing import Any
 
 from support import MILLPOND, Case, Node, free_port, run, until
 
-MARK = "hush7Qx"
+# Hexadecimal, so that a hash can have it too.
+MARK = "5ec2e7c0ffee"
 # Each key of an entry that takes a text is in one of these sets. The test fails for a new key until it is added.
 SECRETS = {"password", "token", "mask_key", "headers", "body"}
 ADDRESSES = {"url", "target"}
@@ -67,6 +68,7 @@ node.no_proxy = ["127.0.0.1"]
 traces = {{ url = "http://anna:{secret}@{echo}/{secret}", sample = 1.0, headers = {{ X-Key = "{secret}" }} }}
 cloud.iceberg = {{ catalog = "http://anna:{secret}@{echo}", login = {{ password = "{secret}" }} }}
 """
+HASHES = {"token_hash": MARK.ljust(64, "0"), "password_hash": f"$argon2id$v=19$m=19456,t=2,p=1${MARK}AAAA${MARK.ljust(43, 'A')}"}
 # They have no server that could fail.
 LOCAL = [("sources", "coap"), ("sinks", "file")]
 
@@ -182,6 +184,9 @@ class Secrets(Case):
                 # Only some kinds take a login in their address, or certificates without TLS.
                 assert path[-1] not in ("password", "token", "password_file", "token_file"), refusal
                 outputs[f"the refusal of {kind} {entry['name']}"] = str(refusal)
+        for key, value in HASHES.items():
+            mill.call(f"/v1/site/config/users/{key}", {"role": "viewer", key: value}, "PUT")
+            outputs[f"the user with {key}"] = str(mill.call(f"/v1/site/config/users/{key}"))
         texts = [{"kind": kind, "name": entry["name"], "text": json.dumps(entry)} for kind, entry in accepted]
         outputs["the rollout"] = str(cloud.call("/v1/cloud/heads", {"texts": texts, "watch": "1s"}, "PUT"))
         until("the rollout", lambda: cloud.call("/v1/cloud/rollouts")["rollouts"][0]["step"] == "done")
@@ -202,6 +207,8 @@ class Secrets(Case):
         mill.config.write_text(own + hook)
         outputs["the reload"] = mill.cli("reload")
         outputs["the export"] = mill.cli("config", "export")
+        outputs["the export with files"] = mill.cli("config", "export", "--files")
+        assert 'name = "own"' in outputs["the export with files"]
         mill.cli("support", "--config", mill.config, "--log", self.folder / "mill.stderr", "--output", self.folder / "bundle.tar.gz")
         with tarfile.open(self.folder / "bundle.tar.gz") as bundle:
             outputs |= {member.name: str(file.read()) for member in bundle if (file := bundle.extractfile(member))}

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::{
     commands::{
-        entries::{fetch, keys, read, send, write},
+        entries::{fetch, keys, read, send, toml_of, write},
         out,
         remote::{Remote, warn},
     },
@@ -32,7 +32,7 @@ pub async fn export(remote: &Remote, with_files: bool) -> anyhow::Result<()> {
         }
     }
     let tree = entries::tree_of(&all);
-    let text = if remote.json { format!("{tree}\n") } else { toml::to_string(&tree)? };
+    let text = if remote.json { format!("{tree}\n") } else { toml_of(tree)? };
     if text.contains(SECRET) {
         eprintln!("Secrets are shown as {SECRET}. `millpond config apply` keeps those that this site has.");
     }
