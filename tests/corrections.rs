@@ -198,7 +198,8 @@ fn aggregates_of_deleted_events_are_corrected_or_doubted() {
         let lines = Vec::from_iter((part * 1000..part * 1000 + 1000).map(line)).join("\n");
         assert_eq!(node.post("/v1/telemetry", "application/x-ndjson", &lines), Some(200));
     }
-    assert_eq!(query(&node, day, "device_id=press&metric=load")["points"], json!([]));
+    let is_deleted = |node: &Node| query(node, day, "device_id=press&metric=load")["points"] == json!([]);
+    node.wait_for("retention", |node| is_deleted(node).then_some(()));
     correct(&node, &format!("scale press load --factor 3 {}", range(day, HOUR, 3 * HOUR)));
     let sum = "device_id=press&metric=load&aggregate=sum&step=1d";
     let whole = query(&node, day, sum);

@@ -57,10 +57,9 @@ fn all_nodes_and_the_cloud_have_the_same_shifts() {
     assert_eq!(outcome.evidence.witness.shift_looks.len(), 4);
     for look in &outcome.evidence.witness.shift_looks {
         let report = look.report.as_ref().expect("a report");
-        assert!(
-            report["periods"].as_array().is_some_and(|all| all.len() == 3) && report["is_stored"] == true,
-            "{report}"
-        );
+        // The range also has time after the last shift, which is not over until the next one begins.
+        let shifts = report["periods"].as_array().expect("a list");
+        assert!(shifts.len() == 3 && shifts.iter().all(|shift| shift["is_stored"] == true), "{report}");
         assert!(report["rows"][0]["pieces"].as_f64() > Some(0.0), "{report}");
     }
 }
