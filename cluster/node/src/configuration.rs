@@ -203,6 +203,7 @@ impl Configuration {
             }
             self.auth.share_revocations().await?;
             self.auth.share_own_admin().await?;
+            self.auth.limit_shared_keys().await?;
             let mut state = self.state.lock().await;
             self.mesh.share_name(&state.file.site).await?;
             if !state.carried.0.is_empty() {

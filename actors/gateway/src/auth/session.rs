@@ -11,7 +11,8 @@
 //! directory, so that a restart logs no one out. The signature is Ed25519, followed by a dot and the public key's
 //! fingerprint. The other nodes of the site get only the public key, so a node that is removed can sign nothing.
 //!
-//! Versions up to 0.3 sign with a keyed hash whose key all nodes have. Such cookies count until the site removes a node.
+//! Versions up to 0.3 sign with a keyed hash whose key all nodes have. Such cookies count for as long as a session lasts
+//! after the upgrade, or until the upgraded site removes a node.
 
 use std::sync::Arc;
 
@@ -34,6 +35,8 @@ const PASS_LASTS: Span = Span::from_secs(15 * 60);
 /// The kinds of the notes with the public keys of the nodes, and with the keys of earlier versions.
 const PUBLIC_KEYS: &str = "cookie-public-keys";
 const SHARED_KEYS: &str = "cookie-keys";
+/// The kind of the notes with the time in milliseconds at which the keys of earlier versions end. The earliest holds.
+const SHARED_KEYS_END: &str = "cookie-keys-end";
 /// The kind of the notes with the hash of a node's own administrator's token. Its peers accept that login only as a session.
 const OWN_ADMINS: &str = "own-admins";
 const KEY_CONTEXT: &str = "millpond 2026 session";
@@ -199,13 +202,50 @@ impl Auth {
     pub(super) async fn trusts_signer(&self, signer: Option<u64>) -> bool {
         match signer {
             Some(signer) => self.public_key(signer).await.is_some(),
-            None => self.notes.as_ref().is_none_or(|notes| notes.removed_nodes() == 0),
+            None => self.end_of_shared_keys().is_none_or(|end| self.env.wall() < end),
         }
+    }
+
+    /// Lets the keys of earlier versions end when the last cookie that they can have signed by now does.
+    ///
+    /// # Errors
+    /// When that could not be saved.
+    pub async fn limit_shared_keys(&self) -> Result<(), ApiError> {
+        self.end_shared_keys_at(self.env.wall().saturating_add(SESSION_LASTS)).await
+    }
+
+    /// Ends the keys of earlier versions at once, because a node that has them was removed.
+    ///
+    /// # Errors
+    /// When that could not be saved.
+    pub async fn end_shared_keys(&self) -> Result<(), ApiError> {
+        self.end_shared_keys_at(Timestamp::from_millis(0)).await
+    }
+
+    async fn end_shared_keys_at(&self, end: Timestamp) -> Result<(), ApiError> {
+        let ends_earlier = self.end_of_shared_keys().is_some_and(|noted| noted <= end);
+        if ends_earlier || self.notes_of_all(SHARED_KEYS).is_empty() {
+            return Ok(());
+        }
+        self.note(SHARED_KEYS_END, "", end.as_millis().to_string()).await
+    }
+
+    fn end_of_shared_keys(&self) -> Option<Timestamp> {
+        let ends = self.notes_of_all(SHARED_KEYS_END);
+        ends.iter().filter_map(|end| end.parse().ok()).min().map(Timestamp::from_millis)
+    }
+
+    /// With the note of this node.
+    fn notes_of_all(&self, kind: &str) -> Vec<String> {
+        let mut all = self.notes(kind, "");
+        all.extend(self.notes.as_ref().and_then(|notes| notes.own_note(kind, "")));
+        all
     }
 
     async fn read_signature(&self, text: &str) -> Option<Signature> {
         let Some((bytes, signer)) = text.split_once('.') else {
-            let of_peers = self.notes(SHARED_KEYS, "").into_iter().filter_map(|key| hex::FromHex::from_hex(key).ok());
+            let noted = self.notes_of_members(SHARED_KEYS, "");
+            let of_peers = noted.into_iter().filter_map(|key| hex::FromHex::from_hex(key).ok());
             let own = self.sessions.keys(&self.env).await.shared;
             return Some(Signature::Shared {
                 keys: of_peers.chain([own]).collect(),
@@ -274,4 +314,69 @@ fn signed(name: &str, until_ms: i64, verifier: Option<&Verifier>, rest: &str) ->
     let verifier = verifier.map_or(&b"jwt"[..], Verifier::as_bytes);
     let separator = if rest.is_empty() { "" } else { "~" };
     [&length, name.as_bytes(), &until_ms.to_le_bytes(), verifier, separator.as_bytes(), rest.as_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use async_trait::async_trait;
+    use millpond_api::configuration::NoteApi;
+    use millpond_env::testing;
+
+    use super::*;
+    use crate::auth::{AuthSettings, Role, UserSettings};
+
+    const KEY_OF_PEER: [u8; 32] = [7; 32];
+
+    /// The notes of a node whose peer has shared its key, in a site that has removed a node before the upgrade.
+    #[derive(Default)]
+    struct Upgraded(Mutex<BTreeMap<String, String>>);
+
+    #[async_trait]
+    impl NoteApi for Upgraded {
+        fn notes(&self, kind: &str, _: &str) -> Vec<String> {
+            Vec::from_iter((kind == SHARED_KEYS).then(|| hex::encode(KEY_OF_PEER)))
+        }
+
+        fn notes_of_members(&self, kind: &str, name: &str) -> Vec<String> {
+            self.notes(kind, name)
+        }
+
+        fn own_note(&self, kind: &str, _: &str) -> Option<String> {
+            self.0.lock().get(kind).cloned()
+        }
+
+        fn removed_nodes(&self) -> usize {
+            1
+        }
+
+        async fn note(&self, kind: &str, _: &str, text: String) -> Result<(), ApiError> {
+            self.0.lock().insert(kind.to_owned(), text);
+            Ok(())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cookie_of_an_earlier_version_outlasts_the_upgrade_but_no_removal() {
+        let users = vec![UserSettings::with_token("vera", "vera", Role::Viewer)];
+        let settings = AuthSettings { users, ..AuthSettings::default() };
+        let auth = Auth::new(&testing::blank_env(), &settings, Vec::new()).unwrap();
+        let auth = Auth { notes: Some(Arc::new(Upgraded::default())), ..auth };
+        let until_ms = auth.env.wall().saturating_add(SESSION_LASTS).as_millis();
+        let message = signed("vera", until_ms, Some(&auth.directory().user("vera").unwrap().verifier), "1");
+        let hash = blake3::keyed_hash(&KEY_OF_PEER, &message);
+        let cookie = format!("{}~{until_ms}~{}~1", Base64UrlUnpadded::encode_string(b"vera"), hash.to_hex());
+
+        auth.limit_shared_keys().await.unwrap();
+        assert!(auth.session(&cookie).await.is_ok());
+        let end = auth.end_of_shared_keys().unwrap();
+        assert!(end <= auth.env.wall().saturating_add(SESSION_LASTS));
+
+        auth.end_shared_keys().await.unwrap();
+        assert_eq!(auth.session(&cookie).await.unwrap_err(), Reason::Wrong);
+        // As after a restart.
+        auth.limit_shared_keys().await.unwrap();
+        assert_eq!(auth.session(&cookie).await.unwrap_err(), Reason::Wrong);
+    }
 }

@@ -21,7 +21,8 @@ pub const IS_WITHDRAWN: &str = "its password or token was withdrawn: give the us
 #[derive(Default)]
 pub struct Withdrawals {
     pub users: BTreeSet<String>,
-    removed_nodes: usize,
+    /// `None` before the first look.
+    removed_nodes: Option<usize>,
 }
 
 impl Configuration {
@@ -33,10 +34,7 @@ impl Configuration {
         entries: &Entries,
         has_changed: bool,
     ) -> Result<(), Vec<SpecProblem>> {
-        let removed_nodes = self.mesh.removed_nodes();
-        if std::mem::replace(&mut known.removed_nodes, removed_nodes) != removed_nodes {
-            self.auth.node_removed().await;
-        }
+        self.follow_removed_nodes(known).await;
         let users = withdrawn_users(&settings.users, entries);
         if std::mem::replace(&mut known.users, users.clone()) == users && !has_changed {
             return Ok(());
@@ -46,6 +44,18 @@ impl Configuration {
         let replaced = self.auth.replace(&settings).await;
         self.broker.follow_users(&self.auth);
         replaced
+    }
+
+    async fn follow_removed_nodes(&self, known: &mut Withdrawals) {
+        let removed_nodes = self.mesh.removed_nodes();
+        if *known.removed_nodes.get_or_insert(removed_nodes) == removed_nodes {
+            return;
+        }
+        match self.auth.end_shared_keys().await {
+            Ok(()) => known.removed_nodes = Some(removed_nodes),
+            Err(error) => tracing::warn!(%error, "cannot end the browser sessions of earlier versions yet"),
+        }
+        self.auth.node_removed().await;
     }
 }
 
