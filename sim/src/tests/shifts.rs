@@ -37,8 +37,10 @@ mischief = { clock_behind = "7m", disorder = 0.1, delay = "40s", silence = 0.05,
 nodes = ["north", "south", "west"]
 changes = []
 machine = "shifts-press-0001"
-every = ["8s", "20s"]
+every = EVERY
+"#;
 
+const PARTITION: &str = r#"
 [[fault]]
 at = "15s"
 kind = "partition"
@@ -47,7 +49,15 @@ lasts = "20s"
 "#;
 
 fn scenario() -> String {
-    site("local", "", FLOOR).replace("\n[node.config]\n", PLANT)
+    let floor = FLOOR.replace("EVERY", r#"["8s", "20s"]"#) + PARTITION;
+    site("local", "", &floor).replace("\n[node.config]\n", PLANT)
+}
+
+/// One shift, and an operator who only looks. Each entry, and the end of each later shift, would compute the day again.
+fn only_late_events() -> String {
+    let one_shift = Vec::from_iter(PLANT.split('\n').filter(|line| !line.contains("late") && !line.contains("night")));
+    let floor = FLOOR.replace("EVERY", r#"["70s", "71s"]"#).replace("disorder = 0.1", "disorder = 0.4");
+    site("local", "", &floor).replace("\n[node.config]\n", &one_shift.join("\n"))
 }
 
 #[test]
@@ -67,5 +77,5 @@ fn all_nodes_and_the_cloud_have_the_same_shifts() {
 #[test]
 #[ignore = "slow: it hunts a planted bug"]
 fn late_events_that_revise_nothing_are_found() {
-    hunt(Bug::OverlookLateEvents, Promise::ShiftsAgree, &scenario());
+    hunt(Bug::OverlookLateEvents, Promise::ShiftsAgree, &only_late_events());
 }
