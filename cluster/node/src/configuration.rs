@@ -13,6 +13,7 @@
 //!
 //! The mesh applies definitions and trust itself.
 
+mod binding;
 mod change;
 mod logins;
 mod merged;
@@ -351,10 +352,11 @@ impl ConfigurationApi for Configuration {
             .ok_or_else(|| change::not_found(kind, name, all.map(|(entry, _)| entry)))
     }
 
-    async fn change(&self, changes: Changes, by: Option<Author>) -> Result<Applied, ApiError> {
+    async fn change(&self, mut changes: Changes, by: Option<Author>) -> Result<Applied, ApiError> {
         let (mut state, is_dry_run) = (self.state.lock().await, changes.dry_run);
         let before = self.site().await?;
         let with_secrets = logins::with_secrets(&changes);
+        binding::follow_ports(&mut changes, &before, &self.mesh.entries());
         let after = change::checked(&state.file, &state.merged, &before, changes)?;
         let (mut applied, mut records) = (Applied::default(), Vec::new());
         let (mut entries, mut definitions) = (shared::Entries::new(), DefinitionEdits::new());
@@ -375,6 +377,7 @@ impl ConfigurationApi for Configuration {
             records.extend(by.clone().map(|by| AuditRecord { before, after, ..AuditRecord::new(by, APPLY, object) }));
         }
         self.mesh.check_size(entries.clone(), definitions.clone()).await?;
+        entries.extend(binding::marks(&entries, &after));
         let of_file = &state.file.auth.users;
         entries.extend(logins::of_change(&self.mesh.entries(), of_file, [&before, &after], &entries, &with_secrets)?);
         if !is_dry_run {
