@@ -2,8 +2,10 @@
 
 use std::ops::ControlFlow;
 
+use millpond_actors::journal::progress::JournalProgress;
 use millpond_core::{
     ids::Seq,
+    ranges::RangeSet,
     record::{Class, Hlc},
 };
 use millpond_env::Env;
@@ -34,17 +36,65 @@ fn newest(journal: &Reader, upto: Seq) -> Result<Option<Stamp>, ReadError> {
     Ok(found.map(|(seq, hlc)| Stamp { seq, hlc }))
 }
 
+/// By track, the numbers of which a replica has every record.
+pub type Covered = [RangeSet; 2];
+
 /// The last record that this node's journal has in common with a replica of it, or `None` inside `Some` when they do
-/// not differ. `ask` queries [`stamps`] at the node that has the replica.
+/// not differ. `ask` queries [`stamps`] at the node that has the replica, and `covered` what the replica covers.
 ///
 /// # Errors
 /// Returns `None` when there is no response, or when the journal cannot be read.
-pub async fn compare<A: Future<Output = Option<Vec<Option<Stamp>>>>>(
+pub async fn compare<A, C>(
+    env: &Env,
+    journal: &Reader,
+    progress: &JournalProgress,
+    ask: impl Fn(Vec<Seq>) -> A,
+    covered: impl Fn() -> C,
+) -> Option<Option<Seq>>
+where
+    A: Future<Output = Option<Vec<Option<Stamp>>>>,
+    C: Future<Output = Option<Covered>>,
+{
+    // The records within these ranges are in the replica when the search looks for them.
+    let covered_before = covered().await?;
+    let head = progress.head();
+    let search = search(env, journal, head, ask).await?;
+    let mut relation = search.relation();
+    if relation == Relation::Same {
+        let after = search.same();
+        let reused = async |covered: Covered| {
+            let reader = journal.clone();
+            env.unblock(move || first_reused(&reader, &covered, after)).await?.ok()
+        };
+        let is_ahead = covered_before.iter().any(|track| track.last() > head.0);
+        if reused(covered_before.clone()).await?.is_some() {
+            // Retention may have deleted the record from the replica during the search.
+            let covered_now = covered().await?;
+            let throughout = [0, 1].map(|track| covered_before[track].intersection(&covered_now[track]));
+            if let Some(before) = reused(throughout).await? {
+                relation = Relation::Parted { after, before };
+            }
+        }
+        if is_ahead && relation == Relation::Same {
+            relation = Relation::Ahead(head);
+        }
+    }
+    match relation {
+        Relation::Same => Some(None),
+        Relation::Ahead(head) => Some(Some(head)),
+        Relation::Parted { after, before } => {
+            let reader = journal.clone();
+            env.unblock(move || last_common(&reader, after, before)).await?.ok().map(Some)
+        }
+    }
+}
+
+async fn search<A: Future<Output = Option<Vec<Option<Stamp>>>>>(
     env: &Env,
     journal: &Reader,
     head: Seq,
     ask: impl Fn(Vec<Seq>) -> A,
-) -> Option<Option<Seq>> {
+) -> Option<Search> {
     let mut search = Search::new(head);
     loop {
         let at = search.ask();
@@ -64,14 +114,23 @@ pub async fn compare<A: Future<Output = Option<Vec<Option<Stamp>>>>>(
             .await?
             .ok()?;
     }
-    match search.relation() {
-        Relation::Same => Some(None),
-        Relation::Ahead(head) => Some(Some(head)),
-        Relation::Parted { after, before } => {
-            let reader = journal.clone();
-            env.unblock(move || last_common(&reader, after, before)).await?.ok().map(Some)
+    Some(search)
+}
+
+/// The first record of the journal that a replica covers for the record's track, although its last record is `after`.
+fn first_reused(journal: &Reader, covered: &Covered, after: Seq) -> Result<Option<Seq>, ReadError> {
+    let mut reused = Vec::new();
+    for class in Class::ALL {
+        for (first, last) in covered[class.track() as usize].iter().filter(|(_, last)| *last > after.0) {
+            let found = match journal.stamp_from(class, Seq(first).max(after.next())) {
+                // A damaged segment can be repaired only after the comparison.
+                Err(ReadError::Corrupt { .. }) => continue,
+                found => found?,
+            };
+            reused.extend(found.map(|(seq, _)| seq).filter(|seq| seq.0 <= last));
         }
     }
+    Ok(reused.into_iter().min())
 }
 
 /// Avoids decoding a segment: a damaged one is repaired only from peers with which the journal was compared.

@@ -253,6 +253,7 @@ async fn deliver_over(
         let brought = asked.or_else(|why| known.clone().filter(|_| is_alive).ok_or(why))?;
         if known.is_none() {
             compare(sites, &link, own, &brought).await?;
+            own.node.progress.begin_sharing();
         }
         known = Some(brought.clone());
         beat.lock().pause_ms = brought.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
@@ -357,13 +358,19 @@ async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought])
             _ => None,
         }
     };
-    let common = lineage::compare(&sites.env, &own.node.reader, own.node.progress.head(), ask).await;
+    // A cloud covers records that it does not have: the sharing policy omits some, and others move to the archive.
+    let covered = async || Some(lineage::Covered::default());
+    let progress = &own.node.progress;
+    let common = lineage::compare(&sites.env, &own.node.reader, progress, ask, covered).await;
     let common = common.ok_or("the cloud's replica of this node's journal could not be compared with the journal")?;
+    let ledger = brought.iter().filter(|brought| brought.journal_id() == own.journal_id);
+    let last = ledger.flat_map(|brought| Track::ALL.map(|track| brought.held(track).last())).max();
+    let covers_unshared = last.is_some_and(|last| last > progress.shared().0);
+    let common = common.or(covers_unshared.then(|| progress.started_with()));
     if common.is_none() && newest <= own.journal_id.incarnation || planted::is(Bug::NumbersAgainAfterRestore) {
         return Ok(());
     }
-    let common = common.unwrap_or(own.node.progress.head());
-
+    let common = common.unwrap_or(progress.head());
     let _ = sites.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.succeed(common, newest))));
     Err("this node was restored from an earlier state of its disk".to_owned())
 }

@@ -25,6 +25,10 @@ pub struct JournalProgress {
     left_out: AtomicU64,
     /// No other node can have events to compare with.
     is_alone: AtomicBool,
+    /// The head at the node's start.
+    started_with: Seq,
+    /// Whether a peer or a cloud may have got records since then.
+    is_shared: AtomicBool,
 }
 
 impl JournalProgress {
@@ -36,8 +40,23 @@ impl JournalProgress {
             settled: settled.into(),
             compared: settled.into(),
             is_alone,
+            started_with: head,
             ..JournalProgress::default()
         }
+    }
+
+    pub fn started_with(&self) -> Seq {
+        self.started_with
+    }
+
+    /// Call it before a peer or a cloud gets records.
+    pub fn begin_sharing(&self) {
+        self.is_shared.store(true, Ordering::Release);
+    }
+
+    /// No other node can know of a later record.
+    pub fn shared(&self) -> Seq {
+        if self.is_shared.load(Ordering::Acquire) { self.head() } else { self.started_with }
     }
 
     /// Whether the node has opened no port for peers. Its events are final at once then.

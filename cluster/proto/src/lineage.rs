@@ -4,6 +4,9 @@
 //! numbers. Journal and replica agree up to some record and in none after it, so a binary search over the numbers finds
 //! that record. Two records are the same if their hybrid timestamps are equal.
 //!
+//! A replica can also cover numbers after its last record: it has learned that they are not of a track, and never fetches
+//! them for that track. If the journal has reused one of them for that track, the two differ as well.
+//!
 //! [`Search`] decides what to query next. The caller sends the queries.
 
 use millpond_core::{ids::Seq, record::Hlc};
@@ -82,6 +85,11 @@ impl Search {
             }
             _ => self.empty_to = self.empty_to.max(asked.min(self.head)),
         }
+    }
+
+    /// The last record that journal and replica are known to have in common.
+    pub fn same(&self) -> Seq {
+        self.same
     }
 
     /// The result. Call it when there is nothing more to query.

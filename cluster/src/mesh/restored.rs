@@ -3,26 +3,32 @@
 //!
 //! The journal of such a node reuses sequence numbers for which its peers have other records, and the peers would
 //! reject the new ones. Therefore each peer's replica is compared with the journal before records are sent there.
-//! `sites/delivery.rs` does the same with a cloud. When they differ, the node stops accepting events and restarts with
+//! `uplink.rs` does the same with a cloud. When they differ, the node stops accepting events and restarts with
 //! a new incarnation ([`Succession`]).
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_actors::journal::progress::JournalProgress;
+use millpond_api::calls::CallError;
 use millpond_core::{
     ids::{Incarnation, Seq},
+    record::Track,
     time::Span,
 };
 use millpond_env::Env;
 use millpond_proto::{
     mesh::Input,
-    replication::JournalId,
+    replication::{Coverage, JournalId},
     wire::{Reply, Request},
 };
 use millpond_store::Reader;
 
-use super::{actor::Mesh, peer_requests::ask as request};
-use crate::{lineage, succession::Succession, transport::Link};
+use super::{actor::Mesh, calls, peer_requests::ask as request, survey::HOLDINGS};
+use crate::{
+    lineage::{self, Covered},
+    succession::Succession,
+    transport::Link,
+};
 
 const TIMEOUT: Span = Span::from_secs(5);
 const AGAIN: Span = Span::from_secs(1);
@@ -46,8 +52,23 @@ pub(super) async fn compare(
             _ => Some(vec![None; count]),
         }
     };
+    let covered = async || match calls::ask(&env, &link, HOLDINGS, &BTreeSet::new()).await {
+        Ok(holdings) => {
+            let coverage = holdings.journals.into_iter().find(|coverage| coverage.journal_id == me);
+            let coverage = coverage.unwrap_or_else(|| Coverage::new(me));
+            let mut covered = Covered::default();
+            for track in Track::ALL {
+                covered[track as usize] = coverage.ranges(track).iter().copied().collect();
+            }
+            Some(covered)
+        }
+        // The peer's version does not know the call.
+        Err(CallError::Unknown) => Some(Covered::default()),
+        Err(_) => None,
+    };
     while !link.is_closed() {
-        if let Some(common) = lineage::compare(&env, &reader, progress.head(), ask).await {
+        if let Some(common) = lineage::compare(&env, &reader, &progress, ask, covered).await {
+            progress.begin_sharing();
             return report(Input::Compared { with: link.peer(), link: link.id(), common });
         }
         env.sleep(AGAIN).await;
