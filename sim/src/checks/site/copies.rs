@@ -39,15 +39,27 @@ fn reports_capacity(member: &Member<'_>) -> bool {
     last_metric(member, "millpond_site_troubles{kind=\"at_capacity\"}") > 0.0
 }
 
+/// Whether a node lacked events of a journal at its last sample. It fetches them when their holder stops before it.
+fn was_missing_events(member: &Member<'_>, journal_id: JournalId) -> bool {
+    last_metric(member, &format!("millpond_site_missing_records{{origin=\"{}\",track=\"raw\"}}", journal_id.0)) > 0.0
+}
+
+/// Whether a replica has deleted a record, and only copies that were made after the last sample may make up for it.
+fn was_short(site: &Site<'_>, journal_id: JournalId, seq: u64, replicas_wanted: usize) -> bool {
+    let replicas = || site.members.iter().filter_map(|member| Some((member, member.copies.get(&journal_id)?)));
+    let earlier = replicas().filter(|(member, _)| !was_missing_events(member, journal_id));
+    replicas().any(|(_, copy)| copy.held.class_floor(Class::Raw).0 >= seq)
+        && earlier.filter(|(_, copy)| copy.book.records.contains_key(&seq)).count() < replicas_wanted
+}
+
 /// Whether a replica at its limit has stored events after `until`, for which it may have deleted the last copy of others.
 /// These are new events, or older ones that it has fetched after its last sample, because their holder has stopped first.
 fn has_just_deleted(member: &Member<'_>, journal_id: JournalId, book: &JournalIndex, until: i64) -> bool {
     let Some(copy) = member.copies.get(&journal_id) else { return false };
     let is_late = |row: &Row| row.class == Class::Raw && row.said_ms >= until;
-    let missing = format!("millpond_site_missing_records{{origin=\"{}\",track=\"raw\"}}", journal_id.0);
     let last_event =
         |book: &JournalIndex| book.records.iter().rfind(|(_, row)| row.class == Class::Raw).map(|(seq, _)| *seq);
-    let has_caught_up = last_metric(member, &missing) > 0.0 && last_event(&copy.book) == last_event(book);
+    let has_caught_up = was_missing_events(member, journal_id) && last_event(&copy.book) == last_event(book);
     copy.held.class_floor(Class::Raw).0 > 0 && (copy.book.records.values().any(is_late) || has_caught_up)
 }
 
@@ -70,7 +82,7 @@ fn copies(site: &Site<'_>, said: &mut Findings) {
             let replicas = site.members.iter().filter_map(|member| member.copies.get(&journal_id));
             let count =
                 usize::from(origin.is_some()) + replicas.filter(|copy| copy.book.records.contains_key(seq)).count();
-            is_any_short |= count < wanted;
+            is_any_short |= count < wanted || was_short(site, journal_id, *seq, wanted - usize::from(origin.is_some()));
             if row.said_ms < until && (is_reported || !is_too_recent) && is_kept(*seq, row.said_ms) {
                 said.compared(u64::from(wanted > 1));
                 if count < wanted && !is_reported {

@@ -51,7 +51,7 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
                 let node = site.evidence.witness.node_at(subject.device, *acked);
                 let excused = excused.or_else(|| faults::lost_with_disk(site.evidence, node, *acked));
                 needless.add_unless(excused, || format!("{}, though it was heard at {}", name(alert), at(*acked)));
-            } else if !silences.insert(heard.iter().filter(|(_, acked)| *acked < from).count()) {
+            } else if !silences.insert(heard_before(site, subject, from)) {
                 twice.add_unless(excused, || name(alert));
             }
         }
@@ -74,6 +74,18 @@ fn heard(site: &Site<'_>, subject: &Subject<'_>) -> Vec<(Instant, Instant)> {
     let polls = site.evidence.witness.polls.get(&subject.number).into_iter().flatten();
     let acked = subject.device.readings.iter().filter(|sent| Sent::is_acked(sent));
     acked.map(|sent| (sent.measured, sent.acked)).chain(polls.map(|poll| (*poll, *poll))).collect()
+}
+
+/// How many readings were certainly heard before a time. An acknowledgement can reach the device long after that.
+fn heard_before(site: &Site<'_>, subject: &Subject<'_>, time: Instant) -> usize {
+    let is_stored = |seq: u64| {
+        let mut rows =
+            site.books().filter_map(|(_, book)| book.records.get(book.readings.get(&(subject.number, seq))?));
+        rows.any(|row| instant(Timestamp::from_millis(row.said_ms)) < time)
+    };
+    let polls = site.evidence.witness.polls.get(&subject.number).into_iter().flatten();
+    let readings = (1..).zip(&subject.device.readings).filter(|(seq, sent)| sent.acked < time || is_stored(*seq));
+    readings.count() + polls.filter(|poll| **poll < time).count()
 }
 
 /// The fault by which the device's node was cut off from a peer at both ends of the period.
