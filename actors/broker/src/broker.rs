@@ -19,14 +19,15 @@ use std::{
 
 use millpond_core::{ids::Origin, time::Mono};
 
+use self::{
+    connecting::Awakening,
+    local::{Local, Wait},
+    storing::Disk,
+};
 pub use self::{
     importing::{EarlierMessage, EarlierSession},
     publishing::NODE,
     views::SessionState,
-};
-use self::{
-    local::{Local, Wait},
-    storing::Disk,
 };
 use crate::{
     fact::{Fact, Part, PartOf},
@@ -48,6 +49,7 @@ pub struct Broker {
     time: Time,
     started: Mono,
     upkept: Mono,
+    awoke: Option<Awakening>,
     undealt: upkeep::Undealt,
     /// By topic, the last message at QoS 0 that is a fact, until the peers have it. A forwarded one would overtake it.
     unseen: BTreeMap<Arc<str>, Stamp>,
@@ -88,6 +90,7 @@ impl Broker {
             time,
             started: time.now,
             upkept: time.now,
+            awoke: None,
             undealt: upkeep::Undealt::new(),
             unseen: BTreeMap::new(),
             disk: Disk::new(stored.vector.clone()),
@@ -109,7 +112,7 @@ impl Broker {
 
     /// Call [`effects`](Self::effects) after one or several of these.
     pub fn handle(&mut self, time: Time, input: Input) {
-        self.time = time;
+        self.set_time(time);
         if let Input::Packet(id, packet) = input {
             return self.receive(id, packet);
         }
@@ -147,6 +150,11 @@ impl Broker {
         !self.waiting.is_empty()
             || !self.progressed.is_empty()
             || self.peers.have_news(self.replica.vector(), &self.disk.written)
+    }
+
+    fn set_time(&mut self, time: Time) {
+        self.notice_stall(time.now);
+        self.time = time;
     }
 
     fn me(&self) -> Origin {
@@ -271,7 +279,10 @@ impl Broker {
     /// Until the claim is safe, only a client without a lasting session is served, and only at QoS 0.
     fn may_handle(&self, local: &Local, request: &FromClient) -> bool {
         let is_due = match request {
-            FromClient::Publish(publish) => (local.is_safe || publish.message.qos == 0) && !self.is_congested(),
+            FromClient::Publish(publish) => {
+                let is_current = local.is_safe && !(local.fact.is_persistent() && self.is_awakening());
+                (is_current || publish.message.qos == 0) && !self.is_congested()
+            }
             _ => local.is_safe || !local.fact.is_persistent(),
         };
         is_due && local.is_accepted()

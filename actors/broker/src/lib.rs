@@ -20,7 +20,8 @@
 //!    waits for the disk on behalf of a session that ends with its connection.
 //! 3. **Connecting.** CONNECT adds a claim, which closes earlier connections. It is answered when the peers that are up
 //!    have confirmed it. A connection's messages are logged once the claim is safe, which keeps their order. They are
-//!    not logged if a concurrent connection turns up before that.
+//!    not logged if a concurrent connection turns up before that. A client resumes its session only when a peer has seen
+//!    the claim, if any is up. A node that has stood still asks its peers again before it logs what its clients have sent.
 //! 4. **Delivering.** A session gets its messages in the order of their stamps. A cursor counts only for subscriptions
 //!    that its writer knew. A packet of QoS 2 leaves when its identifier is safe. Each node has its own identifiers.
 //! 5. **Receiving QoS 2.** A repetition has the same identifier and content. An unknown one is the twin of an original

@@ -25,6 +25,8 @@ const HEARTBEAT: Span = Span::from_secs(30);
 const CAUTION: Span = Span::from_secs(10);
 /// A node that may continue alone stops waiting for a peer after this time.
 const LAG_MAX: Span = Span::from_secs(4);
+/// For a client that resumes its session, it stops waiting after this time.
+const WITNESS_LAG_MAX: Span = Span::from_secs(20);
 
 #[derive(Clone, Debug)]
 pub struct Sync {
@@ -260,6 +262,13 @@ impl Peers {
     /// The same for peers that have it in memory.
     pub fn has_witnesses(&self, now: Mono, stamp: Stamp) -> bool {
         self.all.values().filter(|peer| peer.run.seen.covers(stamp)).count() >= self.copies(now)
+    }
+
+    /// Whether peers are up, and none of them has seen a fact. Those that have long stopped to confirm do not count.
+    pub fn lacks_witness(&self, now: Mono, stamp: Stamp) -> bool {
+        let up = || self.site().up.iter().filter_map(|node| self.all.get(node));
+        let may_answer = |peer: &Peer| peer.owes.is_none_or(|(_, since)| now.since(since) < WITNESS_LAG_MAX);
+        up().any(may_answer) && !up().any(|peer| peer.run.seen.covers(stamp))
     }
 
     pub fn have_all_up_seen(&self, stamp: Stamp) -> bool {

@@ -19,6 +19,8 @@
 //!    true.
 //! 5. A suspicion ends. The member is asked to refute it after one suspicion time, and is down after two.
 //! 6. A member whose datagrams still arrive has ten suspicion times. On a full link, probes and refutations are late.
+//! 7. A member that goes down right after it has refuted several suspicions is probably alive behind a poor link. It is
+//!    [expected back](Membership::is_expected_back) for a while, unless it has said goodbye.
 //!
 //! Limits: at most [`MEMBERS_MAX`] members, including those that are down. A node whose timers stand still for longer
 //! than the suspicion time is declared down, which is correct. Detection costs each node one probe per period, whatever
@@ -51,6 +53,12 @@ pub const MEMBERS_MAX: usize = 256;
 pub const SMALL: usize = 8;
 /// Maximum number of bytes in a member's name. Longer names are cut.
 pub const NAME_BYTES_MAX: usize = 32;
+
+/// So many refutations, each within [`POOR_LINK_FOR`] of the one before, show a poor link.
+const POOR_LINK_REFUTATIONS: u8 = 2;
+const POOR_LINK_FOR: Span = Span::from_secs(15);
+/// For so long a member behind a poor link is expected back.
+const EXPECTED_FOR: Span = Span::from_secs(20);
 
 /// A node of the site, as its peers know it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -239,6 +247,20 @@ struct Told {
     since: Mono,
     /// When its last datagram arrived.
     heard: Option<Mono>,
+    refuted: Refutations,
+}
+
+/// How often a member has recently turned out to be up, and when it last did.
+#[derive(Clone, Copy, Default)]
+struct Refutations {
+    count: u8,
+    last: Mono,
+}
+
+impl Refutations {
+    fn count_at(self, now: Mono) -> u8 {
+        if now.since(self.last) < POOR_LINK_FOR { self.count } else { 0 }
+    }
 }
 
 impl Told {
@@ -275,6 +297,14 @@ impl<R: RngExt> Membership<R> {
         self.told.get(&origin).map(|told| told.health)
     }
 
+    /// Invariant 7.
+    pub fn is_expected_back(&self, now: Mono, origin: Origin) -> bool {
+        self.told.get(&origin).is_some_and(|told| {
+            let has_poor_link = told.refuted.count_at(told.since) >= POOR_LINK_REFUTATIONS;
+            has_poor_link && now.since(told.since) < EXPECTED_FOR
+        })
+    }
+
     pub fn handle(&mut self, now: Mono, input: Input<'_>, effects: &mut Vec<Effect>) {
         let mut outside = Outside { timers: &mut self.timers, next_timer: &mut self.next_timer, effects };
         let done = match input {
@@ -303,8 +333,9 @@ impl<R: RngExt> Membership<R> {
                 self.sought.insert(origin, addr);
                 self.foca.announce(Member::new(origin, addr, 0, ""), &mut outside)
             }
-            Input::Left(origin) => match self.told.get(&origin) {
-                Some(Told { member, health: Health::Up | Health::Suspected, .. }) => {
+            Input::Left(origin) => match self.told.get_mut(&origin) {
+                Some(Told { member, health: Health::Up | Health::Suspected, refuted, .. }) => {
+                    *refuted = Refutations::default();
                     let down = foca::Member::down(member.clone());
                     self.foca.apply_many([down].into_iter(), true, &mut outside)
                 }
@@ -428,8 +459,12 @@ impl<R: RngExt> Membership<R> {
             }
             let since = before.filter(|_| was == health && same).map_or(now, |told| told.since);
             let heard = before.and_then(|told| told.heard);
+            let mut refuted = before.filter(|_| same).map(|told| told.refuted).unwrap_or_default();
+            if same && health == Health::Up && was != Health::Up {
+                refuted = Refutations { count: refuted.count_at(now).saturating_add(1), last: now };
+            }
             self.sought.remove(&id.origin);
-            self.told.insert(id.origin, Told { member: id.clone(), health, incarnation, since, heard });
+            self.told.insert(id.origin, Told { member: id.clone(), health, incarnation, since, heard, refuted });
         }
     }
 }

@@ -52,10 +52,12 @@ impl Mesh {
         let listed = self.core.members_of_site().filter(|_| view.has_peers);
         let mut members = BTreeSet::from_iter(listed.filter(|peer| !self.separate_brokers.contains(peer)));
         let reachable = BTreeSet::from_iter(self.reachable().iter().map(Link::peer));
-        // After a start or a stall, a peer is not down only because it has no link yet.
+        let now = self.context.env.now();
+        // After a start or a stall, a peer is not down only because it has no link yet. Neither is one behind a poor
+        // link, whose clients would else continue here without what it has got from them.
         let is_up = |peer: &Origin| match shares_facts(peer) {
             Some(shares_facts) if reachable.contains(peer) => shares_facts,
-            _ => !view.is_current(),
+            _ => !view.is_current() || self.core.is_expected_back(now, *peer),
         };
         let up = BTreeSet::from_iter(members.iter().copied().filter(is_up));
         let down = members.iter().copied().filter(|peer| !up.contains(peer) && !reachable.contains(peer));

@@ -59,11 +59,30 @@ fn a_site_that_is_reduced_to_one_node_acknowledges_like_one() {
 }
 
 #[test]
+fn clients_that_move_across_a_lossy_link_get_each_message_once_and_in_order() {
+    check(include_str!("../../regressions/lossy_pair.toml"), &[]);
+}
+
+#[test]
 #[ignore = "slow: a long simulation"]
 fn long_resends_holes_and_restored_nodes_keep_their_promises() {
     check(include_str!("../../regressions/long_resend.toml"), &[]);
     check(include_str!("../../regressions/hole_in_replica.toml"), &[]);
     check(include_str!("../../regressions/restored_alone.toml"), &[]);
+}
+
+/// Only some seeds write a result under a number that the replica covers.
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_restored_node_reuses_no_number_that_a_replica_covers() {
+    let beside_gaps = include_str!("../../regressions/restored_beside_gaps.toml");
+    let below_cloud = include_str!("../../regressions/restored_below_cloud.toml");
+    for scenario in [beside_gaps, below_cloud] {
+        for seed in 1..=SEARCHED {
+            let report = run(scenario, seed).report;
+            assert!(report.kept(), "{} with seed {seed}: {:#?}", report.scenario, report.broken);
+        }
+    }
 }
 
 #[test]

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use millpond_core::{limits::MQTT_SESSIONS_MAX, time::Span};
+use millpond_core::{
+    limits::MQTT_SESSIONS_MAX,
+    time::{Mono, Span},
+};
 
 use super::{
     Broker,
@@ -22,6 +25,16 @@ use crate::{
 pub(super) const PATIENCE: Span = Span::from_secs(1);
 /// A client is refused when a node that may have its session has not answered for this long.
 const REFUSE_AFTER: Span = Span::from_secs(5);
+/// A node that has had no input for this long has stood still. It gets a tick at least once a second.
+const STALL: Span = Span::from_secs(3);
+const AWAKENING_MAX: Span = Span::from_secs(3);
+
+/// The end of a stall.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Awakening {
+    mark: Stamp,
+    at: Mono,
+}
 
 impl Broker {
     /// Deletes a session with its subscriptions and waiting messages. Its will is not published.
@@ -212,6 +225,25 @@ impl Broker {
         !self.peers.is_informed()
             || former.any(|node| site.up.contains(&node) && !self.peers.has_confirmed(node, claim))
             || site.always_waits && site.up.len() >= site.copies && !self.peers.has_copies(self.time.now, claim)
+            // Without a witness, this node may not know the former one, and the next one may not learn of this one.
+            || !site.always_waits && self.peers.lacks_witness(self.time.now, claim)
+    }
+
+    /// Call it before the time advances to `now`. While the node stood still, its clients may have moved on. What they
+    /// had sent before is still in the sockets, and they have resent it elsewhere.
+    pub(super) fn notice_stall(&mut self, now: Mono) {
+        if now.since(self.time.now) >= STALL && !self.locals.is_empty() && !self.peers.site().members.is_empty() {
+            let mark = self.mark();
+            self.peers.ask(mark);
+            self.awoke = Some(Awakening { mark, at: now });
+        }
+    }
+
+    /// Whether the node has stood still, and waits for its peers to tell it of takeovers.
+    pub(super) fn is_awakening(&self) -> bool {
+        self.awoke.is_some_and(|awoke| {
+            self.time.now.since(awoke.at) < AWAKENING_MAX && !self.peers.have_all_up_seen(awoke.mark)
+        })
     }
 
     fn open(&mut self, local: &mut Local) {

@@ -48,7 +48,7 @@ enum Next {
 impl Broker {
     /// Takes the packets that may be sent to a client now, up to about `bytes`. Call [`effects`](Self::effects) next.
     pub fn take(&mut self, time: Time, id: ConnectionId, mut bytes: usize, out: &mut Vec<Sending>) {
-        self.time = time;
+        self.set_time(time);
         self.settle();
         let Some(mut local) = self.take_local(id) else { return };
         local.is_woken = false;

@@ -277,6 +277,22 @@ fn a_full_link_makes_nobody_down_but_a_failure_behind_it_does() {
 }
 
 #[test]
+fn only_a_member_behind_a_poor_link_is_expected_back_and_not_for_ever() {
+    for (queue_ms, is_poor) in [(0, false), (500, true)] {
+        let mut site = Site::new(1, 2);
+        site.settles_within(5_000);
+        site.queue_ms = queue_ms;
+        site.run(30_000);
+        site.crash(1);
+        let is_expected = |site: &Site| site.nodes[0].as_ref().unwrap().is_expected_back(Mono(site.now), origin(1));
+        site.run(10_000);
+        assert_eq!(is_expected(&site), is_poor);
+        site.run(20_000);
+        assert!(!is_expected(&site));
+    }
+}
+
+#[test]
 fn idle_gossip_stays_small() {
     for count in SIZES {
         let mut site = Site::new(8, count);

@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use millpond_core::{
     ids::Origin,
     planted::{self, Bug},
-    time::Span,
+    time::{Mono, Span},
 };
 use rand::RngExt;
 
@@ -56,6 +56,11 @@ impl<R: RngExt> MeshCore<R> {
         let is_unheard = || self.has_met && self.links.peer(origin).is_none();
         origin != self.me.origin
             && self.membership.health(origin).map_or_else(is_unheard, |health| health == Health::Down)
+    }
+
+    /// Whether a peer that cannot be reached is probably alive behind a poor link.
+    pub fn is_expected_back(&self, now: Mono, origin: Origin) -> bool {
+        self.membership.is_expected_back(now, origin)
     }
 
     /// Whether this node and the peers that it has a link to are more than half of the site.

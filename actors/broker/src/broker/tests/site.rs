@@ -30,6 +30,42 @@ fn a_client_is_refused_while_its_former_node_is_up_and_silent() {
 }
 
 #[test]
+fn a_client_does_not_resume_at_a_node_that_no_peer_answers_until_that_has_lasted_long() {
+    let mut bench = Bench::new(2);
+    bench.silent = Some(0);
+    bench.connect(1, 1, lasting("press"));
+    bench.wait(5);
+    assert_eq!(bench.closed, [(1, Closing::Unavailable)]);
+
+    bench.wait(16);
+    bench.connect(1, 2, lasting("press"));
+    bench.wait(1);
+    assert!(matches!(bench.answers.last(), Some((2, Answer::ConnAck { .. }))), "{:?}", bench.answers);
+}
+
+#[test]
+fn a_node_that_stood_still_does_not_publish_what_its_client_has_resent_elsewhere() {
+    let mut bench = Bench::new(2);
+    bench.connect(0, 1, lasting("press"));
+    bench.connect(1, 2, lasting("screen"));
+    bench.subscribe(1, 2, "orders", at_qos(1));
+
+    bench.silent = Some(0);
+    bench.sees(1, &[]);
+    bench.time.now = bench.time.now.after(Span::from_secs(5));
+    bench.connect(1, 3, lasting("press"));
+    bench.publish(1, 3, message("orders", "start", 2));
+    assert_eq!(bench.topics_at(2), ["orders"]);
+
+    bench.publish(0, 1, message("orders", "start", 2));
+    bench.silent = None;
+    bench.sees(1, &[0]);
+    bench.wait(4);
+    assert_eq!(bench.closed, [(1, Closing::TakenOver)]);
+    assert_eq!(bench.topics_at(2), [""; 0]);
+}
+
+#[test]
 fn an_outnumbered_node_publishes_the_wills_of_others_only_after_five_minutes() {
     let mut bench = Bench::new(3);
     bench.connect(1, 1, with_will(0));
