@@ -283,6 +283,11 @@ impl Broker {
                 let is_current = local.is_safe && !(local.fact.is_persistent() && self.is_awakening());
                 (is_current || publish.message.qos == 0) && !self.is_congested()
             }
+            FromClient::Subscribe(_, all)
+                if all.iter().any(|one| one.options.qos == 2) && self.may_lack_past(local) =>
+            {
+                false
+            }
             _ => local.is_safe || !local.fact.is_persistent(),
         };
         is_due && local.is_accepted()

@@ -43,8 +43,8 @@ fn the_promise_holds_in_500_schedules() {
 #[test]
 fn the_schedules_that_broke_the_promise_keep_it() {
     let seeds = [
-        191, 2859, 11_327, 18_238, 19_555, 22_590, 100_539, 117_125, 126_963, 139_407, 166_890, 215_634, 308_306,
-        321_100, 327_833, 410_876, 449_181,
+        191, 2859, 11_327, 18_238, 18_577, 19_555, 22_590, 100_539, 117_125, 126_963, 139_407, 166_890, 215_634,
+        308_306, 321_100, 327_833, 410_876, 449_181,
     ];
     for seed in seeds {
         check(seed..seed + 1);
@@ -65,23 +65,23 @@ fn first_seed_for(bug: Bug) -> u64 {
         Bug::LogOnlyForKnownSubscribers => 75,
         Bug::AckWithoutCopies => 5,
         Bug::ConfirmWithoutCatchingUp => 3500,
-        Bug::AcceptWithoutPeers => 38,
-        Bug::HideEndedSession => 16_756,
+        Bug::AcceptWithoutPeers => 60,
+        Bug::HideEndedSession => 18_393,
         Bug::CursorForUnknownSubscriptions => 216,
         Bug::SendBeforeIdIsSafe => 1962,
-        Bug::SameIdsAtAllNodes => 352,
+        Bug::SameIdsAtAllNodes => 2642,
         Bug::UseIdWithoutClearing => 22_590,
         Bug::NoTwins => 3783,
-        Bug::RepetitionByIdAlone => 182,
+        Bug::RepetitionByIdAlone => 216,
         Bug::NoWillsForDeadNode => 718,
         Bug::WillAfterLaterConnection => 653,
-        Bug::RetainedWillByStampAlone => 1029,
+        Bug::RetainedWillByStampAlone => 1369,
         Bug::WinnerIsNotRepeated => 980,
         Bug::ExpireWithoutPeers => 5,
         Bug::DealOnlyOnce => 12,
         Bug::ForgetBeforeAllHaveIt => 121,
         Bug::KeepWhatPeersHaveDeleted => 5,
-        Bug::RetireBeforeAllAreHeard => 13_660,
+        Bug::RetireBeforeAllAreHeard => 18_578,
     }
 }
 

@@ -25,8 +25,8 @@ const HEARTBEAT: Span = Span::from_secs(30);
 const CAUTION: Span = Span::from_secs(10);
 /// A node that may continue alone stops waiting for a peer after this time.
 const LAG_MAX: Span = Span::from_secs(4);
-/// For a client that resumes its session, it stops waiting after this time.
-const WITNESS_LAG_MAX: Span = Span::from_secs(20);
+/// For a client that may come from that peer, it stops waiting after this time.
+pub const WITNESS_LAG_MAX: Span = Span::from_secs(20);
 
 #[derive(Clone, Debug)]
 pub struct Sync {

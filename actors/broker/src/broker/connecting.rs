@@ -16,6 +16,7 @@ use crate::{
     fact::{Author, Begun, Connection, Fact, State, Step},
     interface::{Answer, Closing, Connect, ConnectionId, Effect, Farewell},
     message::{Client, Deadline, Will},
+    peers::WITNESS_LAG_MAX,
     planted::{self, Bug},
     stamp::{Stamp, Vector},
     tables::{Direct, Session},
@@ -227,6 +228,15 @@ impl Broker {
             || site.always_waits && site.up.len() >= site.copies && !self.peers.has_copies(self.time.now, claim)
             // Without a witness, this node may not know the former one, and the next one may not learn of this one.
             || !site.always_waits && self.peers.lacks_witness(self.time.now, claim)
+    }
+
+    /// Whether a peer may have acknowledged messages from before a new session that this node lacks. A subscription would
+    /// take them for later ones, and the client may have had them in its last session.
+    pub(super) fn may_lack_past(&self, local: &Local) -> bool {
+        !local.is_resumed
+            && !self.peers.is_fenced()
+            && !self.peers.have_all_up_seen(local.fact.claim)
+            && self.time.now.since(local.claimed_at) < WITNESS_LAG_MAX
     }
 
     /// Call it before the time advances to `now`. While the node stood still, its clients may have moved on. What they

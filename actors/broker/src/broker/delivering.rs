@@ -17,7 +17,7 @@ use super::{
 use crate::{
     fact::{Cursor, Deal, Delivery, Part, Published, State, Step},
     interface::{ConnectionId, Effect, FromClient, Sending, Time},
-    message::{Body, Client, Grant, Outgoing},
+    message::{Body, Client, Grant, Message, Outgoing},
     planted::{self, Bug},
     stamp::Stamp,
     tables::Direct,
@@ -103,7 +103,7 @@ impl Broker {
                 continue;
             };
             if !self.is_stale_will(stamp, published) {
-                self.send_direct(&client, outgoing(published, body.clone(), grant));
+                self.send_direct(&client, self.outgoing(stamp, published, body.clone(), grant));
             }
         }
     }
@@ -294,9 +294,24 @@ impl Broker {
             return Next::Skip(item);
         }
         match self.replica.body(stamp).or_else(|| local.loaded.get(&stamp)) {
-            Some(body) => Next::Send(item, outgoing(published, body.clone(), grant)),
+            Some(body) => Next::Send(item, self.outgoing(stamp, published, body.clone(), grant)),
             None => Next::Load(stamp),
         }
+    }
+
+    /// A repetition of a retained message has the flag, so that the client can tell it from a new one. It can arrive
+    /// after a message that has replaced it, and then repeats that one.
+    fn outgoing(&self, stamp: Stamp, published: &Published, body: Arc<Body>, grant: Grant) -> Outgoing {
+        if !published.unusual().is_repeat {
+            return grant.apply(published.with(body));
+        }
+        let message = match self.tables.retained.winner(&published.topic).filter(|winner| winner.published > stamp) {
+            Some(later) => Message { qos: published.qos, ..later.message.clone() },
+            None => published.with(body),
+        };
+        let mut outgoing = grant.apply(message);
+        outgoing.message.retain = true;
+        outgoing
     }
 
     /// Asks for the body of a message, and for those that follow it.
@@ -570,11 +585,4 @@ impl Broker {
         }
         self.retract([earlier]);
     }
-}
-
-/// A repetition of a retained message has the flag, so that the client can tell it from a new one.
-fn outgoing(published: &Published, body: Arc<Body>, grant: Grant) -> Outgoing {
-    let mut outgoing = grant.apply(published.with(body));
-    outgoing.message.retain |= published.unusual().is_repeat;
-    outgoing
 }

@@ -44,6 +44,22 @@ fn a_client_does_not_resume_at_a_node_that_no_peer_answers_until_that_has_lasted
 }
 
 #[test]
+fn a_new_subscription_at_qos_2_does_not_get_what_a_slow_peer_had_before() {
+    let mut bench = Bench::new(2);
+    bench.connect(0, 1, lasting("press"));
+    bench.silent = Some(0);
+    bench.publish(0, 1, message("orders", "start", 2));
+    bench.connect(1, 2, clean("screen"));
+    bench.subscribe(1, 2, "orders", at_qos(2));
+    bench.wait(3);
+    bench.silent = None;
+    bench.wait(2);
+    assert_eq!(bench.topics_at(2), [""; 0]);
+    bench.publish(0, 1, message("orders", "stop", 1));
+    assert_eq!(bench.topics_at(2), ["orders"]);
+}
+
+#[test]
 fn a_node_that_stood_still_does_not_publish_what_its_client_has_resent_elsewhere() {
     let mut bench = Bench::new(2);
     bench.connect(0, 1, lasting("press"));
