@@ -129,6 +129,17 @@ fn an_operator_names_a_stop_with_one_touch() {
 
 #[test]
 #[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn one_click_lets_a_refused_device_in_and_another_uses_its_time() {
+    let folder = folder();
+    let config = write(folder.path(), "edge.toml", "");
+    let (place, node) = Place::found("mill", "north", &config, &LOGINS);
+    let arguments = [format!("http://{}", node.http), admin(&place.data()), node.mqtt.to_string()];
+    run(Command::new("node").arg(script("console/devices.mjs")).args(arguments).arg(folder.path()));
+    node.terminate();
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
 fn tiles_show_targets_limits_and_alerts() {
     at_the_line("console/tiles.mjs");
 }

@@ -128,11 +128,12 @@ impl OpenJournal {
                 checkpoints.suspend();
             }
             let progress = Arc::new(JournalProgress::new(Seq(opened.next_seq.0 - 1), settled));
+            let site = Arc::new(Site::open(&env, &reader, &opened, &settings.name).map_err(tree)?);
             let args = root::Arguments {
-                site: Arc::new(Site::open(&env, &reader, &opened, &settings.name).map_err(tree)?),
                 duties: Arc::new(DutyBoard::new(progress.is_alone())),
                 supervisor: Supervisor::new(env.clone(), health.clone(), metrics.restarts.clone()),
-                current: Current::new(settings.clone()),
+                current: Current::new(settings.clone()).with_names(site.rows.names.clone()),
+                site,
                 store: Arc::new(Mutex::new(store)),
                 reader: reader.clone(),
                 journal_id: (opened.origin, opened.incarnation),

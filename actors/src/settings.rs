@@ -15,7 +15,7 @@ use millpond_core::{
     time::Span,
     window::WindowSpec,
 };
-use millpond_payload::Conventions;
+use millpond_payload::{Conventions, names::Names};
 use millpond_store::history;
 use parking_lot::RwLock;
 use schemars::JsonSchema;
@@ -70,6 +70,13 @@ impl Current {
     pub fn new(settings: Arc<Settings>) -> Current {
         let (conventions, importances) = (Arc::new(settings.conventions()), Arc::new(settings.importances()));
         Current(Arc::new(RwLock::new((settings, conventions, importances))))
+    }
+
+    /// The same, with the names that the site has reserved.
+    pub(crate) fn with_names(self, names: Arc<Names>) -> Current {
+        let conventions = self.now().conventions().with_names(names);
+        self.0.write().1 = Arc::new(conventions);
+        self
     }
 
     pub fn now(&self) -> Arc<Settings> {

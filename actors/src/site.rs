@@ -3,6 +3,7 @@
 mod corrections;
 mod ledger;
 pub mod logbook;
+pub mod names;
 pub mod rows;
 
 use std::sync::{

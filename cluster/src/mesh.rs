@@ -56,6 +56,7 @@ pub(crate) mod record_reader;
 pub mod replicas;
 mod replication;
 mod resends;
+mod reservations;
 mod restored;
 mod roster;
 mod rows;

@@ -180,6 +180,22 @@ export const t = {
     help: 'Devices publish on these topics, but no entry of the configuration stores the messages.',
     rate: (perMinute: string) => `${perMinute} per minute`,
   },
+  untimed: {
+    title: 'Times that are not used',
+    help: 'The events of these topics get the time at which they arrive, although a value in them looks like a time.',
+    use: 'Use as the time',
+  },
+  refusals: {
+    title: 'Refused devices',
+    some: (devices: number) => (devices === 1 ? 'A device is refused' : `${devices} devices are refused`),
+    help: 'These MQTT clients were refused in the last hour. What they send is not stored.',
+    noName: 'A client without an identifier',
+    who: (user: string, address: string) => (user ? `User ${user} at ${address}` : `At ${address}`),
+    attempts: (attempts: string) => `Attempts: ${attempts}`,
+    permit: 'Permit this topic',
+    inFile: 'A file defines this user. Add the topic to its list `publish` there.',
+    users: 'Open the users',
+  },
   first: {
     title: 'Connect the first device',
     waiting: 'No device has sent anything yet. This page changes as soon as an event arrives.',

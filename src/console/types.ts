@@ -23,6 +23,7 @@ export type Action =
   | 'sinks_change'
   | 'mute'
   | 'quarantine'
+  | 'refusals'
   | 'replay'
   | 'undo';
 
@@ -236,6 +237,24 @@ export interface UnreadTopic {
   entry: string;
   payload: string;
   per_minute: number;
+  last: number;
+}
+
+export interface UntimedTopic {
+  topic: string;
+  path: string;
+  value: string;
+  entry: JsonObject | null;
+}
+
+export interface RefusedClient {
+  client: string;
+  user: string;
+  address: string;
+  reason: string;
+  topic: string | null;
+  publish: string[] | null;
+  attempts: number;
   last: number;
 }
 

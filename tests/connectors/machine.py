@@ -1,10 +1,12 @@
 """A machine that speaks one protocol: machine.py PROTOCOL PORT.
 
 Its value `n` counts tenths of seconds, and its item `broken` cannot be read. While the file `ahead` exists, its clock is an hour ahead.
+It has a fault, which it no longer reports while the file `ended` exists. An S7 goes to STOP instead.
 """
 
 import asyncio
 import contextlib
+import ctypes
 import datetime
 import http.server
 import json
@@ -25,8 +27,12 @@ def clock() -> int:
     return int(time.time() * 1000) + 3_600_000 * os.path.exists("ahead")
 
 
+def faults() -> list[int]:
+    return [] if os.path.exists("ended") else [11]
+
+
 def rows() -> list[str]:
-    return [json.dumps({"ts": clock(), "n": count()}), '{"ts": "broken", "n": 0}']
+    return [json.dumps({"ts": clock(), "n": count(), "faults": faults()}), '{"ts": "broken", "n": 0}']
 
 
 def ticks() -> Iterator[None]:
@@ -40,19 +46,21 @@ def modbus(port: int) -> None:
     from pymodbus.simulator import DataType, SimData, SimDevice
 
     async def refresh(_function: int, _first: int, _address: int, _count: int, registers: list[int], _written: Any) -> None:
-        registers[:2] = divmod(count(), 65536)
+        registers[:3] = [*divmod(count(), 65536), *(faults() or [0xFFFF])]
 
-    StartTcpServer([SimDevice(1, [SimData(0, values=0, datatype=DataType.UINT32)], action=refresh)], address=("127.0.0.1", port))
+    registers = [SimData(0, values=0, datatype=DataType.UINT32), SimData(2, values=0, datatype=DataType.UINT16)]
+    StartTcpServer([SimDevice(1, registers, action=refresh)], address=("127.0.0.1", port))
 
 
 def s7(port: int) -> None:
     from snap7 import Server, SrvArea
 
-    server, block = Server(log=False), bytearray(4)
+    server, block = Server(log=False), (ctypes.c_char * 4)()
     server.register_area(SrvArea.DB, 1, block)
     server.start_to("127.0.0.1", port)
     for _ in ticks():
         struct.pack_into(">I", block, 0, count())
+        server.set_cpu_status(8 if faults() else 4)
 
 
 def opcua(port: int) -> None:
@@ -63,8 +71,10 @@ def opcua(port: int) -> None:
         await server.init()
         server.set_endpoint(f"opc.tcp://127.0.0.1:{port}")
         variable = await server.nodes.objects.add_variable(2, "n", 0)
+        listed = await server.nodes.objects.add_variable(2, "faults", ua.Variant(faults(), ua.VariantType.Int32))
         async with server:
             while True:
+                await listed.write_value(ua.Variant(faults(), ua.VariantType.Int32))
                 at = datetime.datetime.fromtimestamp(clock() / 1000, datetime.UTC)
                 await variable.write_value(ua.DataValue(ua.Variant(count()), SourceTimestamp=at))
                 await asyncio.sleep(0.3)
@@ -78,14 +88,15 @@ def web(port: int) -> None:
             self.send_response(307 if self.path == "/metrics" else 200)
             self.send_header("Location", "metrics/")
             self.end_headers()
-            self.wfile.write("\n".join([f"n {count()} {clock()}", "broken{ 1"] if self.path == "/metrics/" else rows()).encode())
+            samples = [f"n {count()} {clock()}", *(f"fault {fault} {clock()}" for fault in faults()), "broken{ 1"]
+            self.wfile.write("\n".join(samples if self.path == "/metrics/" else rows()).encode())
 
     http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler).serve_forever()
 
 
 def mqtt(port: int, is_sparkplug: bool = False) -> None:
-    import pysparkplug as sp
     from paho.mqtt.client import Client
+    from pysparkplug._protobuf import Payload
 
     client, seq = Client(), 0
     client.connect("127.0.0.1", port)
@@ -94,7 +105,9 @@ def mqtt(port: int, is_sparkplug: bool = False) -> None:
     for _ in ticks():
         good, bad = (row.encode() for row in rows())
         if is_sparkplug:
-            good = sp.NData(clock(), seq, (sp.Metric(clock(), "n", sp.DataType.INT32, value=count()),)).encode(include_dtypes=True)
+            number = {"name": "n", "timestamp": clock(), "datatype": 3, "int_value": count()}
+            listed = {"name": "faults", "timestamp": clock(), "datatype": 26, "bytes_value": bytes(faults())}
+            good = Payload(timestamp=clock(), seq=seq, metrics=[number, listed]).SerializeToString()
         topic = f"spBv1.0/hall/{'NDATA' if seq else 'NBIRTH'}/press" if is_sparkplug else "hall/press"
         client.publish(topic, good)
         client.publish(topic, bad)

@@ -32,6 +32,25 @@ class Equipment(Case):
         since = count()
         self.wait(what, lambda: self.node.latest(self.device).get("n", 0) > since and not self.fires(DOWN))
 
+    def end(self, metric: str, is_marked: bool) -> None:
+        """What the machine no longer reports is not stored again. It is marked as stale if the source says that it has ended."""
+        self.wait("the value that will end", lambda: metric in self.node.latest(self.device))
+        ended = self.write("ended", "")
+        if is_marked:
+            self.wait("the end of the value", lambda: metric not in self.node.latest(self.device))
+        else:
+            self.arrive("values after the end")
+            self.arrive("further values")
+        before = self.node.values(self.device, metric)
+        if metric != "n":
+            later = count() + 20
+            self.wait("the time of a repeat", lambda: self.node.latest(self.device)["n"] > later)
+        else:
+            self.wait("the reason", lambda: "not in RUN" in self.node.cli("sources", "press"))
+        self.assertEqual(self.node.values(self.device, metric), before)
+        ended.unlink()
+        self.wait("the value again", lambda: len(self.node.values(self.device, metric)) > len(before))
+
     def suffer(self, server: Process, bad_item: str, silence: str = DOWN, goes_stale: bool = True) -> None:
         self.arrive("values beside a bad item")
         self.wait("the alert for the item", lambda: self.fires(FAILING))
@@ -60,30 +79,37 @@ class Equipment(Case):
 
     def test_modbus(self) -> None:
         server, registers = self.machine("modbus"), '{ name = "n", address = 0, type = "u32" }, { name = "broken", address = 9 }'
+        registers += ', { name = "fault", address = 2, invalid = 65535 }'
         self.start("modbus", f'url = "tcp://127.0.0.1:{server.port}"\nregisters = [{registers}]')
+        self.end("fault", is_marked=True)
         self.suffer(server, "broken")
 
     def test_s7(self) -> None:
         server = self.machine("s7")
         variables = '{ name = "n", address = "DB1.DBD0", type = "dint" }, { name = "broken", address = "DB1.DBB9" }'
         self.start("s7", f'url = "s7://127.0.0.1:{server.port}"\nvariables = [{variables}]')
+        self.end("n", is_marked=True)
         self.suffer(server, "broken")
 
     def test_opcua(self) -> None:
         server = self.machine("opcua")
-        self.start("opcua", f'url = "opc.tcp://127.0.0.1:{server.port}"\nsecurity = "none"\nvariables = {{ n = "n", broken = "gone" }}')
+        variables = 'variables = { n = "n", faults = "faults", broken = "gone" }'
+        self.start("opcua", f'url = "opc.tcp://127.0.0.1:{server.port}"\nsecurity = "none"\nrepeat = "1s"\n{variables}')
+        self.end("faults.0", is_marked=True)
         self.suffer(server, "broken")
         self.is_corrected()
 
     def test_http(self) -> None:
         server = self.machine("web")
         self.start("http", f'url = "http://127.0.0.1:{server.port}/"\nevery = "1s"')
+        self.end("faults.0", is_marked=False)
         self.suffer(server, "broken")
         self.is_rejected()
 
     def test_prometheus(self) -> None:
         server = self.machine("web")
         self.start("prometheus", f'url = "http://127.0.0.1:{server.port}/metrics"\nevery = "1s"')
+        self.end("fault", is_marked=False)
         self.suffer(server, "not samples")
         self.is_rejected()
 
@@ -91,13 +117,15 @@ class Equipment(Case):
         broker = Mosquitto(self)
         self.start("mqtt", f'url = "{broker.url}"\ntopics = [{{ pattern = "hall/{{device}}" }}]')
         self.script("machine.py", None, "mqtt", broker.port)
+        self.end("faults.0", is_marked=False)
         self.suffer(broker, "broken", goes_stale=False)
         self.is_rejected()
 
     def test_sparkplug(self) -> None:
         broker = Mosquitto(self)
-        self.start("sparkplug", f'url = "{broker.url}"', "hall.press")
+        self.start("sparkplug", f'url = "{broker.url}"\nrepeat = "1s"', "hall.press")
         self.script("machine.py", None, "sparkplug", broker.port)
+        self.end("faults.0", is_marked=True)
         self.suffer(broker, "not Sparkplug")
         self.is_corrected()
 
@@ -105,7 +133,9 @@ class Equipment(Case):
         """A listener cannot know when its devices should send, so that takes a rule."""
         port, rule = free_port(), '[[rules]]\nname = "mute"\nwhen = { type = "silence", after = "5s" }'
         self.start("coap", f'listen = "127.0.0.1:{port}"\nanonymous = true\n{rule}')
-        self.suffer(self.script("machine.py", None, "coap", port), "broken", silence="mute", goes_stale=False)
+        machine = self.script("machine.py", None, "coap", port)
+        self.end("faults.0", is_marked=False)
+        self.suffer(machine, "broken", silence="mute", goes_stale=False)
         self.is_rejected()
 
     def test_the_node_that_takes_over_marks_what_a_dead_one_has_read(self) -> None:

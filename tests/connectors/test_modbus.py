@@ -176,6 +176,9 @@ class Modbus(Case):
             ("Type", "5-6;INT", {"type": "i32"}),
             ("Type;Format", "5;S32;FIX2", {"type": "i32", "scale": 0.01}),
             ("Type;FC", "5.3;uint32sw;FC04", {"type": "u32", "order": "cdab", "bit": 3, "table": "input"}),
+            ("Type", "5.0;uint16", {}),
+            ("Type", "5.0;bool", {"bit": 0}),
+            ("Type", "5.0;uint16\nB;5.1;uint16", {"bit": 0}),
             ("Scale Factor", "5;A_SF\nA_SF;6;", {"exponent": "a_sf"}),
         ]:
             self.assertEqual(imported(titles, cells), keys)

@@ -136,6 +136,11 @@ class Field(Case):
         assert node.order("press", "write", {"force": 250})["status"] == "delivered"
         until("the alert", lambda: ("jam", "press", "firing") in node.alerts())
 
+    def test_the_structures_of_the_standard_have_members(self) -> None:
+        self.plc.add("Limits", ua.Variant(ua.Range(Low=5.0, High=95.0), ua.VariantType.ExtensionObject))
+        node = Node(self, self.plc.source())
+        until("the values", lambda: node.latest("press") == {"force": 100, "Limits.Low": 5, "Limits.High": 95})
+
     def test_a_moved_namespace_a_silent_history_and_an_expired_certificate_are_overcome(self) -> None:
         node = Node(self, self.plc.source('variables.force = "ns=2;s=force"'))
         until("the value", lambda: node.latest("press"))

@@ -113,18 +113,38 @@ class Sparkplug(Case):
         def events() -> list[Any]:
             return [sp.DData.decode(message.payload) for message in self.seen if "/hall/" in message.topic]
 
-        node.send(range(300))
+        def send(numbers: range) -> None:
+            node.call("/v1/telemetry", [{"device": f"press-{n % 10}", "n": n} for n in numbers])
+
+        send(range(300))
         until("all events", lambda: len(events()) == 300)
         assert [event.seq for event in events()] == [n % 256 for n in range(1, 301)]
         assert len(self.payloads("DBIRTH")) == 10
         request = sp.NCmd(START, (sp.Metric(START, "Node Control/Rebirth", sp.DataType.BOOLEAN, value=True),))
         self.client.publish("spBv1.0/plant/NCMD/hall", request.encode(include_dtypes=True))
         until("the rebirth", lambda: len(self.payloads("DBIRTH")) == 20)
-        node.send(range(300, 600))
+        send(range(300, 600))
         node.restart()
         death = sp.NDeath.decode(until("the death", lambda: self.payloads("NDEATH"))[0])
         assert death.bd_seq_metric.value == sp.NBirth.decode(self.payloads("NBIRTH")[0]).metrics[0].value
         until("all events", lambda: {event.metrics[0].value for event in events()} == set(range(600)))
+
+    def test_a_device_that_is_not_reborn_with_its_gateway_is_offline(self) -> None:
+        node = Node(self, f'[[sources.sparkplug]]\nname = "host"\nurl = "{self.broker.url}"')
+        until("the host", lambda: self.payloads("STATE"))
+
+        def born(topic: str, seq: int, name: str, value: int) -> None:
+            payload = Payload(seq=seq, metrics=[{"name": name, "datatype": 8, "long_value": value}])
+            self.client.publish(f"spBv1.0/g/{topic}", payload.SerializeToString())
+
+        born("NBIRTH/n", 0, "bdSeq", 1)
+        born("DBIRTH/n/press", 1, "speed", 1400)
+        born("DBIRTH/n/saw", 2, "speed", 900)
+        until("the births", lambda: "speed" in node.latest("g.n.saw"))
+        born("NBIRTH/n", 0, "bdSeq", 2)
+        born("DBIRTH/n/saw", 1, "current", 11)
+        until("the end of the press", lambda: node.latest("g.n.press") == {"sparkplug.online": False})
+        self.assertEqual(node.latest("g.n.saw"), {"sparkplug.online": True, "current": 11})
 
     def test_templates_tables_both_encodings_of_integers_and_a_death_by_alias(self) -> None:
         node = Node(self, f'[[sources.sparkplug]]\nname = "host"\nurl = "{self.broker.url}"')

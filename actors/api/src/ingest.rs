@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use millpond_core::{admission::Sender, dead_letter, time::Timestamp, trace::TraceContext};
-use millpond_payload::{Conventions, Inbound};
+use millpond_payload::{Conventions, Inbound, names::Undecided};
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -126,6 +126,14 @@ pub trait IngestApi: Send + Sync {
 
     /// How the node's devices write names, times and numbers, for the decoders.
     fn conventions(&self) -> Arc<Conventions>;
+
+    /// Decides on the names that a decoder has reported as undecided. Returns when that is on disk.
+    ///
+    /// # Errors
+    /// When it is not. The payloads that need the names must then be refused.
+    async fn decide_names(&self, _undecided: &[Undecided]) -> Result<(), Refusal> {
+        Ok(())
+    }
 
     /// Submits input without blocking. The outcome, also a refusal, arrives through its `receipt`.
     fn submit(&self, submission: Submission);

@@ -21,6 +21,9 @@ pub trait PeerApi: Send + Sync {
     /// When this node is stopping, so that it cannot tell who its peers are.
     async fn send_to_all(&self, what: &'static str, body: Bytes, timeout: Span) -> Result<Vec<Responded>, ApiError>;
 
+    /// The same for one member.
+    async fn send_to(&self, peer: Origin, what: &'static str, body: Bytes, timeout: Span) -> Result<Answer, CallError>;
+
     /// From now on, until the node stops, these handle the calls of peers.
     fn serve(&self, handlers: Vec<Handler>);
 }
@@ -50,6 +53,17 @@ impl dyn PeerApi {
         request: &Request,
     ) -> Result<Answers<Response>, ApiError> {
         Ok(Answers::of(call, self.send_to_all(call.name.what, call.encode_request(request), call.timeout).await?))
+    }
+
+    /// # Errors
+    /// When the peer does not respond, or responds with one.
+    pub async fn ask_one<Request, Response>(
+        &self,
+        peer: Origin,
+        call: Call<Request, Response>,
+        request: &Request,
+    ) -> Result<Response, CallError> {
+        call.decode_response(self.send_to(peer, call.name.what, call.encode_request(request), call.timeout).await?)
     }
 }
 

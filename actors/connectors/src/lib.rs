@@ -94,6 +94,8 @@ struct Node {
     site_name: String,
     #[cfg(feature = "modbus")]
     buses: sources::modbus::bus::Buses,
+    #[cfg(feature = "sparkplug")]
+    edge_nodes: Arc<sinks::sparkplug::relay::EdgeNodes>,
 }
 
 impl Node {
@@ -147,7 +149,11 @@ pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Resu
         site_name: site.clone(),
         #[cfg(feature = "modbus")]
         buses: Default::default(),
+        #[cfg(feature = "sparkplug")]
+        edge_nodes: Arc::default(),
     });
+    #[cfg(feature = "sparkplug")]
+    node.services.peers.serve(node.edge_nodes.handlers());
     let of_file = config.sinks.iter().filter(|sink| !config.shared_sinks.contains(&sink.name));
     of_file
         .chain(config.cloud_sinks.iter().filter(|_| cloud.is_some()))

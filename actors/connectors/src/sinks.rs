@@ -35,7 +35,7 @@ pub(crate) mod reader;
 mod refusals;
 mod s3;
 pub(crate) mod selection;
-mod sparkplug;
+pub(crate) mod sparkplug;
 mod traffic;
 mod webhook;
 

@@ -82,7 +82,7 @@ pub(crate) fn plans(node: &Arc<Node>, config: &Settings) -> Vec<Plan> {
     #[cfg(feature = "opcua")]
     plans.extend(sources.opcua.iter().map(|of| as_duty(node, &of.name, of, opcua::subscriber::Opcua::new)));
     #[cfg(feature = "s7")]
-    plans.extend(sources.s7.iter().map(|of| as_duty(node, &of.name, of, s7::poller::S7)));
+    plans.extend(sources.s7.iter().map(|of| as_duty(node, &of.name, of, s7::poller::S7::new)));
     #[cfg(feature = "sparkplug")]
     plans
         .extend(sources.sparkplug.iter().map(|of| as_duty(node, &of.name, of, sparkplug::application::Sparkplug::new)));

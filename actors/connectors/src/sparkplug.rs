@@ -12,6 +12,8 @@ pub const NAMESPACE: &str = "spBv1.0";
 pub const REBIRTH: &str = "Node Control/Rebirth";
 /// The number of an edge node's connection, in its birth and its death.
 pub const SESSION: &str = "bdSeq";
+/// The metric in which a source stores births and deaths.
+pub const ONLINE: &str = "sparkplug.online";
 
 const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
 const UNPACKED_BYTES_MAX: u64 = 4 << 20;
@@ -76,6 +78,9 @@ pub struct Metric {
     pub datatype: u32,
     #[prost(bool, tag = "5")]
     pub is_historical: bool,
+    /// A historian should not store it.
+    #[prost(bool, tag = "6")]
+    pub is_transient: bool,
     #[prost(bool, tag = "7")]
     pub is_null: bool,
     #[prost(message, optional, tag = "9")]

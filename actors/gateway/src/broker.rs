@@ -51,7 +51,9 @@ pub(crate) use self::{
 };
 use crate::{
     mqtt::{MqttSettings, TopicSettings, Topics},
+    refused::Refused,
     untaken::Untaken,
+    untimed::{Untimed, UntimedTopic},
 };
 
 /// Until it is [opened](Self::open), it has no clients and drops all messages.
@@ -63,6 +65,8 @@ pub struct Broker {
     topic_changes: AtomicU64,
     /// Messages that match no subscription and no entry of `[[mqtt.topics]]`.
     pub untaken: Untaken,
+    pub(crate) untimed: Untimed,
+    pub refused: Refused,
     /// The budgets of the node. The listeners find theirs here, too.
     pub budgets: Arc<Budgets>,
     counts: Counts,
@@ -97,6 +101,8 @@ impl Broker {
             topics: RwLock::default(),
             topic_changes: AtomicU64::new(0),
             untaken: Untaken::default(),
+            untimed: Untimed::default(),
+            refused: Refused::default(),
             budgets: Arc::new(budgets),
             counts: Counts::new(),
             inboxes: Inboxes::default(),
@@ -149,6 +155,11 @@ impl Broker {
     pub fn generation(&self) -> u64 {
         let of_subscriptions = self.hub().map_or(0, |hub| hub.generation.load(Ordering::Acquire));
         of_subscriptions + self.topic_changes.load(Ordering::Acquire)
+    }
+
+    /// The topics whose events get the time of receipt, although their payloads seem to have a time.
+    pub fn untimed_topics(&self, now: millpond_core::time::Timestamp) -> Vec<UntimedTopic> {
+        self.untimed.list(&self.topics.read(), now)
     }
 
     /// Sets the topics whose messages are events, also for open connections.

@@ -5,6 +5,8 @@ pub mod auth;
 pub mod broker;
 pub mod listeners;
 pub mod mqtt;
+pub mod refused;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod untaken;
+pub mod untimed;

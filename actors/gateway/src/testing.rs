@@ -9,7 +9,7 @@ use millpond_api::{
     alerts::{Alert, AlertAction, AlertApi, AlertQuery, Alerts},
     audit::{AuditApi, AuditPage, AuditQuery, AuditRecord, Author, Begun, Recorded},
     backup::{BackupApi, BackupState, NewBackup},
-    calls::Handler,
+    calls::{Answer, CallError, Handler},
     commands::{CommandApi, CommandStatus, Commands, NewCommand},
     configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     corrections::{Correction, CorrectionApi, CorrectionPreview, NewCorrection, Rename, Undo},
@@ -582,6 +582,10 @@ impl PeerApi for Unavailable {
 
     async fn send_to_all(&self, _: &'static str, _: Bytes, _: Span) -> Result<Vec<Responded>, ApiError> {
         Ok(Vec::new())
+    }
+
+    async fn send_to(&self, _: Origin, _: &'static str, _: Bytes, _: Span) -> Result<Answer, CallError> {
+        Err(CallError::NoResponse)
     }
 
     fn serve(&self, _: Vec<Handler>) {}

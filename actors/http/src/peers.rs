@@ -11,7 +11,7 @@ use millpond_api::{
     sources::{Source, Unreachable},
 };
 use millpond_core::time::Span;
-use millpond_gateway::untaken::UntakenTopic;
+use millpond_gateway::{refused::RefusedClient, untaken::UntakenTopic, untimed::UntimedTopic};
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,9 @@ pub(crate) const RECEIVED_AT: Call<u64, Option<i64>> = Call::json(VIEW).variant(
 pub(crate) const REPLAY: Call<dead_letters::Resubmission, Replayed> =
     Call::json(VIEW).variant("replay").within(Span::from_secs(60));
 pub(crate) const TOPICS: Call<TopicsPage, Vec<UntakenTopic>> = Call::json(VIEW).variant("topics");
+pub(crate) const UNTIMED: Call<(), Vec<UntimedTopic>> = Call::json(VIEW).variant("untimed");
+pub(crate) const REFUSED_CLIENTS: Call<(), Vec<RefusedClient>> =
+    Call::json(VIEW).variant("refused_clients").within(POLL_TIMEOUT);
 pub(crate) const CLIENTS: Call<ClientsPage, Vec<clients::Client>> = Call::json(VIEW).variant("clients");
 pub(crate) const DISCONNECT: Call<clients::Disconnect, clients::Disconnected> = Call::json(VIEW).variant("disconnect");
 pub(crate) const BUDGET: Call<BudgetChange, Budget> = Call::json(VIEW).variant("budget");
@@ -97,6 +100,8 @@ pub(crate) fn handlers() -> Handlers<Arc<Server>> {
         .on(RECEIVED_AT, async |server, _, id| dead_letters::received_at(&server, id).await)
         .on(REPLAY, async |server, _, wanted| dead_letters::replay_here(&server, &wanted).await)
         .on(TOPICS, async |server, _, page| Ok(server.broker.untaken.list(page.limit)))
+        .on(UNTIMED, async |server, _, ()| Ok(server.broker.untimed_topics(server.env.wall())))
+        .on(REFUSED_CLIENTS, async |server, _, ()| Ok(clients::refused_here(&server)))
         .on(CLIENTS, async |server, _, page| Ok(clients::here(&server, &page.after, page.limit)))
         .on(DISCONNECT, async |server, _, wanted| Ok(clients::disconnect_here(&server, &wanted)))
         .on(BUDGET, async |server, _, change| server.node.journal.budget(change).await)
@@ -123,6 +128,8 @@ mod tests {
         golden.check(RECEIVED_AT);
         golden.check(REPLAY);
         golden.check(TOPICS);
+        golden.check(UNTIMED);
+        golden.check(REFUSED_CLIENTS);
         golden.check(CLIENTS);
         golden.check(DISCONNECT);
         golden.check(BUDGET);

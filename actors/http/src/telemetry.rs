@@ -98,11 +98,27 @@ pub(super) async fn send(
     received: Received,
 ) -> Result<Sent, Problem> {
     let mut decoder = PayloadDecoder::new();
-    let decoded = decoder.decode(delivery, &received.bytes);
-    let batches = decoder.finish();
-    let foreign = delivery.device.filter(|device| !who.may_send_for(device)).map(ToOwned::to_owned);
-    if let Some(device) = foreign.or_else(|| foreign_device(who, &batches)) {
-        return Err(who.foreign(server, &device));
+    let mut decode = || {
+        let decoded = decoder.decode(delivery, &received.bytes);
+        let batches = decoder.finish();
+        let foreign = delivery.device.filter(|device| !who.may_send_for(device)).map(ToOwned::to_owned);
+        match foreign.or_else(|| foreign_device(who, &batches)) {
+            Some(device) => Err(who.foreign(server, &device)),
+            None => Ok((decoded, batches)),
+        }
+    };
+    let (mut decoded, mut batches) = decode()?;
+    if !decoded.undecided.is_empty() {
+        decoded.undecided.retain(|name| who.may_send_for(&name.device));
+        if let Err(refusal) = server.node.ingest.decide_names(&decoded.undecided).await {
+            return Ok(Sent {
+                receipt: Receipt::Refused(refusal),
+                rows: decoded.rows,
+                rejected: Vec::new(),
+                unread: 0,
+            });
+        }
+        (decoded, batches) = decode()?;
     }
     server.metrics.malformed.inc_by(u64::from(!decoded.rejected.is_empty()));
     let rejected = decoded.rejected.iter().map(|rejected| rejected.error.clone()).collect();

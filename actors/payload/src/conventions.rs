@@ -1,6 +1,7 @@
 //! How devices write: from the configuration, and learned from earlier payloads.
 //!
-//! This is used only where a payload is ambiguous: local times, digits in quotes, and names that two things share.
+//! This is used only where a payload is ambiguous: local times, digits in quotes, and [names](crate::names) that two
+//! senders could have.
 
 use std::{hash::BuildHasher, sync::Arc};
 
@@ -13,7 +14,7 @@ use millpond_core::{
 };
 use parking_lot::Mutex;
 
-use crate::time::Zone;
+use crate::{names::Names, time::Zone};
 
 /// Maximum number of remembered decisions. Further ones are made again each time.
 const REMEMBERED_MAX: usize = 65_536;
@@ -24,6 +25,7 @@ pub struct Conventions {
     types: Vec<DeviceType>,
     schemas: Vec<SchemaSpec>,
     memory: Arc<Memory>,
+    names: Arc<Names>,
 }
 
 #[derive(Debug)]
@@ -33,9 +35,24 @@ struct DeviceType {
     zone: Option<Zone>,
 }
 
-/// The first user of each name (both as hashes).
+/// What earlier payloads have shown since the start, by hashes of device and key.
 #[derive(Debug, Default)]
-struct Memory(Mutex<FixedMap<u64, u64>>);
+struct Memory {
+    texts: Mutex<FixedMap<u64, ()>>,
+    times: Mutex<FixedMap<u64, TimeKey>>,
+}
+
+/// What is known of a key whose values look like times.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TimeKey {
+    /// A hash of its last value, and when that arrived.
+    last: u64,
+    received: Timestamp,
+    /// The message before had the same value.
+    pub is_repeated: bool,
+    pub was_ever_repeated: bool,
+    pub was_ever_present: bool,
+}
 
 impl Conventions {
     /// Unknown time zones and schemas are ignored: the configuration was checked before.
@@ -51,12 +68,21 @@ impl Conventions {
             types: types.iter().map(device_type).collect(),
             schemas: schemas.to_vec(),
             memory: Arc::default(),
+            names: Arc::default(),
         }
+    }
+
+    pub fn with_names(self, names: Arc<Names>) -> Conventions {
+        Conventions { names, ..self }
+    }
+
+    pub(super) fn names(&self) -> &Names {
+        &self.names
     }
 
     /// Takes the remembered decisions over from the conventions that these replace.
     pub fn remembering(self, before: &Conventions) -> Conventions {
-        Conventions { memory: before.memory.clone(), ..self }
+        Conventions { memory: before.memory.clone(), names: before.names.clone(), ..self }
     }
 
     /// Whether local times may be in another zone than UTC.
@@ -90,7 +116,7 @@ impl Conventions {
             Some(metric) => matches!(metric.value_type, ValueType::Text | ValueType::Bytes),
             // The process data of IO-Link is hexadecimal.
             None if metric.contains("/iolinkdevice/pd") => true,
-            None => self.memory.owner(self.memory.hash(&[TEXTS, device, metric])).is_some(),
+            None => self.memory.texts.lock().contains_key(&hash(&[device, metric])),
         }
     }
 
@@ -108,27 +134,28 @@ impl Conventions {
 
     /// Remembers that a metric of a device is text, so that digits in quotes also count as text.
     pub(super) fn met_text(&self, device: &str, metric: &str, text: &str) {
-        if !is_placeholder(text) {
-            self.memory.first(self.memory.hash(&[TEXTS, device, metric]), 0);
+        let mut texts = self.memory.texts.lock();
+        if texts.len() < REMEMBERED_MAX && !is_placeholder(text) {
+            texts.insert(hash(&[device, metric]), ());
         }
     }
 
-    /// Whether `name` belongs to `owner`. It does if nothing else used it before.
-    pub(super) fn owns(&self, name: &[&str], owner: &str) -> bool {
-        let owner = self.memory.hash(&[owner]);
-        self.memory.first(self.memory.hash(name), owner) == owner
-    }
-
-    /// Whether `name` has ever had the same text twice in a row.
-    pub(super) fn has_stayed(&self, name: &[&str; 2], text: &str) -> bool {
-        const STAYED: u64 = 0;
-        let (name, text) = (self.memory.hash(&["\0date", name[0], name[1]]), self.memory.hash(&[text]));
-        let mut known = self.memory.0.lock();
-        let has_stayed = known.get(&name).is_some_and(|last| [text, STAYED].contains(last));
-        if known.len() < REMEMBERED_MAX || known.contains_key(&name) {
-            known.insert(name, if has_stayed { STAYED } else { text });
+    /// Notes a value that looks like a time. Decoding the same message again changes nothing.
+    pub(super) fn met_time(&self, name: &[&str; 2], value: &str, is_present: bool, received: Timestamp) -> TimeKey {
+        let name = hash(name);
+        let last = hash(&[value]);
+        let mut times = self.memory.times.lock();
+        let mut key =
+            TimeKey { last, received, is_repeated: false, was_ever_repeated: false, was_ever_present: is_present };
+        if let Some(before) = times.get(&name) {
+            key.is_repeated = before.last == last && (before.received != received || before.is_repeated);
+            key.was_ever_repeated = before.was_ever_repeated || key.is_repeated;
+            key.was_ever_present |= before.was_ever_present;
         }
-        has_stayed
+        if times.len() < REMEMBERED_MAX || times.contains_key(&name) {
+            times.insert(name, key);
+        }
+        key
     }
 
     fn type_of(&self, device: &str) -> Option<&DeviceType> {
@@ -136,28 +163,7 @@ impl Conventions {
     }
 }
 
-/// Prefix that keeps text metrics apart from names in the memory.
-const TEXTS: &str = "\0text";
-
-impl Memory {
-    fn hash(&self, parts: &[&str]) -> u64 {
-        foldhash_of(parts)
-    }
-
-    fn owner(&self, name: u64) -> Option<u64> {
-        self.0.lock().get(&name).copied()
-    }
-
-    fn first(&self, name: u64, owner: u64) -> u64 {
-        let mut known = self.0.lock();
-        if known.len() >= REMEMBERED_MAX {
-            return known.get(&name).copied().unwrap_or(owner);
-        }
-        *known.entry(name).or_insert(owner)
-    }
-}
-
-fn foldhash_of(parts: &[&str]) -> u64 {
+fn hash(parts: &[&str]) -> u64 {
     FixedMap::<u64, ()>::default().hasher().hash_one(parts)
 }
 

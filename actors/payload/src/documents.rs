@@ -6,7 +6,7 @@ mod cut;
 use millpond_core::{batch::BatchBuilder, dead_letter::PayloadFormat};
 
 use crate::{
-    Decoded, Delivery, PayloadError, Rejected, forms,
+    Decoded, Delivery, PayloadError, Rejected, TimeField, forms,
     json::is_blank,
     lenient, lines,
     msgpack::Reader,
@@ -25,6 +25,7 @@ pub(super) struct Documents<'x> {
     /// Number of elements so far.
     events: usize,
     rejected: Vec<Rejected>,
+    unused_times: Vec<TimeField>,
 }
 
 /// A part of the payload that holds one document.
@@ -38,7 +39,7 @@ struct Piece<'p> {
 
 impl<'x> Documents<'x> {
     pub fn new(delivery: &'x Delivery<'x>, builder: &'x mut BatchBuilder) -> Documents<'x> {
-        Documents { delivery, out: Output::new(builder), events: 0, rejected: Vec::new() }
+        Documents { delivery, out: Output::new(builder), events: 0, rejected: Vec::new(), unused_times: Vec::new() }
     }
 
     pub fn decoded(mut self) -> Decoded {
@@ -48,7 +49,12 @@ impl<'x> Documents<'x> {
                 last.events
             );
         }
-        Decoded { rows: self.out.rows, rejected: self.rejected }
+        Decoded {
+            rows: self.out.rows,
+            rejected: self.rejected,
+            undecided: self.out.undecided,
+            unused_times: self.unused_times,
+        }
     }
 
     pub fn text(&mut self, text: &str) {
@@ -169,12 +175,12 @@ impl<'x> Documents<'x> {
         if !root.is_list()
             || self.delivery.paths.is_none() && forms::is_one_record(root, self.delivery.device.is_some())
         {
-            let result = forms::element(root, &mut sheet, &mut self.out);
+            let result = self.element(root, &mut sheet);
             return self.judge(result, piece);
         }
         let mut items = None;
         for (index, item) in root.items().enumerate() {
-            match forms::element(item, &mut sheet, &mut self.out) {
+            match self.element(item, &mut sheet) {
                 Ok(()) => self.events += 1,
                 rejected => {
                     let range = items.get_or_insert_with(|| piece.items()).get(index).cloned();
@@ -183,6 +189,17 @@ impl<'x> Documents<'x> {
                 }
             }
         }
+    }
+
+    fn element<'t>(&mut self, view: View<'t>, sheet: &mut Sheet<'t>) -> Result<(), PayloadError> {
+        let result = forms::element(view, sheet, &mut self.out);
+        // The paths of a record inside a wrapper do not start at the element, so no entry could name them.
+        let mut unused = std::mem::take(&mut sheet.unused_times);
+        unused.retain(|field| view.path(&field.path).is_some());
+        if result.is_ok() && !unused.is_empty() {
+            self.unused_times = unused;
+        }
+        result
     }
 
     fn judge(&mut self, result: Result<(), PayloadError>, piece: Piece<'_>) {

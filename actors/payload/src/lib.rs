@@ -24,6 +24,7 @@ mod lenient;
 mod lines;
 mod msgpack;
 mod name;
+pub mod names;
 mod number;
 mod pairs;
 mod quality;
@@ -120,6 +121,19 @@ pub struct Decoded {
     pub rows: usize,
     /// Elements that could not be read, in the order of the payload.
     pub rejected: Vec<Rejected>,
+    /// If there are any, the events may have other names than they should. Drop all that the decoder has, let the site
+    /// decide on the names, and decode again.
+    pub undecided: Vec<names::Undecided>,
+    /// An event got the time of receipt, although one of these may be its own.
+    pub unused_times: Vec<TimeField>,
+}
+
+/// A value of a payload that looks like a time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeField {
+    /// As in [`Paths`].
+    pub path: String,
+    pub value: String,
 }
 
 /// A part of a payload, in a form that can be resubmitted.
@@ -142,7 +156,7 @@ impl PayloadDecoder {
         if self.longer_ways > 0 {
             self.longer_ways -= 1;
         } else if let Ok(rows) = self.plain_rows(delivery, payload) {
-            return Decoded { rows, rejected: Vec::new() };
+            return Decoded { rows, ..Decoded::default() };
         }
         let mut decoded = self.by_form(delivery, payload);
         if let (0, [only]) = (decoded.rows, &mut *decoded.rejected) {
@@ -194,7 +208,7 @@ impl PayloadDecoder {
         let guess = if payload.is_empty() { Guess::Binary } else { guess(delivery.format, payload) };
         if guess == Guess::Block {
             return match self.blocks.decode(delivery.device, payload, delivery.conventions) {
-                Ok(rows) => Decoded { rows, rejected: Vec::new() },
+                Ok(rows) => Decoded { rows, ..Decoded::default() },
                 Err(error) => Decoded::rejected(error),
             };
         }
@@ -218,7 +232,7 @@ impl PayloadDecoder {
 impl Decoded {
     fn rejected(error: PayloadError) -> Decoded {
         let rejected = Rejected { error, format: PayloadFormat::Unknown, payload: Vec::new(), events: 1 };
-        Decoded { rows: 0, rejected: vec![rejected] }
+        Decoded { rejected: vec![rejected], ..Decoded::default() }
     }
 }
 

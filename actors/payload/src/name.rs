@@ -7,7 +7,10 @@ use millpond_core::{
     limits::{DEVICE_NAME_BYTES_MAX, METRIC_NAME_BYTES_MAX},
 };
 
-use crate::{Conventions, PayloadError};
+use crate::{
+    Conventions, PayloadError,
+    names::{Key, Undecided},
+};
 
 /// Whether a text can be used unchanged as a device's name, which becomes a topic level.
 pub(super) fn is_device(name: &str) -> bool {
@@ -24,21 +27,32 @@ pub(super) fn is_metric(name: &str) -> bool {
 /// Characters with a special meaning in topics.
 const RESERVED: [char; 3] = ['/', '+', '#'];
 
-/// The name for a device that its sender calls `name`: `hall-2/press-5` becomes `hall-2.press-5`.
+/// The name for a device that its sender calls `name`: `hall-2/press-5` becomes `hall-2.press-5`. If another sender has
+/// that name, it becomes `hall-2%2Fpress-5`.
 ///
 /// # Errors
-/// When the name is invalid, or another device already has the changed name.
-pub(super) fn device<'n>(name: Cow<'n, str>, conventions: &Conventions) -> Result<Cow<'n, str>, PayloadError> {
+/// When the name is invalid.
+pub(super) fn device<'n>(
+    name: Cow<'n, str>,
+    conventions: &Conventions,
+    undecided: &mut Vec<Undecided>,
+) -> Result<Cow<'n, str>, PayloadError> {
     check_device(&name)?;
     if !name.contains(RESERVED) {
         return Ok(name);
     }
-    let changed = name.replace(RESERVED, ".");
-    if conventions.owns(&[&changed], &name) {
-        return Ok(Cow::Owned(changed));
+    let plain = name.replace(RESERVED, ".");
+    let key = Key::of_device(&plain, &name);
+    let own = || name.replace('%', "%25").replace('/', "%2F").replace('+', "%2B").replace('#', "%23");
+    match conventions.names().is_owner(key) {
+        Some(true) => {}
+        Some(false) => {
+            let own = own();
+            return check_device(&own).map(|()| Cow::Owned(own));
+        }
+        None => undecided.push(Undecided { key, device: plain.clone(), metric: None, own: own() }),
     }
-    let detail = format!("the device {:?} would be named {changed:?}, but another device has this name", shown(&name));
-    Err(PayloadError::new(Reason::BadDevice, detail))
+    Ok(Cow::Owned(plain))
 }
 
 /// A device's name: text without control characters, neither empty nor too long.

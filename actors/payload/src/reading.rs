@@ -97,7 +97,7 @@ impl PayloadDecoder {
                 }
             }
         }
-        Decoded { rows: out.rows, rejected }
+        Decoded { rows: out.rows, rejected, ..Decoded::default() }
     }
 }
 

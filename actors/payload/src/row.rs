@@ -191,7 +191,7 @@ impl<'a> Rows<'a> {
     fn other_metric(&mut self, name: &[u8], field: Field<'_>, value: Value<'_>) -> Result<(), Leave> {
         let name = std::str::from_utf8(name).map_err(|_| Leave)?;
         let is_event = matches!(value, Value::Text(_)) && forms::may_be_event(name);
-        let may_be_time = !self.seen.ts && time::looks::moment(field, false).is_some();
+        let may_be_time = !self.seen.ts && time::looks::candidate(field, self.delivery).is_some();
         let is_plain = name::is_metric(name) && !may_be_time && !forms::has_meaning(name) && !is_event;
         if !is_plain || self.builder.cells() == METRICS_PER_EVENT_MAX {
             return Err(Leave);

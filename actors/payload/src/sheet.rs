@@ -3,7 +3,7 @@
 //! Cells may have their own time and quality; cells that share both become one event. A record is written completely or
 //! not at all.
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, collections::BTreeSet, ops::Range};
 
 use millpond_core::{
     batch::{BatchBuilder, UNTIMED},
@@ -14,8 +14,9 @@ use millpond_core::{
 };
 
 use crate::{
-    Delivery, PayloadError,
+    Delivery, PayloadError, TimeField,
     name::{self, shown},
+    names::{Key, Undecided},
     number::{self, Quoted},
     row::Field,
     tape::View,
@@ -31,12 +32,15 @@ pub(super) struct Output<'b> {
     pub rows: usize,
     /// Number of shapes before this payload.
     shapes: usize,
+    /// In the order of the payload, each once.
+    pub undecided: Vec<Undecided>,
+    undecided_keys: BTreeSet<Key>,
 }
 
 impl<'b> Output<'b> {
     pub fn new(builder: &'b mut BatchBuilder) -> Output<'b> {
         let shapes = builder.shapes();
-        Output { builder, rows: 0, shapes }
+        Output { builder, rows: 0, shapes, undecided: Vec::new(), undecided_keys: BTreeSet::new() }
     }
 }
 
@@ -62,6 +66,9 @@ pub(super) struct Sheet<'t> {
     pub time_position: Option<usize>,
     /// The record has rows, which may have the same time.
     pub may_repeat: bool,
+    /// The record has no time, but these may be it.
+    pub unused_times: Vec<TimeField>,
+    undecided: Vec<Undecided>,
     cells: Vec<Cell<'t>>,
     names: String,
     /// Whether cells differ in time or quality.
@@ -118,6 +125,8 @@ impl<'t> Sheet<'t> {
             used: Vec::new(),
             time_position: None,
             may_repeat: false,
+            unused_times: Vec::new(),
+            undecided: Vec::new(),
             cells: Vec::with_capacity(32),
             names: String::with_capacity(512),
             is_mixed: false,
@@ -129,6 +138,7 @@ impl<'t> Sheet<'t> {
     pub fn begin(&mut self, device: Option<Cow<'t, str>>) -> Result<(), PayloadError> {
         self.cells.clear();
         self.names.clear();
+        self.undecided.clear();
         (self.time_position, self.may_repeat) = (None, false);
         (self.time, self.quality, self.seq) = (UNTIMED, Quality::Good, None);
         (self.scope, self.own) = (Cow::Borrowed(""), Own::default());
@@ -136,7 +146,7 @@ impl<'t> Sheet<'t> {
         (self.is_mixed, self.has_samples) = (false, false);
         let before = std::mem::take(&mut self.device);
         self.device = match self.delivery.device.map(Cow::Borrowed).or(device) {
-            Some(device) => name::device(device, self.delivery.conventions)?,
+            Some(device) => name::device(device, self.delivery.conventions, &mut self.undecided)?,
             None => return Err(PayloadError::new(Reason::BadDevice, "`device` is missing")),
         };
         if self.device != before {
@@ -185,12 +195,10 @@ impl<'t> Sheet<'t> {
 
     fn hold(&mut self, name: &str, value: Held<'t>) {
         let start = self.names.len() as u32;
-        if self.scope.is_empty() || self.delivery.conventions.owns(&[&self.device, name], &self.scope) {
+        if self.scope.is_empty() {
             self.names.push_str(name);
         } else {
-            // Another part has a metric of this name: without a prefix the two would become one series.
-            let scope = self.scope.trim_end_matches([':', '/', '.']);
-            self.names.extend([scope, ".", name]);
+            self.add_scoped_name(name);
         }
         if self.is_missing(start as usize, &value) {
             self.names.truncate(start as usize);
@@ -201,6 +209,21 @@ impl<'t> Sheet<'t> {
         self.is_mixed |= (self.own.time, self.own.quality) != (UNTIMED, Quality::Good);
         self.has_samples |= self.own.is_sample;
         self.cells.push(Cell { name: start..self.names.len() as u32, value, unit: unit::of_text(unit), own: self.own });
+    }
+
+    /// Only one sender has the plain name. Without a prefix, the values of another one would be in the same series.
+    fn add_scoped_name(&mut self, name: &str) {
+        let start = self.names.len();
+        let key = Key::of_metric(&self.device, name, &self.scope);
+        let is_owner = self.delivery.conventions.names().is_owner(key);
+        if is_owner != Some(true) {
+            self.names.extend([self.scope.trim_end_matches([':', '/', '.']), "."]);
+        }
+        self.names.push_str(name);
+        if is_owner.is_none() && name::is_metric(name) {
+            let own = self.names[start..].to_owned();
+            self.undecided.push(Undecided { key, device: self.device.to_string(), metric: Some(name.to_owned()), own });
+        }
     }
 
     /// Whether the value is a number that is missing, in quotes. `start` is where the metric's name begins.
@@ -230,6 +253,11 @@ impl<'t> Sheet<'t> {
 
     /// Writes the record.
     pub fn write(&mut self, out: &mut Output<'_>) -> Result<(), PayloadError> {
+        for undecided in self.undecided.drain(..) {
+            if out.undecided_keys.insert(undecided.key) {
+                out.undecided.push(undecided);
+            }
+        }
         if self.has_samples {
             // Texts next to the list describe the message, and so does the sequence number.
             self.cells.retain(|cell| cell.own.is_sample || !cell.value.is_text());

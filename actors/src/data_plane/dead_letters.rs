@@ -86,7 +86,14 @@ impl DataPlaneHandle {
         let conventions = self.conventions();
         let device = (!letter.device.is_empty()).then_some(letter.device.as_str());
         let delivery = Delivery { format: letter.format, device, ..Delivery::new(&conventions, received) };
-        let decoded = decoder.decode(&delivery, &Bytes::from(letter.payload.clone()));
+        let payload = Bytes::from(letter.payload.clone());
+        let mut decoded = decoder.decode(&delivery, &payload);
+        if !decoded.undecided.is_empty() {
+            decoded.undecided.retain(|name| may_send(&letter, &name.device));
+            self.reserve(&decoded.undecided).await?;
+            decoder = PayloadDecoder::new();
+            decoded = decoder.decode(&delivery, &payload);
+        }
         if decoded.rows == 0 {
             return Ok(None);
         }

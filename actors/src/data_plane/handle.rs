@@ -85,7 +85,7 @@ pub struct DataPlaneHandle {
     pub duties: Arc<DutyBoard>,
     pub site: Arc<Site>,
     /// See [`in_site`](Self::in_site).
-    pub(super) homes: Option<Arc<dyn Homes>>,
+    pub(crate) homes: Option<Arc<dyn Homes>>,
     pub(super) ingress: Arc<Ingress>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) refs: Refs,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use millpond_api::ingest::{Claimant, IngestApi, Receipt, Refusal, Submission};
-use millpond_payload::Conventions;
+use millpond_payload::{Conventions, names::Undecided};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
@@ -25,6 +25,13 @@ impl DataPlaneHandle {
 impl IngestApi for DataPlaneHandle {
     fn conventions(&self) -> Arc<Conventions> {
         self.settings.conventions()
+    }
+
+    async fn decide_names(&self, undecided: &[Undecided]) -> Result<(), Refusal> {
+        self.reserve(undecided).await.map_err(|error| {
+            tracing::warn!(%error, "the names of new series could not be stored");
+            if self.ingress.is_closed() { Refusal::Stopping } else { Refusal::Failed }
+        })
     }
 
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {

@@ -38,11 +38,13 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
+use millpond_query::ApiError;
 use millpond_store::{Append, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 
 use super::ingress::Ingress;
+use crate::site::names::{Polled, Reservation};
 use crate::{
     journal::{JournalMsg, Unit, Work},
     pipeline::shard::ShardMsg,
@@ -69,6 +71,12 @@ pub trait Homes: Send + Sync {
 
     /// Those of these events that replicas and peers have, by their [`identity`](millpond_core::admission::identity).
     async fn find_stored(&self, doubts: &Doubts) -> Vec<u64>;
+
+    /// The names of the metrics of which the site has values for a device.
+    async fn metrics_of(&self, device: &str) -> Result<BTreeSet<String>, ApiError>;
+
+    /// Sends proposals for names to all peers, once.
+    async fn propose_names(&self, proposals: &[Reservation]) -> Result<Polled, ApiError>;
 
     /// A client of this device subscribed to, or unsubscribed from, the messages for the device.
     fn listens(&self, device: &str, on: bool);

@@ -14,6 +14,7 @@ use super::{
     outbox::OUTBOX,
     status::RECEIVERS,
 };
+use crate::site::names;
 use crate::site::{
     logbook::NOTES,
     rows::{CORRECTIONS, PLANT, news, put_plant, stored_key},
@@ -73,6 +74,14 @@ impl<'a> Merge<'a> {
                     return Ok(());
                 }
                 self.puts.extend(news(&PLANT, self.reader, key, theirs)?.as_ref().map(put_plant));
+            }
+            Kind::Reservation => {
+                let Some(theirs) = self.decode::<names::Row>(value) else { return Ok(()) };
+                if theirs.0.key.to_bytes() != key {
+                    self.malformed += 1;
+                    return Ok(());
+                }
+                self.puts.extend(names::put_if_new(self.reader, theirs.0)?);
             }
             Kind::Receiver => {
                 let Some(theirs) = self.decode(value) else { return Ok(()) };

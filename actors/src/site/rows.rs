@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -14,12 +14,15 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
+use millpond_payload::names::Names;
 use millpond_proto::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use rand::RngExt;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{Notify, futures::Notified};
+
+use super::names::RESERVATIONS;
 
 /// How long a change waits for the peers that it does not need, so that the next request finds it at any node.
 const COURTESY: Span = Span::from_millis(250);
@@ -35,6 +38,7 @@ pub struct SharedRows {
     /// Every query needs them, so they are in memory.
     corrections: RwLock<Books>,
     ledger: RwLock<Ledger>,
+    pub names: Arc<Names>,
     /// What clouds do not take, and why. By the name of the cloud and the kind of rows.
     refusals: Mutex<BTreeMap<(String, Kind), String>>,
     changed: Notify,
@@ -65,7 +69,13 @@ impl SharedRows {
             ledger.add(row);
             ControlFlow::Continue(())
         })?;
+        let names = Arc::new(Names::of_site());
+        RESERVATIONS.range(reader, b"", |_, row| {
+            names.add(row.0);
+            ControlFlow::Continue(())
+        })?;
         Ok(SharedRows {
+            names,
             env: env.clone(),
             table: Mutex::new(table),
             corrections: RwLock::new(corrections),
@@ -132,6 +142,11 @@ impl SharedRows {
                 {
                     self.ledger.write().add(row);
                 }
+                if let Change::Row(Key { kind: Kind::Reservation, .. }, Some(value)) = change
+                    && let Ok(reservation) = record::decode(value)
+                {
+                    self.names.add(reservation);
+                }
             }
             self.table().committed(changes);
             self.changed.notify_waiters();
@@ -188,6 +203,7 @@ fn stored_as(kind: Kind) -> RowKind {
         Kind::Reported => RowKind::Reported,
         Kind::Correction => RowKind::Correction,
         Kind::Plant => RowKind::Plant,
+        Kind::Reservation => RowKind::Reservation,
     }
 }
 

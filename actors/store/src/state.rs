@@ -61,6 +61,8 @@ pub enum RowKind {
     /// Which numbers records had before a restore was detected.
     Renumbered,
     Reported,
+    /// Whether a sender has a name that others could have too.
+    Reservation,
     /// A retained MQTT message.
     Retained,
     Schema,
@@ -110,6 +112,7 @@ impl RowKind {
             RowKind::Receiver => (Table::Meta, b"receiver/"),
             RowKind::Renumbered => (Table::Meta, b"renumbered/"),
             RowKind::Reported => (Table::Twins, b""),
+            RowKind::Reservation => (Table::Meta, b"reservation/"),
             RowKind::Retained => (Table::Retained, b""),
             RowKind::Schema => (Table::Meta, b"schema/"),
             RowKind::Session => (Table::Sessions, b""),

@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
+use millpond_actors::site::names::{Polled, Reservation};
 use millpond_actors::{
     DataPlaneHandle,
     ingest::handover::{Arrived, Homes},
@@ -178,6 +179,14 @@ impl Homes for MeshApi {
 
     async fn find_stored(&self, doubts: &Doubts) -> Vec<u64> {
         self.find_in_site(doubts).await
+    }
+
+    async fn metrics_of(&self, device: &str) -> Result<std::collections::BTreeSet<String>, ApiError> {
+        self.stored_metrics(device).await
+    }
+
+    async fn propose_names(&self, proposals: &[Reservation]) -> Result<Polled, ApiError> {
+        self.propose(proposals).await
     }
 
     fn listens(&self, device: &str, on: bool) {

@@ -23,7 +23,7 @@ use super::{
     actor::Context,
     aggregates, authority, broker, commands, devices, outlook, panes,
     peer_requests::{concurrently, next_reply, respond},
-    promises, query_plan, resends, rows, survey,
+    promises, query_plan, resends, reservations, rows, survey,
 };
 use crate::{
     sites,
@@ -42,6 +42,7 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
         .and(promises::handlers())
         .and(query_plan::handlers())
         .and(resends::handlers())
+        .and(reservations::handlers())
         .and(rows::handlers())
         .and(survey::handlers())
         .and(sites::handlers(|api| &api.sites))
@@ -206,6 +207,12 @@ impl PeerApi for MeshApi {
 
     async fn send_to_all(&self, what: &'static str, body: Bytes, timeout: Span) -> Result<Vec<Responded>, ApiError> {
         self.send_all(Since::Duties, Outgoing::new(what, body, timeout)).await
+    }
+
+    async fn send_to(&self, peer: Origin, what: &'static str, body: Bytes, timeout: Span) -> Result<Answer, CallError> {
+        let members = self.read(|mesh| mesh.callable(Since::Duties)).await.map_err(|_| CallError::NoResponse)?;
+        let (_, link) = members.into_iter().find(|(member, _)| member.origin == peer).ok_or(CallError::NoResponse)?;
+        Outgoing::new(what, body, timeout).send(&self.env, &link?).await
     }
 
     fn serve(&self, handlers: Vec<Handler>) {

@@ -3,6 +3,8 @@
 //! There are two forms. A *wide* table has a column for each metric, and a row is an event. A *long* one has a column with the names of the
 //! metrics and one with their values, and a row is one value.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use millpond_core::value::Quality;
 use millpond_payload::tables::{Cell, Looks, Problem, Row, Times};
 
@@ -387,6 +389,11 @@ impl Seen<'_> {
                 (roles[metric], roles[value]) = (Some(Role::Metric), Some(Role::Value));
             }
         }
+        if !roles.contains(&Some(Role::Metric))
+            && let Some((metric, value)) = self.names_beside_values(roles)
+        {
+            (roles[metric], roles[value]) = (Some(Role::Metric), Some(Role::Value));
+        }
         if let [at] = of(Word::Unit, roles)[..]
             && roles.contains(&Some(Role::Metric))
         {
@@ -433,17 +440,45 @@ impl Seen<'_> {
 
     /// The column of texts that tells apart rows of the same device and time, which would otherwise be one series.
     fn names_of_values(&self, roles: &[Option<Role>]) -> Option<usize> {
-        let head = |row: &Row| {
-            let is_head = |at: &usize| matches!(roles[*at], Some(Role::Device | Role::Date | Role::Time));
-            Vec::from_iter((0..roles.len()).filter(is_head).map(|at| row.cell(at).to_string()))
-        };
-        let is_text = |at: usize| self.cells(at).all(|cell| cell.to_string().starts_with(char::is_alphabetic));
-        (0..roles.len()).filter(|at| roles[*at].is_none() && self.word(*at).is_none() && is_text(*at)).find(|at| {
-            let mut seen = std::collections::BTreeMap::new();
+        (0..roles.len()).filter(|at| roles[*at].is_none() && self.word(*at).is_none() && self.is_text(*at)).find(|at| {
             let is_name =
                 self.names.get(*at).is_some_and(|name| matches!(plain(name).as_str(), "name" | "item" | "path"));
-            is_name || self.data.iter().any(|row| *seen.entry(head(row)).or_insert(row.cell(*at)) != row.cell(*at))
+            is_name || self.tells_rows_apart(*at, roles)
         })
+    }
+
+    /// The two columns that are left, if one has the names of the values in the other. Otherwise the first is a state.
+    fn names_beside_values(&self, roles: &[Option<Role>]) -> Option<(usize, usize)> {
+        let is_attribute =
+            |at: usize| matches!(self.word(at), Some(Word::Unit | Word::Quality | Word::Status | Word::Millis));
+        let left = (0..roles.len())
+            .filter(|at| roles[*at].is_none() && !is_attribute(*at) && self.cells(*at).next().is_some());
+        let (names, values): (Vec<usize>, Vec<usize>) = left.partition(|at| self.is_text(*at));
+        let ([name], [value]) = (&names[..], &values[..]) else { return None };
+        let is_titled = self.word(*name) == Some(Word::Metric) || self.word(*value) == Some(Word::Value);
+        let is_state = self.names.get(*name).is_some_and(|title| words::is_state(title));
+        let are_names = self.tells_rows_apart(*name, roles) || is_titled && !is_state && self.take_turns(*name);
+        are_names.then_some((*name, *value))
+    }
+
+    fn is_text(&self, at: usize) -> bool {
+        self.cells(at).all(|cell| cell.to_string().starts_with(char::is_alphabetic))
+    }
+
+    /// Whether rows of the same device and time differ in a column.
+    fn tells_rows_apart(&self, at: usize, roles: &[Option<Role>]) -> bool {
+        let is_head = |column: &usize| matches!(roles[*column], Some(Role::Device | Role::Date | Role::Time));
+        let head =
+            |row: &Row| Vec::from_iter((0..roles.len()).filter(is_head).map(|column| row.cell(column).to_string()));
+        let mut seen = BTreeMap::new();
+        self.data.iter().any(|row| *seen.entry(head(row)).or_insert(row.cell(at)) != row.cell(at))
+    }
+
+    /// Whether the texts of a column come again, and change in most rows. A state lasts longer.
+    fn take_turns(&self, at: usize) -> bool {
+        let texts = Vec::from_iter(self.data.iter().map(|row| row.cell(at).to_string()));
+        let changes = texts.windows(2).filter(|pair| pair[0] != pair[1]).count();
+        2 * changes > texts.len() && 2 * BTreeSet::from_iter(&texts).len() <= texts.len()
     }
 
     fn word(&self, at: usize) -> Option<Word> {

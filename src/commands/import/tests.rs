@@ -68,6 +68,21 @@ fn a_table_with_one_value_per_row_names_its_metrics_in_the_rows() {
 }
 
 #[test]
+fn a_column_of_names_beside_one_of_values_is_found_whatever_their_titles() {
+    check(
+        "device;time;Bezeichnung;Istwert\na;2026-03-13 08:15;oil;60\na;2026-03-13 08:15;flow;3\n",
+        &["a 2026-03-13T08:15:00 oil=F64(60.0)", "a 2026-03-13T08:15:00 flow=F64(3.0)"],
+    );
+    let rows =
+        "a,2026-03-13 08:15,oil,60\na,2026-03-13 08:16,flow,3\na,2026-03-13 08:17,oil,61\na,2026-03-13 08:18,flow,4\n";
+    let form = Form { zone: Some(Zone::UTC), ..Form::default() };
+    let first = |titles: &str| events(&format!("device,time,{titles}\n{rows}"), None, None, &form).unwrap().remove(0);
+    assert_eq!(first("Bezeichnung,Wert"), "a 2026-03-13T08:15:00 oil=F64(60.0)");
+    assert_eq!(first("Tag,Istwert"), "a 2026-03-13T08:15:00 oil=F64(60.0)");
+    assert_eq!(first("product,value"), "a 2026-03-13T08:15:00 product=Text(\"oil\") value=F64(60.0)");
+}
+
+#[test]
 fn the_user_can_say_what_the_columns_are() {
     let form = Form { zone: Some(Zone::UTC), ..Form::default() };
     let text = "Start;End;Line;Temp;Remark\n2026-03-13 08:15;2026-03-13 08:16;a;5;x\n";

@@ -10,6 +10,7 @@ import { FirstEvent } from '../parts/first-event';
 import { Icon } from '../parts/icon';
 import { NotUnderstood } from '../parts/not-understood';
 import { Pinned } from '../parts/pinned';
+import { Refused, refusedDevices, useRefusals } from '../parts/refused';
 import { Sites } from '../parts/sites';
 import { href } from '../router';
 import { session } from '../session';
@@ -26,6 +27,7 @@ interface Site {
 export function Overview() {
   const state = overview.value;
   const site = useLoaded<Site>(state ? '/v1/site/members' : null, 5000).data;
+  const refusals = useRefusals();
   if (isOverviewRefused.value) {
     return (
       <>
@@ -38,10 +40,18 @@ export function Overview() {
   if (!state) return isReachable.value ? <Loading /> : null;
   const hasPeers = (site?.members.length ?? 0) > 1;
   const hasDevices = state.devices.known > 0 || site?.members.some(({ devices }) => devices > 0);
-  if (!hasDevices && state.dead_letters + state.unread_topics === 0) return <FirstEvent />;
+  if (!hasDevices && state.dead_letters + state.unread_topics === 0) {
+    return (
+      <>
+        <Refused refusals={refusals} />
+        <FirstEvent />
+      </>
+    );
+  }
   return (
     <>
-      <Summary state={state} />
+      <Summary state={state} refused={refusedDevices(refusals)} />
+      <Refused refusals={refusals} />
       <Figures state={state} hasPeers={hasPeers} />
       <Pinned />
       <div class="columns">
@@ -58,16 +68,17 @@ export function Overview() {
 }
 
 /** One color and one sentence, with the page that helps. */
-function Summary({ state }: { state: State }) {
+function Summary({ state, refused }: { state: State; refused: number }) {
   const { firing } = state.alerts;
-  const tone = health() === 'ok' && firing > 0 ? 'warning' : health();
+  const tone = health() === 'ok' && firing + refused > 0 ? 'warning' : health();
+  const withoutAlerts = refused > 0 ? t.refusals.some(refused) : t.allWell;
   const sentence =
     tone === 'off'
       ? t.unreachable
       : state.status === 'ok'
         ? firing > 0
           ? t.openAlerts(firing)
-          : t.allWell
+          : withoutAlerts
         : t.status[state.status];
   return (
     <div class={`summary ${tone}`} role="status">

@@ -12,6 +12,7 @@ import { Editor } from '../setup/editor';
 import { type Entry, GROUPS } from '../setup/entries';
 import type { Root } from '../setup/schema';
 import { Joining, SiteAddress, Zone } from '../setup/site';
+import { Untimed } from '../setup/untimed';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
 
@@ -42,7 +43,7 @@ const SUMMARY = [
 export function Setup({ kind, name }: { kind: string | undefined; name: string | undefined }) {
   const fresh = route.value.params.get('new');
   const isEditing = name !== undefined || fresh !== null;
-  const { data, error } = useLoaded<{ entries: Entry[] }>('/v1/site/config');
+  const { data, error, reload } = useLoaded<{ entries: Entry[] }>('/v1/site/config');
   const root = useLoaded<Root>(isEditing ? '/v1/setup/schema' : null);
   if (!data || (isEditing && !root.data))
     return error || root.error ? <Problem error={error ?? root.error} /> : <Loading />;
@@ -80,6 +81,7 @@ export function Setup({ kind, name }: { kind: string | undefined; name: string |
               </ul>
             )}
           </section>
+          {kind === 'topics' && <Untimed onChange={reload} />}
           {kind === 'topics' && <NotUnderstood letters={0} topics={overview.value?.unread_topics ?? 0} />}
         </>
       )}

@@ -187,15 +187,29 @@ impl Changes {
 
     /// A metric has no value from `time` on.
     pub fn lose(&mut self, name: &str, time: Timestamp, now: &Now, out: &mut Vec<Reading>) {
+        for member in self.with_values(name) {
+            self.end(&member, time, now, out);
+        }
+    }
+
+    /// The names of a metric and of its members that have a value.
+    pub fn with_values(&self, name: &str) -> Vec<String> {
         let known = self.family(name).filter(|last| last.stored.quality != Quality::Bad);
-        for stored in Vec::from_iter(known.map(|last| last.stored.clone())) {
+        known.map(|last| last.stored.name.clone()).collect()
+    }
+
+    /// Like [`lose`](Self::lose), without the members of the metric.
+    pub fn end(&mut self, name: &str, time: Timestamp, now: &Now, out: &mut Vec<Reading>) {
+        let known = self.last.get(&*Reading::metric(name)).filter(|last| last.stored.quality != Quality::Bad);
+        if let Some(stored) = known.map(|last| last.stored.clone()) {
             self.take(Reading { time, quality: Quality::Bad, ..stored }, Arrival::First, now, out);
         }
     }
 
-    /// Until the device sends each metric again.
-    pub fn stop_repeating(&mut self) {
-        self.last.values_mut().for_each(|last| last.live = None);
+    /// Until the device sends each metric again. Returns those that it had sent on this connection.
+    pub fn stop_repeating(&mut self) -> Vec<String> {
+        let live = self.last.values_mut().filter_map(|last| last.live.take().map(|_| last.stored.name.clone()));
+        live.collect()
     }
 
     /// Call it only while the device is alive. The times are whole seconds, so that many values share an event.
@@ -255,6 +269,20 @@ mod tests {
         let change = |s, value| Some((Change, reading(s, value)));
         let steps = [(10, change(10, 1.0)), (11, change(11, 1.4)), (12, change(11, 1.8)), (13, change(3613, 3.0))];
         assert_eq!(stored(Changes { deadband: 0.5, ..Changes::default() }, &steps), [(10, 1.0), (12, 1.8), (13, 3.0)]);
+    }
+
+    #[test]
+    fn a_value_that_has_ended_is_marked_once_and_not_repeated() {
+        let now = |s| Now { mono: Mono(0).after(Span::from_secs(s)), wall: at(s), usable: at(1)..=at(s + 300) };
+        let (mut changes, mut out) = (Changes::default(), Vec::new());
+        changes.take(reading(10, 1.0), Change, &now(10), &mut out);
+        changes.end("a", at(11), &now(11), &mut out);
+        changes.end("a", at(12), &now(12), &mut out);
+        changes.repeat(&Intervals::new(None), &now(200), &mut out);
+        assert_eq!(
+            Vec::from_iter(out.iter().map(|of| (of.time, of.quality))),
+            [(at(10), Quality::Good), (at(11), Quality::Bad)]
+        );
     }
 
     #[test]

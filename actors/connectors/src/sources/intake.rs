@@ -12,10 +12,13 @@ use millpond_core::{
     batch::UNTIMED,
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     limits::{PAYLOAD_BYTES_MAX, SHAPES_PER_PAYLOAD_MAX},
+    time::Timestamp,
     value::Quality,
 };
 use millpond_gateway::mqtt::Address;
-use millpond_payload::{Datum, Delivery, Inbound, PayloadDecoder, PayloadError, Reading, Rejected};
+use millpond_payload::{
+    Conventions, Datum, Decoded, Delivery, Inbound, PayloadDecoder, PayloadError, Reading, Rejected,
+};
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tokio::sync::oneshot;
@@ -30,6 +33,9 @@ pub struct Intake {
     node: Arc<Node>,
     pub source: Source,
     decoder: PayloadDecoder,
+    /// Payloads have a decoder of their own, because they may have to be decoded again.
+    payloads: PayloadDecoder,
+    unsubmitted: Vec<Received>,
     dead_letters: Vec<DeadLetter>,
     /// With the numbers of their dead letters.
     unconfirmed: VecDeque<(oneshot::Receiver<Receipt>, u64)>,
@@ -44,6 +50,18 @@ pub struct Intake {
     is_polled: bool,
 }
 
+struct Received {
+    payload: Bytes,
+    address: Arc<Address>,
+    at: Timestamp,
+}
+
+impl Received {
+    fn decode(&self, decoder: &mut PayloadDecoder, conventions: &Conventions) -> Decoded {
+        decoder.decode(&self.address.applied_to(Delivery::new(conventions, self.at)), &self.payload)
+    }
+}
+
 impl Intake {
     pub fn new(node: &Arc<Node>, protocol: &'static str, name: &str) -> Intake {
         let account = node.sources.account(&node.settings.node, name);
@@ -54,6 +72,8 @@ impl Intake {
             node: node.clone(),
             source: Source { login: name.into(), listener: protocol, sender: None },
             decoder: PayloadDecoder::new(),
+            payloads: PayloadDecoder::new(),
+            unsubmitted: Vec::new(),
             dead_letters: Vec::new(),
             unconfirmed: VecDeque::new(),
             events: node.metrics.source_events.with_label_values(&[name]),
@@ -167,19 +187,28 @@ impl Intake {
     }
 
     /// Returns the problem of a payload from which nothing could be read.
-    pub fn payload(&mut self, payload: &Bytes, address: &Address) -> Option<String> {
+    pub async fn payload(&mut self, payload: &Bytes, address: &Arc<Address>) -> Result<Option<String>> {
         let device = address.device.as_deref().unwrap_or_default();
         if payload.len() > PAYLOAD_BYTES_MAX {
             let detail = format!("the payload has more than {PAYLOAD_BYTES_MAX} bytes");
             self.reject(device, Reason::TooLarge, detail.clone(), payload);
-            return Some(detail);
+            return Ok(Some(detail));
         }
         let conventions = self.node.services.ingest.conventions();
-        let decoded =
-            self.decoder.decode(&address.applied_to(Delivery::new(&conventions, self.node.env.wall())), payload);
+        let received = Received { payload: payload.clone(), address: address.clone(), at: self.node.env.wall() };
+        let mut decoded = received.decode(&mut self.payloads, &conventions);
+        if !decoded.undecided.is_empty() {
+            self.payloads.finish();
+            self.unsubmitted.iter().for_each(|earlier| drop(earlier.decode(&mut self.payloads, &conventions)));
+            if self.node.services.ingest.decide_names(&decoded.undecided).await.is_err() {
+                bail!("the node could not store the events");
+            }
+            decoded = received.decode(&mut self.payloads, &conventions);
+        }
+        self.unsubmitted.push(received);
         let problem = decoded.rejected.first().filter(|_| decoded.rows == 0).map(|first| first.error.to_string());
         decoded.rejected.into_iter().for_each(|rejected| self.keep(device, rejected));
-        problem
+        Ok(problem)
     }
 
     /// Adds a dead letter with the beginning of the payload.
@@ -222,6 +251,8 @@ impl Intake {
     /// Does not wait for the commit, so a later call reports its failure.
     pub async fn submit(&mut self) -> Result<()> {
         let (mut batches, dead_letters) = (self.decoder.finish(), std::mem::take(&mut self.dead_letters));
+        batches.append(&mut self.payloads.finish());
+        self.unsubmitted.clear();
         if let Some(slot) = self.slot.take() {
             number(&mut batches, slot);
         }

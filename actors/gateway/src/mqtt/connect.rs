@@ -25,6 +25,7 @@ use crate::{
     auth::{self, Lease, Login, LoginKind},
     broker::{Line, Mail, Voucher, topic},
     listeners::{Arrival, Caller},
+    refused::Attempt,
 };
 
 /// Time limit for a client to send its CONNECT.
@@ -248,8 +249,16 @@ async fn admit(
     if client_id.len() > limits::DEVICE_NAME_BYTES_MAX || client_id.chars().any(char::is_control) {
         return Err(refused(Reason::BadClientId));
     }
-    let login = login(server, &connect, caller).await.map_err(refused)?;
-    let will = will(&connect, &client_id, &login).map_err(refused)?;
+    let login = login(server, &connect, caller).await;
+    let login = login.inspect_err(|reason| note_failed_login(server, &connect, caller, *reason)).map_err(refused)?;
+    server.broker.refused.forget_logins_of(&connect.client_id);
+    let will = will(&connect, &client_id, &login);
+    if let (Err(Reason::NotAuthorized), Some(denied)) = (&will, &connect.will) {
+        server.auth.log_denied(&login, &denied.topic);
+        let attempt = Attempt::will_denied(&connect.client_id, &login, caller.peer.ip(), &denied.topic);
+        server.broker.refused.add(attempt, server.env.wall());
+    }
+    let will = will.map_err(refused)?;
     let expiry_s_max = server.settings.session_expiry_s_max();
     let asked_s = match version {
         Version::V5 => connect.properties.number(id::SESSION_EXPIRY).unwrap_or(0),
@@ -288,6 +297,16 @@ async fn admit(
         will,
     };
     Ok((admitted, attach, answer))
+}
+
+fn note_failed_login(server: &Server, connect: &Connect, caller: &Caller, reason: Reason) {
+    let reason = match reason {
+        Reason::NotAuthorized => "it has no login, and the listener needs one",
+        Reason::BadUserOrPassword => "its password, token or certificate is not valid; the audit trail says why",
+        _ => return,
+    };
+    let user = connect.username.as_ref().and_then(|name| server.auth.user(name)).map(|login| login.name);
+    server.broker.refused.add(Attempt::failed(&connect.client_id, user, caller.peer.ip(), reason), server.env.wall());
 }
 
 /// A password counts before a certificate, because gateways have one certificate and many users.

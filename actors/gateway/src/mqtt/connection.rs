@@ -20,21 +20,22 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use millpond_api::ingest::{Claimant, ConnectionGuard, Keeper, Refusal, Source};
+use millpond_api::ingest::{Claimant, ConnectionGuard, Keeper, Receipt, Refusal, Source, Submission};
 use millpond_broker::{FromClient, Outgoing, Sending, Will};
 use millpond_client::mqtt::codec::{Ack, Disconnect, Packet, Properties, Reason, Text, Version, encode};
 use millpond_core::{admission::Sender, limits, time::Span};
 use millpond_env::{Mono, Stream, yield_now};
+use millpond_payload::names::Undecided;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    sync::OwnedSemaphorePermit,
+    sync::{OwnedSemaphorePermit, oneshot},
 };
 
 use self::{encoder::MessageEncoder, output::Output};
 use super::{
     answers::Answers,
     connect::Admitted,
-    ingest::Ingest,
+    ingest::{Arrival, Ingest},
     input::Input,
     listening::Listening,
     pending::{Entry, Fate, Item, Pending},
@@ -86,7 +87,7 @@ impl Ended {
     }
 }
 
-type Credit = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send>>;
+type Credit = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, Refusal>> + Send>>;
 pub(super) type Timer = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 pub(super) struct Connection {
@@ -146,7 +147,7 @@ enum Event {
     Mail,
     Stirred,
     Wrote,
-    Credit(Option<OwnedSemaphorePermit>),
+    Credit(Result<OwnedSemaphorePermit, Refusal>),
     Read(io::Result<usize>),
     Timer,
     Drained,
@@ -378,36 +379,49 @@ impl Connection {
         let (node, bytes) = (self.server.node.clone(), self.chunk.credit_bytes);
         let (tenant, client, device) = (self.login.tenant.clone(), self.client_id.clone(), self.chunk.held[0].device());
         self.credit = Some(Box::pin(async move {
-            node.ingest
-                .credit_for(Claimant { tenant: tenant.as_deref(), client: &client, device: device.as_deref() }, bytes)
-                .await
+            let claimant = Claimant { tenant: tenant.as_deref(), client: &client, device: device.as_deref() };
+            // Credit is refused only when the node is stopping.
+            node.ingest.credit_for(claimant, bytes).await.ok_or(Refusal::Stopping)
         }));
     }
 
-    fn submit(&mut self, credit: Option<OwnedSemaphorePermit>) -> Result<(), Ended> {
+    fn submit(&mut self, credit: Result<OwnedSemaphorePermit, Refusal>) -> Result<(), Ended> {
         let held = self.chunk.held.len();
-        let submission = credit.is_some().then(|| {
-            let received = self.server.env.wall();
-            let keeper = self.chunk.comes_again.then(|| self.keeper.clone());
-            let sender = self.source.sender.clone().filter(|_| !self.chunk.is_resent);
-            let source = Source { sender, ..self.source.clone() };
-            let conventions = self.server.node.ingest.conventions();
-            self.ingest.submission(&mut self.chunk.held, (&source, keeper), received, credit, &conventions)
-        });
+        let submission = match credit.map(|credit| (credit, self.decode())) {
+            Ok((credit, Ok((submission, receipt)))) => Ok((Submission { credit: Some(credit), ..submission }, receipt)),
+            Ok((credit, Err(undecided))) => {
+                let node = self.server.node.clone();
+                self.credit =
+                    Some(Box::pin(async move { node.ingest.decide_names(&undecided).await.map(|()| credit) }));
+                return Ok(());
+            }
+            Err(refusal) => Err(refusal),
+        };
         self.chunk.held.clear();
         let Some(mut entry) = self.chunk.entry() else { return Ok(()) };
         match submission {
-            Some((submission, receipt)) => {
+            Ok((submission, receipt)) => {
                 self.server.node.ingest.submit(submission);
                 entry.await_receipt(receipt);
             }
-            // Credit is refused only when the node is stopping.
-            None => entry.refuse(Refusal::Stopping),
+            Err(refusal) => entry.refuse(refusal),
         }
         self.server.metrics.batch.observe(held as f64);
         self.server.metrics.malformed.inc_by(std::mem::take(&mut self.ingest.malformed));
         self.pending.push(entry);
         Ok(())
+    }
+
+    fn decode(&mut self) -> Result<(Submission, oneshot::Receiver<Receipt>), Vec<Undecided>> {
+        let sender = self.source.sender.clone().filter(|_| !self.chunk.is_resent);
+        let arrival = Arrival {
+            source: Source { sender, ..self.source.clone() },
+            keeper: self.chunk.comes_again.then(|| self.keeper.clone()),
+            received: self.server.env.wall(),
+            conventions: &self.server.node.ingest.conventions(),
+            untimed: &self.server.broker.untimed,
+        };
+        self.ingest.submission(&self.chunk.held, arrival)
     }
 
     pub(super) fn malformed(&self, error: millpond_client::mqtt::codec::DecodeError) -> Ended {

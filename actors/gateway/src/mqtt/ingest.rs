@@ -10,10 +10,11 @@ use millpond_core::{
     time::Timestamp,
     trace::TraceContext,
 };
-use millpond_payload::{Conventions, Decoded, Delivery, PayloadDecoder, PayloadError, Rejected};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use millpond_payload::{Conventions, Decoded, Delivery, PayloadDecoder, PayloadError, Rejected, names::Undecided};
+use tokio::sync::oneshot;
 
 use super::topics::Address;
+use crate::untimed::Untimed;
 
 /// The purpose of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,37 +98,51 @@ pub(super) struct Ingest {
     pub malformed: u64,
 }
 
+/// What the payloads of a chunk have in common.
+pub(super) struct Arrival<'a> {
+    pub source: Source,
+    pub keeper: Option<Keeper>,
+    pub received: Timestamp,
+    pub conventions: &'a Conventions,
+    pub untimed: &'a Untimed,
+}
+
 impl Ingest {
-    /// Decodes the payloads in `held`, empties it, and returns one submission.
+    /// Decodes the payloads into one submission, without credit.
+    ///
+    /// # Errors
+    /// The names on which the site has to decide first.
     pub(super) fn submission(
         &mut self,
-        held: &mut Vec<Held>,
-        (source, keeper): (&Source, Option<Keeper>),
-        received: Timestamp,
-        credit: Option<OwnedSemaphorePermit>,
-        conventions: &Conventions,
-    ) -> (Submission, oneshot::Receiver<Receipt>) {
+        held: &[Held],
+        Arrival { source, keeper, received, conventions, untimed }: Arrival<'_>,
+    ) -> Result<(Submission, oneshot::Receiver<Receipt>), Vec<Undecided>> {
         let decoder = self.decoder.get_or_insert_with(|| Box::new(PayloadDecoder::new()));
         let (mut dead_letters, mut traces) = (Vec::new(), Vec::new());
-        for Held { topic, payload, address, trace } in held.drain(..) {
-            traces.extend(trace);
+        let mut undecided = Vec::new();
+        for Held { topic, payload, address, trace } in held {
+            traces.extend(*trace);
             let mut delivery = Delivery::new(conventions, received);
-            let decoded = match (&address, route(&topic)) {
+            let decoded = match (address, route(topic)) {
                 (Some(address), _) => {
                     delivery = address.applied_to(delivery);
-                    decoder.decode(&delivery, &payload)
+                    decoder.decode(&delivery, payload)
                 }
                 (None, Route::Device(device)) => {
                     delivery.device = Some(device);
-                    decoder.decode(&delivery, &payload)
+                    decoder.decode(&delivery, payload)
                 }
-                (None, Route::Many | Route::Other) => decoder.decode(&delivery, &payload),
+                (None, Route::Many | Route::Other) => decoder.decode(&delivery, payload),
                 // These get here only when the site has rejected them.
                 (None, Route::Reported(device) | Route::Firmware(device) | Route::Answered(device, _)) => {
                     delivery.device = Some(device);
-                    Decoded { rows: 0, rejected: vec![untaken(&payload)] }
+                    Decoded { rejected: vec![untaken(payload)], ..Decoded::default() }
                 }
             };
+            undecided.extend(decoded.undecided);
+            if !decoded.unused_times.is_empty() {
+                untimed.add(topic, decoded.unused_times, received);
+            }
             dead_letters.extend(decoded.rejected.into_iter().map(|Rejected { error, format, payload, .. }| {
                 DeadLetter {
                     received,
@@ -141,23 +156,24 @@ impl Ingest {
                 }
             }));
         }
+        let batches = decoder.finish();
+        if !undecided.is_empty() {
+            return Err(undecided);
+        }
         self.malformed += dead_letters.len() as u64;
         let (receipt, told) = oneshot::channel();
-        let batches = decoder.finish();
-        (
-            Submission {
-                batches,
-                dead_letters,
-                source: source.clone(),
-                received,
-                credit,
-                receipt,
-                keeper,
-                is_polled: false,
-                traces,
-            },
-            told,
-        )
+        let submission = Submission {
+            batches,
+            dead_letters,
+            source,
+            received,
+            credit: None,
+            receipt,
+            keeper,
+            is_polled: false,
+            traces,
+        };
+        Ok((submission, told))
     }
 }
 

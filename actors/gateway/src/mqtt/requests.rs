@@ -20,6 +20,7 @@ use super::{
     topics::Address,
 };
 use crate::broker::{content_hash, topic};
+use crate::refused::Attempt;
 
 /// The publishes of one read.
 pub(super) struct Chunk {
@@ -175,6 +176,8 @@ impl Connection {
         } else if is_remembered && self.is_resumed && self.line.has_received(packet_id, fingerprint) {
             self.chunk.items.push(item(Fate::Passed, message(self, false)));
         } else if !self.known.allowed {
+            let attempt = Attempt::denied(&self.client_id, &self.login, self.address, &self.known.name);
+            self.server.broker.refused.add(attempt, self.server.env.wall());
             self.chunk.items.push(Item::denied((packet_id, qos), Reason::NotAuthorized));
         } else if self.known.telemetry && !(publish.payload.is_empty() && self.known.address.is_some()) {
             let is_wanted = self.known.wanted || publish.retain || is_remembered;
@@ -246,8 +249,7 @@ impl Connection {
         known.name.clear();
         known.name.push_str(name);
         let route = route(name);
-        known.address =
-            if route == Route::Other { self.server.address(name, &self.login.name, &self.client_id) } else { None };
+        known.address = self.server.address(name, &self.login.name, &self.client_id);
         known.telemetry = route.is_telemetry() || known.address.is_some();
         known.told = route.is_report();
         known.is_firmware = matches!(route, Route::Firmware(_));

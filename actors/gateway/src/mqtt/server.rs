@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use millpond_api::{
     Services,
-    ingest::{Receipt, Source},
+    ingest::{Receipt, Source, Submission},
 };
 use millpond_broker::{Client, Message, Will};
 use millpond_client::mqtt::codec::Text;
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     MqttMetrics, MqttSettings,
-    ingest::{Held, Ingest, Route, route},
+    ingest::{Arrival, Held, Ingest, Route, route},
     presence::Connected,
     rivalries::Rivalries,
     topics::{Address, setting_for},
@@ -90,9 +90,14 @@ impl Server {
         .await
     }
 
-    /// How `[[mqtt.topics]]` maps a topic that has no predefined meaning.
+    /// How `[[mqtt.topics]]` maps a topic. For those of telemetry, an entry can only say where the time is.
     pub(super) fn address(&self, topic: &str, user: &str, client: &str) -> Option<Arc<Address>> {
-        if route(topic) == Route::Other { self.broker.topics.read().address(topic, user, client) } else { None }
+        match route(topic) {
+            Route::Other => self.broker.topics.read().address(topic, user, client),
+            Route::Device(device) => self.broker.topics.read().timed_address(topic, Some(device)),
+            Route::Many => self.broker.topics.read().timed_address(topic, None),
+            Route::Reported(_) | Route::Answered(..) | Route::Firmware(_) => None,
+        }
     }
 
     /// Counts a message that was neither stored nor delivered. If it looks like a reading and is the first on its
@@ -203,13 +208,22 @@ impl Server {
     }
 
     async fn ingest(&self, topic: &str, address: Option<Arc<Address>>, payload: Bytes, login: Arc<str>) -> bool {
-        let mut held = vec![Held { topic: Text::from(topic), payload, address, trace: None }];
+        let held = [Held { topic: Text::from(topic), payload, address, trace: None }];
         let Some(credit) = self.node.ingest.credit(held[0].payload.len()).await else { return false };
         let source = Source { login, listener: NAME, sender: None };
         let mut ingest = Ingest::default();
         let (received, conventions) = (self.env.wall(), self.node.ingest.conventions());
-        let (submission, receipt) = ingest.submission(&mut held, (&source, None), received, Some(credit), &conventions);
-        self.node.ingest.submit(submission);
+        let (submission, receipt) = loop {
+            let untimed = &self.broker.untimed;
+            let arrival =
+                Arrival { source: source.clone(), keeper: None, received, conventions: &conventions, untimed };
+            match ingest.submission(&held, arrival) {
+                Ok(decoded) => break decoded,
+                Err(undecided) if self.node.ingest.decide_names(&undecided).await.is_ok() => {}
+                Err(_) => return false,
+            }
+        };
+        self.node.ingest.submit(Submission { credit: Some(credit), ..submission });
         matches!(receipt.await, Ok(Receipt::Stored { .. }))
     }
 }

@@ -3,7 +3,7 @@
 mod pattern;
 mod preset;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{problem::SpecProblem, zone};
 use millpond_payload::{Delivery, NamePart, Paths, Zone};
@@ -13,8 +13,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// Topics whose messages are events of devices. The first entry that matches a topic applies. `devices/{id}/telemetry`
-/// and `telemetry` need no entry.
+use super::ingest::{Route, route};
+
+/// Topics whose messages are events of devices. The first entry that matches a topic applies, but one with `time` whose
+/// pattern is the whole topic comes before all. `devices/{id}/telemetry` and `telemetry` need no entry, and only such a one applies to them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TopicSettings {
@@ -122,6 +124,8 @@ impl Address {
 #[derive(Clone, Debug, Default)]
 pub struct Topics {
     entries: Vec<Entry>,
+    /// The positions of those that have a `time` and match only one topic, by that topic.
+    timed: BTreeMap<String, usize>,
     /// What the products of presets publish besides readings.
     others: Vec<Pattern>,
 }
@@ -133,6 +137,7 @@ struct Entry {
     metric: Option<Template>,
     paths: Paths,
     zone: Option<Zone>,
+    zone_name: Option<String>,
 }
 
 impl Topics {
@@ -155,11 +160,17 @@ impl Topics {
                 let (device, metric) = (template(device, "{device}"), template(metric, "{metric}"));
                 let TopicSettings { time, rows, name, value, .. } = entry.clone();
                 let paths = Paths { device: Vec::new(), time, rows, name, value };
-                Some(Entry { pattern, device, metric, paths, zone: zone.clone() })
+                Some(Entry { pattern, device, metric, paths, zone: zone.clone(), zone_name: entry.time_zone.clone() })
             }));
         }
         let others = settings.iter().filter_map(|entry| entry.preset).flat_map(Preset::others);
-        Topics { entries, others: others.filter_map(|pattern| Pattern::new(pattern).ok()).collect() }
+        let mut timed = BTreeMap::new();
+        for (position, entry) in entries.iter().enumerate() {
+            if entry.paths.time.is_some() && entry.pattern.names().is_empty() {
+                timed.entry(entry.pattern.filter()).or_insert(position);
+            }
+        }
+        Topics { entries, timed, others: others.filter_map(|pattern| Pattern::new(pattern).ok()).collect() }
     }
 
     /// Whether the topic needs no further entry.
@@ -181,7 +192,7 @@ impl Topics {
         if topic.starts_with('$') {
             return None;
         }
-        let (entry, levels) = self.entries.iter().find_map(|entry| Some((entry, entry.pattern.matches(topic)?)))?;
+        let (entry, levels) = self.entry_of(topic)?;
         let names = Names { levels: &levels, user, client };
         let filled = |template: &Option<Template>| template.as_ref()?.filled(&names);
         let (device, zone) = (filled(&entry.device), entry.zone.clone());
@@ -189,6 +200,49 @@ impl Topics {
         let paths =
             Some(Paths { device: parts.collect(), ..entry.paths.clone() }).filter(|paths| *paths != Paths::default());
         Some(Arc::new(Address { device, metric: filled(&entry.metric), zone, paths: paths.map(Box::new) }))
+    }
+
+    /// For a topic of telemetry, if an entry says where its time is. `device` is the one in the topic.
+    pub(super) fn timed_address(&self, topic: &str, device: Option<&str>) -> Option<Arc<Address>> {
+        let entry = &self.entries[*self.timed.get(topic)?];
+        let paths = Paths { time: entry.paths.time.clone(), ..Paths::default() };
+        let device = device.map(Into::into);
+        Some(Arc::new(Address { device, metric: None, zone: entry.zone.clone(), paths: Some(Box::new(paths)) }))
+    }
+
+    pub(crate) fn has_time(&self, topic: &str) -> bool {
+        self.timed.contains_key(topic)
+    }
+
+    /// The entry that takes the time of one topic from a path, and leaves all else as it is. `None` for a topic that no
+    /// pattern can spell.
+    pub(crate) fn entry_with_time(&self, topic: &str, path: &str) -> Option<TopicSettings> {
+        if topic.contains(['{', '}']) {
+            return None;
+        }
+        let timed =
+            TopicSettings { pattern: Some(topic.to_owned()), time: Some(path.to_owned()), ..Default::default() };
+        let Some((entry, levels)) = self.entry_of(topic).filter(|_| route(topic) == Route::Other) else {
+            return Some(timed);
+        };
+        let spelled = |template: &Option<Template>| template.as_ref().map(|template| template.with_levels(&levels));
+        let Paths { rows, name, value, .. } = entry.paths.clone();
+        let time_zone = entry.zone_name.clone();
+        Some(TopicSettings {
+            device: spelled(&entry.device),
+            metric: spelled(&entry.metric),
+            time_zone,
+            rows,
+            name,
+            value,
+            ..timed
+        })
+    }
+
+    /// With the levels that its pattern names.
+    fn entry_of<'t>(&self, topic: &'t str) -> Option<(&Entry, Vec<&'t str>)> {
+        let timed = self.timed.get(topic).map(|position| &self.entries[*position]);
+        timed.into_iter().chain(&self.entries).find_map(|entry| Some((entry, entry.pattern.matches(topic)?)))
     }
 }
 
@@ -289,6 +343,22 @@ mod tests {
         check(r#"{"pattern":"a/{device}","time_zone":"Berlin"}"#, "topics[0].time_zone", "unknown time zone");
         check(r#"{"preset":"tasmota","device":"{x}"}"#, "topics[0].device", "the preset already defines it");
         check(r#"{"preset":"tasmota","pattern":"a"}"#, "topics[0].preset", "remove either");
+    }
+
+    #[test]
+    fn the_entry_for_a_time_changes_nothing_else_of_its_topic_and_no_other_topic() {
+        let pattern = Some("plant/{line}/+".to_owned());
+        let general = TopicSettings { pattern, device: Some("{line}-{user}".into()), ..TopicSettings::default() };
+        let before = Topics::new(std::slice::from_ref(&general));
+        let timed = before.entry_with_time("plant/a/data", "head.zeit").unwrap();
+        assert_eq!(timed.problems("topics[1]"), []);
+        let topics = Topics::new(&[general, timed]);
+        let read = |topic| {
+            let address = topics.address(topic, "vera", "c").unwrap();
+            (address.device.clone().unwrap(), address.paths.as_ref().and_then(|paths| paths.time.clone()))
+        };
+        assert_eq!(read("plant/a/data"), ("a-vera".into(), Some("head.zeit".into())));
+        assert_eq!(read("plant/b/data"), ("b-vera".into(), None));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use millpond_gateway::{auth::Login, broker::SessionState};
+use millpond_gateway::{auth::Login, broker::SessionState, refused::RefusedClient};
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,14 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Clients {
     pub clients: Vec<Client>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+/// The latest first.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct RefusedClients {
+    pub clients: Vec<RefusedClient>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }
@@ -109,6 +117,19 @@ pub(crate) fn here(server: &Server, after: &str, limit: usize) -> Vec<Client> {
     sessions.into_iter().map(|session| Client::new(&me.name, session)).collect()
 }
 
+async fn list_refused(call: Call) -> Result<RefusedClients, Problem> {
+    let answers = call.server().ask_peers(peers::REFUSED_CLIENTS, &()).await?;
+    let warnings = answers.warnings("refused clients");
+    let mut clients = refused_here(call.server());
+    clients.extend(answers.given.into_iter().flat_map(|(_, clients)| clients));
+    clients.sort_by_key(|client| std::cmp::Reverse(client.last));
+    Ok(RefusedClients { clients, warnings })
+}
+
+pub(crate) fn refused_here(server: &Server) -> Vec<RefusedClient> {
+    server.broker.refused.list(&server.auth, server.env.wall())
+}
+
 async fn disconnect(call: Call, JsonBody(wanted): JsonBody<Disconnect>) -> Result<Disconnected, Problem> {
     if wanted.client.is_none() && wanted.user.is_none() {
         return Err(Problem::new(Code::BadRequestBody).because("the request needs `client` or `user`"));
@@ -148,6 +169,13 @@ pub(super) fn routes() -> Vec<Route> {
             disconnect,
         )
         .object("clients/{client}"),
+        endpoint(
+            "get",
+            "/v1/clients/refused",
+            Operator,
+            "Lists the MQTT clients that a node has refused in the last hour, with the reason and the `publish` list that would permit them.",
+            list_refused,
+        ),
         endpoint(
             "get",
             "/v1/clients",

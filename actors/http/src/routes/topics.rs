@@ -1,8 +1,8 @@
-//! MQTT topics whose messages are not stored.
+//! MQTT topics whose messages are not stored, or not with their own time.
 
 use std::collections::BTreeMap;
 
-use millpond_gateway::untaken::UntakenTopic;
+use millpond_gateway::{untaken::UntakenTopic, untimed::UntimedTopic};
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -15,6 +15,24 @@ pub struct Topics {
     pub topics: Vec<UntakenTopic>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
+}
+
+/// By topic and path.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct UntimedTopics {
+    pub topics: Vec<UntimedTopic>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+async fn list_untimed(call: Call) -> Result<UntimedTopics, Problem> {
+    let answers = call.server().ask_peers(peers::UNTIMED, &()).await?;
+    let warnings = answers.warnings("topics");
+    let mut topics = call.broker().untimed_topics(call.server().env.wall());
+    topics.extend(answers.given.into_iter().flat_map(|(_, topics)| topics));
+    topics.sort_by(|a, b| (&a.topic, &a.path, b.last).cmp(&(&b.topic, &b.path, a.last)));
+    topics.dedup_by(|a, b| a.topic == b.topic && a.path == b.path);
+    Ok(UntimedTopics { topics, warnings })
 }
 
 async fn list(call: Call) -> Result<Topics, Problem> {
@@ -45,5 +63,12 @@ pub(super) fn routes() -> Vec<Route> {
             list,
         )
         .params(const { &[LIMIT] }),
+        endpoint(
+            "get",
+            "/v1/topics/untimed",
+            Viewer,
+            "Lists MQTT topics whose events get the time of receipt although a value looks like their time, with the entry that would use it.",
+            list_untimed,
+        ),
     ]
 }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Keys that describe the event, besides those of times.
-pub(super) const HEADS: [&str; 4] = ["device", "device_id", "seq", "quality"];
+pub(crate) const HEADS: [&str; 4] = ["device", "device_id", "seq", "quality"];
 /// Keys that may name the device when there is no `device`.
 const DEVICE_NAMES: [&str; 5] = ["deviceId", "deviceName", "devEUI", "machine", "machineId"];
 /// Maximum number of keys in a record that are not metrics: one of each head, and two for a date and its time of day.
@@ -84,6 +84,8 @@ pub(super) fn read_list<'t>(
 #[derive(Default)]
 struct Head<'t> {
     device: Option<Cow<'t, str>>,
+    /// Another name that the record has for the device of its topic or URL.
+    label: Option<Cow<'t, str>>,
     time: Option<Moment>,
     is_untimed: bool,
     seq: Option<u64>,
@@ -155,18 +157,24 @@ impl<'t> Head<'t> {
         let moment = if self.is_untimed { None } else { self.time.or(frame.time) };
         sheet.time = moment.map_or(UNTIMED, |moment| sheet.at(moment));
         (sheet.seq, sheet.quality) = (self.seq, self.quality);
-        sheet.scope = frame.scope.and_then(name_in).unwrap_or_default();
+        sheet.scope = match (self.label.clone(), frame.scope.and_then(name_in)) {
+            (Some(label), Some(scope)) => format!("{label}.{scope}").into(),
+            (label, scope) => label.or(scope).unwrap_or_default(),
+        };
         sheet.units = frame.units;
         Ok(())
     }
 
     fn look_for_time(&self, record: View<'t>, frame: &Frame<'t>, sheet: &mut Sheet<'t>) {
-        if self.time.or(frame.time).is_none()
-            && !self.is_untimed
-            && let Some(found) = time::looks::find(record, sheet.device(), sheet.delivery())
-        {
-            sheet.time = sheet.at(found.moment);
-            sheet.time_position = found.is_named.then(|| found.value.position());
+        if self.time.or(frame.time).is_some() || self.is_untimed {
+            return;
+        }
+        match time::looks::find(record, sheet.device(), sheet.delivery()) {
+            Ok(found) => {
+                sheet.time = sheet.at(found.moment);
+                sheet.time_position = (!found.is_metric).then(|| found.value.position());
+            }
+            Err(candidates) => sheet.unused_times = candidates,
         }
     }
 
@@ -211,7 +219,7 @@ impl<'t> Head<'t> {
     }
 
     /// On the topic of a device, a different `device` in the payload is a readable name for it. Two such names mean two
-    /// devices.
+    /// senders.
     fn device(&mut self, value: View<'t>, sheet: &Sheet<'t>) -> Result<(), PayloadError> {
         let name = match value.field().and_then(name_in) {
             Some(name) => name,
@@ -223,14 +231,8 @@ impl<'t> Head<'t> {
             self.device = Some(name);
             return Ok(());
         };
-        if name == device || sheet.delivery().conventions.owns(&["\0device", device], &name) {
-            return Ok(());
-        }
-        let detail = format!(
-            "`device` is {:?}, but {device:?}, for which the payload was sent, has sent events of another one: send those of many devices on `telemetry`",
-            shown(&name)
-        );
-        Err(PayloadError::new(Reason::BadDevice, detail))
+        self.label = Some(name).filter(|name| name != device);
+        Ok(())
     }
 
     /// Some loggers write the date and the time of day with separate keys.

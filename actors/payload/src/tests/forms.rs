@@ -323,7 +323,7 @@ fn texts_may_be_windows_1252() {
 #[test]
 fn a_time_is_recognized_by_its_looks_and_other_dates_and_counters_are_not() {
     let conventions = Conventions::default();
-    let delivery = Delivery { device: Some("d"), ..Delivery::new(&conventions, RECEIVED) };
+    let mut delivery = Delivery { device: Some("d"), ..Delivery::new(&conventions, RECEIVED) };
     for (payload, is_timed) in [
         (r#"{"timestamp_ms":1772439300000,"a":1}"#, true),
         (r#"{"meta":{"deviceTimestamp":1772439300},"a":1}"#, true),
@@ -335,8 +335,45 @@ fn a_time_is_recognized_by_its_looks_and_other_dates_and_counters_are_not() {
         (r#"{"energy":1772439300000,"time_ms":1772439300}"#, false),
         (r#"{"probes":[{"id":1,"ts":1772439300000,"a":1}]}"#, false),
     ] {
+        delivery.received.0 += 1;
         let found = events(&delivery, payload).concat();
         assert!(found.starts_with(if is_timed { "d 2026-03-02T08:15:00Z" } else { "d - " }), "{payload}: {found}");
+    }
+}
+
+/// Decodes a payload that arrives so many seconds after 2026-03-02T08:15:00Z, which is 1772439300.
+fn arriving(conventions: &Conventions, after_s: i64, payload: &str) -> (String, Vec<String>) {
+    let received = millpond_core::time::Timestamp::from_millis((1_772_439_300 + after_s) * 1000);
+    let delivery = Delivery { device: Some("d"), ..Delivery::new(conventions, received) };
+    let decoded = PayloadDecoder::new().decode(&delivery, &payload.to_owned().into());
+    (events(&delivery, payload).concat(), decoded.unused_times.into_iter().map(|field| field.path).collect())
+}
+
+#[test]
+fn a_number_that_is_the_present_is_the_time_and_no_metric() {
+    for value in ["1772439300", "1772439300.0", "\"1772439300\"", "1772439300000", "1772439300000000"] {
+        let (event, unused) = arriving(&Conventions::default(), 2, &format!(r#"{{"zeit":{value},"a":1}}"#));
+        assert_eq!((&*event, unused.len()), ("d 2026-03-02T08:15:00Z a=1", 0), "{value}");
+    }
+}
+
+#[test]
+fn a_key_that_has_had_the_present_also_dates_events_from_a_buffer() {
+    let conventions = Conventions::default();
+    arriving(&conventions, 0, r#"{"zeit":1772439300,"a":1}"#);
+    assert_eq!(arriving(&conventions, 7200, r#"{"zeit":1772439360,"a":2}"#).0, "d 2026-03-02T08:16:00Z a=2");
+}
+
+#[test]
+fn what_may_be_the_time_is_reported_with_its_path() {
+    for (payload, expected) in [
+        (r#"{"head":{"zeit":1772432100},"a":1}"#, &["head.zeit"][..]),
+        (r#"{"read":1772439300000,"sent":1772439301000,"a":1}"#, &["read", "sent"]),
+        (r#"{"energy":1500000000,"a":1}"#, &[]),
+    ] {
+        let (event, unused) = arriving(&Conventions::default(), 0, payload);
+        assert!(event.starts_with("d - "), "{event}");
+        assert_eq!(unused, expected, "{payload}");
     }
 }
 

@@ -303,17 +303,13 @@ fn two_things_never_share_a_name() {
     let conventions = Conventions::default();
     let many = Delivery::new(&conventions, RECEIVED);
     let one = Delivery { device: Some("gateway"), ..many };
-    let check = |delivery: &Delivery<'_>, payload: &'static str, expected: Result<&str, &str>| {
-        let (rows, rejected) = decode_as(delivery, payload);
-        match expected {
-            Ok(expected) => assert_eq!(rows, [expected], "{payload}"),
-            Err(words) => assert!(rejected.iter().any(|(_, detail)| detail.contains(words)), "{payload}: {rejected:?}"),
-        }
+    let check = |delivery: &Delivery<'_>, payload: &'static str, expected: &str| {
+        assert_eq!(decode_as(delivery, payload).0, [expected], "{payload}");
     };
-    check(&one, r#"{"device":"press-1","x":1}"#, Ok("gateway - - Good x=F64(1.0)"));
-    check(&one, r#"{"device":"press-2","x":1}"#, Err("send those of many devices on `telemetry`"));
-    check(&many, r#"{"device":"a/b","x":1}"#, Ok("a.b - - Good x=F64(1.0)"));
-    check(&many, r#"{"device":"a+b","x":1}"#, Err("but another device has this name"));
+    check(&one, r#"{"device":"press-1","x":1}"#, "gateway - - Good x=F64(1.0)");
+    check(&one, r#"{"device":"press-2","x":1}"#, "gateway - - Good press-2.x=F64(1.0)");
+    check(&many, r#"{"device":"a/b","x":1}"#, "a.b - - Good x=F64(1.0)");
+    check(&many, r#"{"device":"a+b","x":1}"#, "a%2Bb - - Good x=F64(1.0)");
 }
 
 #[test]

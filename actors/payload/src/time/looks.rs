@@ -1,12 +1,18 @@
 //! Finds the time of a record that has no common name for it, by what its values look like.
 //!
 //! A record also has other dates, such as that of the last service, and counters as large as times. A number therefore
-//! needs a name that says so, or must be the present. A date that stays the same is no time of an event.
+//! needs a name that says so, or must be the present, or have been it. A date that stays the same is no time of an event.
+//! Where a doubt is left, the candidates are reported, so that a person can choose.
 
 use millpond_core::time::Span;
 
 use super::{Moment, PLAUSIBLE_S, of_number, of_parts, parse, rank};
-use crate::{Delivery, forms::is_value_key, row::Field, tape::View};
+use crate::{
+    Delivery, TimeField,
+    forms::{HEADS, is_value_key},
+    row::Field,
+    tape::View,
+};
 
 /// Parts of the names of other moments.
 const OTHER: [&str; 34] = [
@@ -50,14 +56,20 @@ const ENDINGS: [&str; 14] =
 const NEAR: Span = Span::from_secs(300);
 /// Local times are up to 14 hours ahead.
 const AHEAD_MAX: Span = Span::from_secs(86_400);
+/// Many counters are as large as seconds since 1970. So only those of this period are candidates.
+const SECONDS_BEHIND_MAX: Span = Span::from_secs(30 * 86_400);
 const LEVELS_MAX: u8 = 2;
+const CANDIDATES_MAX: usize = 4;
 
 pub(crate) struct Found<'t> {
     pub moment: Moment,
     pub value: View<'t>,
-    key: &'t str,
-    /// Its name says that it is the time, so it is no metric.
-    pub is_named: bool,
+    /// The keys that lead to it, joined by dots.
+    path: String,
+    /// Its name says that it is the time.
+    is_named: bool,
+    /// It may turn out to be another date, so it is stored too.
+    pub is_metric: bool,
 }
 
 fn has(key: &str, part: &str) -> bool {
@@ -104,42 +116,83 @@ pub(crate) fn named(key: &str, value: View<'_>) -> Option<Moment> {
     (fits && (rank(key).is_some() || is_named(key))).then_some(found)
 }
 
+/// A value as a time, if it can be that of an event which arrives now.
+pub(crate) fn candidate(field: Field<'_>, delivery: &Delivery<'_>) -> Option<Moment> {
+    let is_recent = |moment: &Moment| ahead(*moment, delivery).0 > -SECONDS_BEHIND_MAX.0;
+    let found = moment(field, false).or_else(|| moment(field, true).filter(is_recent))?;
+    (ahead(found, delivery) < AHEAD_MAX).then_some(found)
+}
+
 /// The only value of a record that can be its time.
-pub(crate) fn find<'t>(record: View<'t>, device: &str, delivery: &Delivery<'_>) -> Option<Found<'t>> {
+///
+/// # Errors
+/// The values that may be it.
+pub(crate) fn find<'t>(record: View<'t>, device: &str, delivery: &Delivery<'_>) -> Result<Found<'t>, Vec<TimeField>> {
     let mut all = Vec::new();
-    collect(record, 0, delivery, &mut all);
-    let is_near = |found: &Found<'_>| ahead(found.moment, delivery).0.abs() <= NEAR.0;
-    let likeliest = all.iter().map(|(level, found)| (!found.is_named, *level)).min()?;
-    all.retain(|(level, found)| (!found.is_named, *level) == likeliest);
-    let (_, found) = all.pop().filter(|_| all.is_empty())?;
-    let is_constant = |text| delivery.conventions.has_stayed(&[device, found.key], text);
-    (found.is_named || found.value.text().map_or_else(|| is_near(&found), |text| !is_constant(text))).then_some(found)
+    collect(record, "", 0, delivery, &mut all);
+    let likeliest = all.iter().map(|(level, found)| (!found.is_named, *level)).min();
+    all.retain(|(level, found)| Some((!found.is_named, *level)) == likeliest);
+    let mut all = Vec::from_iter(all.into_iter().map(|(_, found)| found));
+    if let [found] = &all[..]
+        && (found.is_named || is_certain(found, device, delivery))
+    {
+        return Ok(all.remove(0));
+    }
+    Err(all
+        .iter()
+        .take(CANDIDATES_MAX)
+        .map(|found| TimeField { path: found.path.clone(), value: written(found) })
+        .collect())
+}
+
+/// Whether a value is the time although its name does not say so.
+fn is_certain(found: &Found<'_>, device: &str, delivery: &Delivery<'_>) -> bool {
+    let is_present = ahead(found.moment, delivery).0.abs() <= NEAR.0;
+    let key = delivery.conventions.met_time(&[device, &found.path], &written(found), is_present, delivery.received);
+    if is_date(found.value) {
+        return !key.was_ever_repeated;
+    }
+    // The second is an event from the device's buffer.
+    is_present || key.was_ever_present && !key.is_repeated
+}
+
+fn is_date(value: View<'_>) -> bool {
+    value.text().is_some_and(|text| text.contains(':'))
+}
+
+fn written(found: &Found<'_>) -> String {
+    match (found.value.field(), found.moment) {
+        (Some(Field::Text(text)), _) => text.to_owned(),
+        (_, moment) => moment.at(|| None).map(|at| at.to_string()).unwrap_or_default(),
+    }
 }
 
 fn ahead(moment: Moment, delivery: &Delivery<'_>) -> Span {
     moment.at(|| None).map_or(AHEAD_MAX, |at| Span(at.0.saturating_sub(delivery.received.0).max(-i64::MAX)))
 }
 
-fn collect<'t>(view: View<'t>, level: u8, delivery: &Delivery<'_>, all: &mut Vec<(u8, Found<'t>)>) {
+fn collect<'t>(view: View<'t>, outer: &str, level: u8, delivery: &Delivery<'_>, all: &mut Vec<(u8, Found<'t>)>) {
     for (key, value) in view.entries() {
+        let path = || if outer.is_empty() { key.to_owned() } else { format!("{outer}.{key}") };
         if let Some(moment) = named(key, value).filter(|_| !is_other(key)) {
-            all.push((level, Found { moment, value, key, is_named: true }));
+            all.push((level, Found { moment, value, path: path(), is_named: true, is_metric: false }));
         } else if value.is_object() {
             // The time beside a value belongs to that value.
             let before = all.len();
             if level < LEVELS_MAX {
-                collect(value, level + 1, delivery, all);
+                collect(value, &path(), level + 1, delivery, all);
             }
             if all.len() > before && (is_other(key) || value.entries().any(|(key, _)| is_value_key(key))) {
                 all.truncate(before);
             }
-        } else if let Some(moment) = value.field().and_then(|field| moment(field, false))
-            && value.text().is_none_or(|text| text.contains(':'))
+        } else if let Some(moment) = value.field().and_then(|field| candidate(field, delivery))
             && !is_other(key)
             && !is_value_key(key)
-            && ahead(moment, delivery) < AHEAD_MAX
         {
-            all.push((level, Found { moment, value, key, is_named: false }));
+            // An event needs a metric.
+            let is_alone = view.entries().all(|(other, _)| other == key || HEADS.contains(&other));
+            let is_metric = is_date(value) || is_alone;
+            all.push((level, Found { moment, value, path: path(), is_named: false, is_metric }));
         }
     }
 }

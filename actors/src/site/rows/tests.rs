@@ -53,6 +53,7 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::Reported => check(reported()),
             Kind::Correction => check(correction()),
             Kind::Plant => check(day()),
+            Kind::Reservation => check(reservation()),
         }
     }
     check(births());
@@ -210,4 +211,9 @@ fn day() -> impl Strategy<Value = ledger::Row> {
         let erased = ledger::Packed::erased("", "press", Default::default());
         ledger::Row::Day(ledger::Packed { stamp: ledger::Stamp(stamp), bytes: vec![byte].into(), ..erased })
     })
+}
+
+fn reservation() -> impl Strategy<Value = crate::site::names::Row> {
+    let row = |stage| serde_json::from_value(json!({ "key": { "name": 1, "sender": 2 }, "stage": stage })).unwrap();
+    select(&["apart", "proposed", "withdrawn", "owner"][..]).prop_map(row)
 }

@@ -23,6 +23,7 @@ pub enum Kind {
     Reported = 9,
     Correction = 10,
     Plant = 11,
+    Reservation = 12,
 }
 
 impl Kind {

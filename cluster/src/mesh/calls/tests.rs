@@ -24,6 +24,7 @@ fn every_call_has_its_released_bytes() {
     golden.check(query_plan::QUERY);
     golden.check(query_plan::METRICS);
     golden.check(resends::STORED);
+    golden.check(reservations::PROPOSE);
     golden.check(rows::ROWS);
     golden.check(rows::COMPARE);
     golden.check(rows::LIST);

@@ -166,6 +166,11 @@ pub fn of(name: &str) -> Option<Word> {
     WORDS.iter().find(|(_, names)| names.contains(&name)).map(|(word, _)| *word)
 }
 
+/// Whether a column of this name has what a machine does or makes, and no names of values.
+pub fn is_state(name: &str) -> bool {
+    ["state", "mode", "phase", "product", "recipe", "order", "zustand", "betriebsart"].contains(&plain(name).as_str())
+}
+
 /// The zone in `Time (UTC)`, `timestamp_utc`, `Date Time, GMT-05:00` or `Time [Europe/Berlin]`, and the text before it.
 pub fn zone(name: &str) -> Option<(&str, Zone)> {
     if let Some((before, rest)) = name.split_once(['(', '[']).filter(|(_, rest)| rest.contains('/'))

@@ -16,7 +16,8 @@ pub async fn connect(
     version: Option<MqttVersion>,
     options: Options,
 ) -> Result<Connection> {
-    let options = Options { client_id: setup.client_id(), ..options };
+    let client_id = if options.client_id.is_empty() { setup.client_id() } else { options.client_id.clone() };
+    let options = Options { client_id, ..options };
     let open = |is_5| connect_mqtt(&setup.env, &setup.spec.target, login, Options { is_5, ..options.clone() });
     let lacks_5 = |opened: &Result<Connection>| {
         let error = opened.as_ref().err().and_then(|error| error.downcast_ref());

@@ -1,68 +1,149 @@
-//! Presents the node as a Sparkplug B edge node, with its devices.
+//! The session of an edge node at its broker. One task owns it, and publishes the events that any node brings.
 
-use std::collections::BTreeMap;
-
-use anyhow::Result;
-use async_trait::async_trait;
+use anyhow::{Result, anyhow};
+use bytes::Bytes;
+use millpond_actors::duties::Offer;
 use millpond_client::mqtt::{Connection, Options};
-use millpond_core::value::Value;
+use millpond_core::time::{Mono, Span};
 use millpond_payload::Datum;
-use prost::Message;
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, oneshot};
 
-use super::Settings;
+use super::devices::{Devices, Message};
 use crate::{
     sinks::{
-        Answers, Part, Refusal, Setup, Sink,
-        format::Encode,
-        item::Item,
-        mqtt::broker::{self, HEAD_BYTES_MAX, is_in_level},
+        Setup,
+        mqtt::broker::{self, HEAD_BYTES_MAX},
     },
     sparkplug::{Metric, NAMESPACE, Payload, REBIRTH, SESSION, will},
+    within,
 };
 
-/// The broker confirms after about so many bytes.
-const UNCONFIRMED_BYTES_MAX: usize = 256 << 10;
+const TICK: Span = Span::from_millis(500);
+/// For connecting, and for the broker to confirm a job.
+pub const TIMEOUT: Span = Span::from_secs(20);
+/// After so long without the broker, another node tries.
+const PASS_AFTER: Span = Span::from_secs(10);
+
+/// An event of a device.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Event {
+    /// As a level of a topic.
+    pub device: String,
+    /// Without a sequence number.
+    pub payload: Bytes,
+}
+
+/// The broker has the events, except for those at these positions, which are too large for it.
+pub type TooLarge = Vec<usize>;
+
+pub struct Job {
+    pub events: Vec<Event>,
+    /// `None` when this node is not the edge node.
+    pub reply: oneshot::Sender<Option<Result<TooLarge>>>,
+}
 
 pub struct EdgeNode {
     setup: Setup,
-    settings: Settings,
+    /// Group and edge node.
+    names: (String, String),
+    /// Without it, no other node presents this edge node.
+    duty: Option<Offer>,
     client: Option<Connection>,
-    /// It stays set when the wait was cancelled.
-    is_confirming: bool,
+    failing_since: Option<Mono>,
     session: u8,
     seq: u8,
-    /// The last value of each metric of each device, for births.
-    devices: BTreeMap<String, BTreeMap<String, Metric>>,
-}
-
-/// The payload of an event, without a sequence number.
-fn payload(item: &Item<'_>, out: &mut Vec<u8>) {
-    let at = item.time.as_millis().max(0) as u64;
-    let metrics = item.cells.iter().map(|(metric, value)| {
-        let value = match *value {
-            Value::F64(x) => Datum::Float(x),
-            Value::I64(n) => Datum::Signed(n),
-            Value::Bool(b) => Datum::Bool(b),
-            Value::Text(text) => Datum::Text(text.into()),
-            Value::Bytes(bytes) => Datum::Bytes(bytes.into()),
-        };
-        Metric::new(&metric.name, value, at).described(&metric.unit, item.quality)
-    });
-    out.extend(
-        Payload { metrics: metrics.collect(), uuid: Some(item.key.into()), ..Payload::default() }.encode_to_vec(),
-    );
+    devices: Devices,
 }
 
 impl EdgeNode {
-    pub fn new(setup: Setup, settings: Settings) -> EdgeNode {
+    pub fn new(setup: Setup, names: (String, String), duty: Option<Offer>) -> EdgeNode {
         // The death of the last process should not match the birth of this one.
         let session = setup.node.env.entropy.seed("sparkplug")[0];
-        EdgeNode { setup, settings, client: None, is_confirming: false, session, seq: 0, devices: BTreeMap::new() }
+        EdgeNode { setup, names, duty, client: None, failing_since: None, session, seq: 0, devices: Devices::default() }
+    }
+
+    /// Ends when no more jobs can come.
+    pub async fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Job>) {
+        let env = self.setup.env.clone();
+        let mut tick = env.now();
+        loop {
+            tokio::select! {
+                biased;
+                () = env.clock.timer(tick) => {
+                    tick = env.now().after(TICK);
+                    self.tick();
+                }
+                job = jobs.recv() => {
+                    let Some(Job { events, reply }) = job else { return };
+                    // The sender may have given up, and brings its events again.
+                    if !reply.is_closed() {
+                        let _ = reply.send(self.work(events).await);
+                    }
+                }
+                _ = self.serve() => {}
+            }
+        }
+    }
+
+    fn is_edge_node(&self) -> bool {
+        self.duty.as_ref().is_none_or(Offer::is_held)
+    }
+
+    fn tick(&mut self) {
+        if !self.is_edge_node() {
+            // The broker publishes the death.
+            self.client = None;
+            self.failing_since = None;
+            self.devices = Devices::default();
+        }
+        self.publish_deaths();
+    }
+
+    async fn work(&mut self, events: Vec<Event>) -> Option<Result<TooLarge>> {
+        if !self.is_edge_node() {
+            return None;
+        }
+        let env = self.setup.env.clone();
+        let outcome = within(&env, TIMEOUT, self.deliver(events)).await;
+        if outcome.is_ok() {
+            self.failing_since = None;
+        } else {
+            self.client = None;
+            let failing_for = env.now().since(*self.failing_since.get_or_insert(env.now()));
+            self.duty.iter().filter(|_| failing_for >= PASS_AFTER).for_each(Offer::pass);
+        }
+        Some(outcome)
+    }
+
+    /// Sparkplug requires QoS 0. The response to a ping shows that the broker has read the messages before it.
+    async fn deliver(&mut self, events: Vec<Event>) -> Result<TooLarge> {
+        if self.client.is_none() {
+            self.connect().await?;
+        }
+        let mut too_large = Vec::new();
+        for (position, Event { device, payload }) in events.into_iter().enumerate() {
+            let Payload { metrics, uuid, .. } = Payload::decode(payload)?;
+            let messages = self.devices.report(&device, metrics, self.setup.env.now(), self.now());
+            if !messages.into_iter().all(|message| self.publish_device(&device, message, uuid.clone())) {
+                too_large.push(position);
+            }
+        }
+        self.publish_deaths();
+        self.connection()?.session().ping();
+        while !self.connection()?.session().is_confirmed() {
+            self.serve().await?;
+        }
+        Ok(too_large)
+    }
+
+    fn connection(&mut self) -> Result<&mut Connection> {
+        self.client.as_mut().ok_or_else(|| anyhow!("the connection to the broker has ended"))
     }
 
     fn topic(&self, kind: &str) -> String {
-        let named = self.settings.topic.as_deref().and_then(|topic| topic.split_once('/'));
-        let (group, node) = named.unwrap_or(("millpond", &self.setup.node.settings.node));
+        let (group, node) = &self.names;
         format!("{NAMESPACE}/{group}/{kind}/{node}")
     }
 
@@ -74,13 +155,20 @@ impl EdgeNode {
         Metric::new(SESSION, Datum::Signed(self.session.into()), self.now())
     }
 
+    /// All nodes of a site use one client identifier. So the broker ends the session of one when another begins, also when
+    /// the two cannot reach each other.
+    fn client_id(&self) -> String {
+        let Setup { node, spec, .. } = &self.setup;
+        let is_shared = self.duty.is_some() && !node.progress.is_alone() && spec.client_id.is_none();
+        if is_shared { format!("millpond-{}-{}", node.site_name, spec.name) } else { self.setup.client_id() }
+    }
+
     async fn connect(&mut self) -> Result<()> {
         self.session = self.session.wrapping_add(1);
         let death = Payload { timestamp: Some(self.now()), metrics: vec![self.session_metric()], ..Payload::default() };
         let will = will(&self.topic("NDEATH"), death.encode_to_vec(), false);
-        let options = Options { will, ..Options::default() };
+        let options = Options { will, client_id: self.client_id(), ..Options::default() };
         let commands = self.topic("NCMD");
-        self.client = None;
         let client = broker::connect(&self.setup, &self.setup.spec.login, None, options).await?;
         self.client.insert(client).session().subscribe(&[commands]);
         self.publish_births();
@@ -100,36 +188,37 @@ impl EdgeNode {
     }
 
     /// After `false`, the next event of the device is its birth.
-    fn publish_device(&mut self, kind: &str, device: &str, metrics: Vec<Metric>, uuid: Option<String>) -> bool {
+    fn publish_device(&mut self, device: &str, message: Message, uuid: Option<String>) -> bool {
+        let (kind, metrics) = match message {
+            Message::Birth(metrics) => ("DBIRTH", metrics),
+            Message::Data(metrics) => ("DDATA", metrics),
+            Message::Death => ("DDEATH", Vec::new()),
+        };
         let fits = self.publish(&format!("{}/{device}", self.topic(kind)), metrics, uuid);
         if !fits {
-            self.devices.remove(device);
+            self.devices.forget(device);
         }
         fits
-    }
-
-    async fn confirm(&mut self) -> Result<()> {
-        self.is_confirming = true;
-        self.client.iter_mut().for_each(|client| client.session().ping());
-        while self.client.as_mut().is_some_and(|client| !client.session().is_confirmed()) {
-            self.serve().await?;
-        }
-        self.is_confirming = false;
-        Ok(())
     }
 
     fn publish_births(&mut self) {
         self.seq = 0;
         let metrics = vec![self.session_metric(), Metric::new(REBIRTH, Datum::Bool(false), self.now())];
         self.publish(&self.topic("NBIRTH"), metrics, None);
-        for (device, metrics) in self.devices.clone() {
-            self.publish_device("DBIRTH", &device, metrics.into_values().collect(), None);
+        for (device, birth) in self.devices.births() {
+            self.publish_device(&device, birth, None);
         }
     }
 
-    /// Waits for the broker once, and follows requests for a rebirth.
+    fn publish_deaths(&mut self) {
+        for device in self.devices.deaths(self.setup.env.now()) {
+            self.publish_device(&device, Message::Death, None);
+        }
+    }
+
+    /// Waits for the broker once, and follows requests for a rebirth. Without a connection it waits for ever.
     async fn serve(&mut self) -> Result<()> {
-        let Some(client) = &mut self.client else { return Ok(()) };
+        let Some(client) = &mut self.client else { return std::future::pending().await };
         let messages = client.receive().await.inspect_err(|_| self.client = None)?;
         let mut metrics = messages
             .into_iter()
@@ -139,52 +228,5 @@ impl EdgeNode {
             self.publish_births();
         }
         Ok(())
-    }
-}
-
-#[async_trait]
-impl Sink for EdgeNode {
-    fn encoding(&self) -> Encode {
-        payload
-    }
-
-    /// Sparkplug requires QoS 0. The response to a ping shows that the broker has read the messages before it.
-    async fn send(&mut self, part: Part<'_>, answers: &mut Answers) -> Result<()> {
-        if self.client.is_none() || self.is_confirming {
-            self.connect().await?;
-        }
-        let (mut sent, mut bytes) = (Vec::new(), 0);
-        for (item, message) in part.messages() {
-            bytes += message.body.len();
-            let device = message.topic("{device}", is_in_level);
-            let Payload { metrics, uuid, .. } = Payload::decode(message.body)?;
-            let (known, mut is_new) = (self.devices.entry(device.clone()).or_default(), false);
-            for metric in &metrics {
-                is_new |=
-                    known.insert(metric.name.clone(), metric.clone()).is_none_or(|old| old.datatype != metric.datatype);
-            }
-            let (kind, metrics) =
-                if is_new { ("DBIRTH", known.values().cloned().collect()) } else { ("DDATA", metrics) };
-            if self.publish_device(kind, &device, metrics, uuid) {
-                sent.push(item);
-            } else {
-                answers.refuse(&[item], Refusal::MessageTooLarge, "it exceeds the broker's maximum packet size");
-            }
-            if bytes >= UNCONFIRMED_BYTES_MAX {
-                break;
-            }
-        }
-        self.confirm().await.map(|()| answers.accept(&sent))
-    }
-
-    async fn test(&mut self) -> Result<()> {
-        self.connect().await?;
-        self.confirm().await
-    }
-
-    async fn idle(&mut self) {
-        while self.client.is_some() {
-            let _ = self.serve().await;
-        }
     }
 }

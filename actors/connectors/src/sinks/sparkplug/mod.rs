@@ -1,7 +1,11 @@
 //! The sink `sparkplug`.
 
 #[cfg(feature = "sparkplug")]
+mod devices;
+#[cfg(feature = "sparkplug")]
 mod edge_node;
+#[cfg(feature = "sparkplug")]
+pub mod relay;
 
 use millpond_core::record::Class;
 use schemars::JsonSchema;
@@ -17,7 +21,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct Settings {
-    /// `GROUP/EDGE_NODE`. Default: `millpond/` and the node's name.
+    /// `GROUP/EDGE_NODE`. The nodes of a site are then one edge node. Default: `millpond/` and the node's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     topic: Option<String>,
 }
@@ -45,6 +49,6 @@ impl Kind for Settings {
 
     #[cfg(feature = "sparkplug")]
     fn open(&self, setup: super::Setup) -> anyhow::Result<Box<dyn super::Sink>> {
-        Ok(Box::new(edge_node::EdgeNode::new(setup, self.clone())))
+        Ok(Box::new(relay::Relay::new(setup, self.clone())))
     }
 }

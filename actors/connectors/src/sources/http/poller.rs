@@ -34,8 +34,8 @@ impl Connector for Poller {
         let mut intake =
             Intake::new(&self.node, if self.is_prometheus { "prometheus" } else { "http" }, &settings.name).polling();
         intake.watch(&settings.name, !settings.many_devices);
-        let address =
-            Address { device: (!settings.many_devices).then(|| settings.name.as_str().into()), ..Address::default() };
+        let device = (!settings.many_devices).then(|| settings.name.as_str().into());
+        let address = Arc::new(Address { device, ..Address::default() });
         let mut rhythm = Rhythm::new(&self.node, [settings.every]);
         let mut due = rhythm.first().await;
         loop {
@@ -45,7 +45,7 @@ impl Connector for Poller {
             } else {
                 let body = get(env, settings, "application/json, */*;q=0.1").await?;
                 if (!body.is_empty() || !settings.many_devices)
-                    && let Some(problem) = intake.payload(&body, &address)
+                    && let Some(problem) = intake.payload(&body, &address).await?
                 {
                     intake.store().await?;
                     bail!("the response has no values: {problem}");

@@ -72,3 +72,67 @@ pub fn decode_any(bytes: &[u8]) {
     take_rtu(&mut bytes.to_vec(), |_| true);
     is_damaged(bytes, &[1, 3]);
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn response(id: Option<u16>) -> Frame {
+        Frame { id, unit: 7, pdu: vec![3, 2, 0x12, 0x34] }
+    }
+
+    #[test]
+    fn a_request_has_the_header_of_tcp_or_the_checksum_of_rtu() {
+        let request = |id| Frame { id, unit: 1, pdu: vec![3, 0, 0, 0, 10] }.encode();
+        assert_eq!(request(Some(0x0102)), [1, 2, 0, 0, 0, 6, 1, 3, 0, 0, 0, 10]);
+        assert_eq!(request(None), [1, 3, 0, 0, 0, 10, 0xc5, 0xcd]);
+    }
+
+    #[test]
+    fn the_function_decides_the_length_and_not_the_header() {
+        let mut bytes = response(Some(9)).encode();
+        bytes[5] = 200;
+        assert_eq!(take_tcp(&mut bytes, |id| id == 9), Some(response(Some(9))));
+    }
+
+    #[test]
+    fn a_late_response_to_another_request_is_skipped() {
+        let mut bytes = [response(Some(8)).encode(), response(Some(9)).encode()].concat();
+        assert_eq!(take_tcp(&mut bytes, |id| id == 9), Some(response(Some(9))));
+        assert_eq!(bytes, [0; 0]);
+    }
+
+    #[test]
+    fn an_incomplete_response_stays_in_the_buffer() {
+        let (tcp, rtu) = (response(Some(9)).encode(), response(None).encode());
+        for length in 0..rtu.len() {
+            assert_eq!(take_tcp(&mut tcp[..length + 4].to_vec(), |_| true), None);
+            let mut bytes = rtu[..length].to_vec();
+            assert_eq!((take_rtu(&mut bytes, |unit| unit == 7), bytes.len()), (None, length));
+        }
+    }
+
+    #[test]
+    fn a_wrong_checksum_is_damage() {
+        let mut bytes = response(None).encode();
+        bytes[3] ^= 1;
+        assert_eq!(take_rtu(&mut bytes, |_| true), None);
+        assert!(is_damaged(&bytes, &[7, 3]));
+    }
+
+    #[test]
+    fn an_exception_has_two_bytes() {
+        let exception = || Frame { id: None, unit: 7, pdu: vec![3 | EXCEPTION, 2] };
+        assert_eq!(take_rtu(&mut exception().encode(), |unit| unit == 7), Some(exception()));
+    }
+
+    proptest! {
+        #[test]
+        fn a_response_is_found_after_stray_bytes(stray in prop::collection::vec(8u8.., 0..20)) {
+            let mut bytes = [stray, response(None).encode()].concat();
+            prop_assert_eq!(take_rtu(&mut bytes, |unit| unit == 7), Some(response(None)));
+        }
+    }
+}

@@ -55,6 +55,9 @@ pub fn read(mut table: Table, form: &Form, options: &Options) -> Result<Option<F
     }
     let Some(header) = header else { return Ok(None) };
     let (list, mut names) = (List::new(options, header, &rows, &mut numbers), BTreeSet::new());
+    if list.has_only_point_zero {
+        found.notes.push("addresses that end in .0 are whole registers, unless their type is a bit".to_owned());
+    }
     for row in &rows {
         match list.register(row, &mut numbers, &mut names) {
             Ok(register) => found.registers.push(register),
@@ -133,6 +136,8 @@ struct List<'a> {
     header: Header,
     names: BTreeSet<String>,
     is_hex: bool,
+    /// No address has another bit than `.0`, which is how some programs write whole numbers.
+    has_only_point_zero: bool,
     /// Columns of factors that are not known to be multipliers.
     open: Vec<Column>,
 }
@@ -156,7 +161,13 @@ impl<'a> List<'a> {
             let has_fraction = all.iter().any(|factor| 0.0 < *factor && *factor < 1.0);
             !has_fraction || *column == Column::Factor && all.iter().any(|factor| *factor > 1.0)
         });
-        List { options, header, names, is_hex, open }
+        let addresses = rows.iter().map(|row| header.text(row, Column::Address));
+        let with_bits = Vec::from_iter(
+            addresses
+                .filter(|text| words::place(text, options.numbering, is_hex).is_some_and(|place| place.bit.is_some())),
+        );
+        let has_only_point_zero = !with_bits.is_empty() && with_bits.iter().all(|text| text.ends_with(".0"));
+        List { options, header, names, is_hex, has_only_point_zero, open }
     }
 
     /// The keys of one register.
@@ -176,7 +187,10 @@ impl<'a> List<'a> {
             "" => kind.order,
             name => Some(words::order(name).ok_or_else(|| unknown(Column::Order, "abcd, cdab, badc or dcba"))?),
         };
-        let (bit, offset) = (place.bit.or(number(Column::Bit)?.map(|bit| bit as u16)), number(Column::Offset)?);
+        let is_bit = matches!(plain(&text(Column::Type)).as_str(), "bool" | "boolean" | "bit");
+        let in_address = place.bit.filter(|_| is_bit || !self.has_only_point_zero);
+        let bit = in_address.or(number(Column::Bit)?.map(|bit| bit as u16));
+        let offset = number(Column::Offset)?;
         if bit.is_some_and(|bit| bit / 16 >= kind.width) {
             return Err("the type does not have this bit".to_owned());
         }

@@ -35,7 +35,7 @@ impl Connector for Subscriber {
             // Retained messages are old, and come again with each subscription.
             for message in messages.iter().filter(|message| !message.retain && !message.payload.is_empty()) {
                 if let Some(address) = topics.address(&message.topic, name, name) {
-                    intake.payload(&message.payload, &address);
+                    intake.payload(&message.payload, &address).await?;
                 }
             }
             intake.store().await?;

@@ -3,7 +3,11 @@
 //! Each connection has a new session. It subscribes first, then reads the history since the last stored value of each
 //! variable, and then takes the changes that the history did not have. It keeps looking for variables that come later.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    sync::Arc,
+};
 
 use anyhow::{Result, bail, ensure};
 use async_trait::async_trait;
@@ -264,6 +268,17 @@ impl Connected<'_> {
             }
             if value == Variant::Empty && !has_members() {
                 self.changes.lose(name, time, now, &mut out);
+            } else if matches!(value, Variant::Array(_) | Variant::ExtensionObject(_)) {
+                let present = BTreeSet::from_iter(leaves.iter().map(|(leaf, _)| leaf.as_str()));
+                let is_of_another = |member: &str| {
+                    let ends = member.match_indices('.').map(|(end, _)| end).chain([member.len()]);
+                    ends.filter(|end| *end > name.len()).any(|end| self.positions.contains_key(&member[..end]))
+                };
+                for member in self.changes.with_values(name) {
+                    if !present.contains(member.as_str()) && !is_of_another(&member) {
+                        self.changes.end(&member, time, now, &mut out);
+                    }
+                }
             }
             for (leaf, value) in leaves.drain(..).filter(|(leaf, _)| leaf == name || !self.positions.contains_key(leaf))
             {

@@ -4,7 +4,7 @@ use millpond_core::{limits::VALUE_BYTES_MAX, time::Timestamp, value::Quality};
 use millpond_payload::Datum;
 use millpond_query::Json;
 use opcua_types::{
-    DataValue, DateTime, ExpandedMessageInfo, NodeId, StatusCode, StructureType, Variant,
+    DataValue, DateTime, ExpandedMessageInfo, ExtensionObject, NodeId, StatusCode, StructureType, Variant,
     custom::{DataTypeTree, DynamicStructure},
 };
 
@@ -88,6 +88,49 @@ pub fn may_be_structure(value: &Variant) -> bool {
     }
 }
 
+/// The members of the standard's structures for values. A server does not define those. Empty for all others.
+fn standard_members(object: &ExtensionObject) -> Vec<(&'static str, Variant)> {
+    use opcua_types as ua;
+    if let Some(range) = object.inner_as::<ua::Range>() {
+        vec![("Low", range.low.into()), ("High", range.high.into())]
+    } else if let Some(unit) = object.inner_as::<ua::EUInformation>() {
+        vec![
+            ("NamespaceUri", unit.namespace_uri.clone().into()),
+            ("UnitId", unit.unit_id.into()),
+            ("DisplayName", unit.display_name.clone().into()),
+            ("Description", unit.description.clone().into()),
+        ]
+    } else if let Some(choice) = object.inner_as::<ua::EnumValueType>() {
+        vec![
+            ("Value", choice.value.into()),
+            ("DisplayName", choice.display_name.clone().into()),
+            ("Description", choice.description.clone().into()),
+        ]
+    } else if let Some(number) = object.inner_as::<ua::ComplexNumberType>() {
+        vec![("Real", number.real.into()), ("Imaginary", number.imaginary.into())]
+    } else if let Some(number) = object.inner_as::<ua::DoubleComplexNumberType>() {
+        vec![("Real", number.real.into()), ("Imaginary", number.imaginary.into())]
+    } else if let Some(number) = object.inner_as::<ua::RationalNumber>() {
+        vec![("Numerator", number.numerator.into()), ("Denominator", number.denominator.into())]
+    } else if let Some(point) = object.inner_as::<ua::XVType>() {
+        vec![("X", point.x.into()), ("Value", point.value.into())]
+    } else if let Some(vector) = object.inner_as::<ua::ThreeDVector>() {
+        vec![("X", vector.x.into()), ("Y", vector.y.into()), ("Z", vector.z.into())]
+    } else if let Some(point) = object.inner_as::<ua::ThreeDCartesianCoordinates>() {
+        vec![("X", point.x.into()), ("Y", point.y.into()), ("Z", point.z.into())]
+    } else if let Some(angles) = object.inner_as::<ua::ThreeDOrientation>() {
+        vec![("A", angles.a.into()), ("B", angles.b.into()), ("C", angles.c.into())]
+    } else if let Some(frame) = object.inner_as::<ua::ThreeDFrame>() {
+        let coordinates = ExtensionObject::from_message(frame.cartesian_coordinates.clone());
+        let orientation = ExtensionObject::from_message(frame.orientation.clone());
+        vec![("CartesianCoordinates", coordinates.into()), ("Orientation", orientation.into())]
+    } else if let Some(zone) = object.inner_as::<ua::TimeZoneDataType>() {
+        vec![("Offset", zone.offset.into()), ("DaylightSavingInOffset", zone.daylight_saving_in_offset.into())]
+    } else {
+        Vec::new()
+    }
+}
+
 /// Adds a value, or its elements and members, with their names. The error is about a part that was left out.
 pub fn leaves(
     name: String,
@@ -95,7 +138,9 @@ pub fn leaves(
     types: Option<&DataTypeTree>,
     out: &mut Vec<(String, Datum)>,
 ) -> Result<(), &'static str> {
+    let standard = if let Variant::ExtensionObject(object) = value { standard_members(object) } else { Vec::new() };
     let parts: Vec<(String, &Variant)> = match value {
+        _ if !standard.is_empty() => standard.iter().map(|(part, value)| ((*part).to_owned(), value)).collect(),
         Variant::Empty => return Ok(()),
         Variant::Variant(inner) => return leaves(name, inner, types, out),
         Variant::Array(all) if out.len() + all.values.len() > ELEMENTS_MAX => {
@@ -108,7 +153,7 @@ pub fn leaves(
                 let names = definition.fields.iter().map(|field| field.name.clone());
                 (definition.structure_type != StructureType::Union).then(|| names.zip(structure.values()).collect())
             });
-            members.ok_or("is a union, or a structure that the server does not define")?
+            members.ok_or("is a union, or a structure whose definition the node does not have")?
         }
         plain => {
             match datum(plain).ok_or("has a type that cannot be stored")? {

@@ -39,7 +39,7 @@ pub struct Settings {
     /// For LOGO! and S7-200: the node's TSAP in the project, such as `0x0100`. Default: 256.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_tsap: Option<u16>,
-    /// The controller's TSAP. Default: from `rack` and `slot`.
+    /// The controller's TSAP. Default: from `rack` and `slot`, for a connection of basic communication, or else of a panel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote_tsap: Option<u16>,
     /// How often the node reads the variables. At least 10ms. Default: 1s.
@@ -58,9 +58,9 @@ pub struct Settings {
 pub struct S7Variable {
     /// Name of the metric.
     pub name: String,
-    /// As in the controller's project: `DB1.DBD4`, `DB1.DBX8.0`, `%MW10`, `I0.1`, `AB2`, `VW0`.
+    /// As in the controller's project: `DB1.DBD4`, `DB1.DBX8.0`, `%MW10`, `I0.1`, `AB2`, `VW0`, `PIW256`, `C5`, `T7`.
     pub address: String,
-    /// A word or a double word needs it. Default: `bool` for a bit, and `byte` for a byte.
+    /// A word or a double word needs it. Default: `bool` for a bit, `byte` for a byte, `counter` and `s5time` for those.
     #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
     pub value_type: Option<S7Type>,
     /// The number of characters of `string`, `wstring` and `char`. Default: 254, and 1 for `char`.
@@ -105,6 +105,10 @@ pub enum S7Type {
     Date,
     Dt,
     Dtl,
+    Ltime,
+    Ltod,
+    Ldt,
+    Counter,
 }
 
 impl Settings {

@@ -14,6 +14,12 @@ const ITEMS_MAX: usize = 20;
 /// The bytes of a request and of a response without items, and those that each item adds besides its data.
 const REQUEST: (usize, usize) = (19, 12);
 const RESPONSE: (usize, usize) = (14, 4);
+/// The kinds of messages.
+const JOB: u8 = 1;
+const USER_DATA: u8 = 7;
+/// Requests the system status list 0x0424, which has the operating mode.
+const MODE_PARAMETERS: [u8; 8] = [0, 1, 0x12, 4, 0x11, 0x44, 1, 0];
+const MODE_DATA: [u8; 8] = [0xff, 9, 0, 4, 0x04, 0x24, 0, 0];
 const NOT_S7: &str = "the response is not that of an S7 controller";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +28,19 @@ pub enum Area {
     Outputs,
     Markers,
     Block(u16),
+    /// Inputs that are read from their module, not from the process image.
+    Periphery,
+    /// Each counter and each timer counts as two bytes.
+    Counters,
+    Timers,
+}
+
+/// The resource of the controller that a connection takes. It is the first byte of the TSAP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Resource {
+    ProgrammingDevice = 1,
+    Panel = 2,
+    Basic = 3,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,20 +59,38 @@ pub struct Connection {
     timeout: Span,
     pdu_bytes: usize,
     last_id: u16,
+    /// The controller has granted nothing else.
+    pub is_programming_device: bool,
 }
 
 impl Connection {
     pub async fn open(env: &Env, of: &Settings) -> Result<Connection> {
-        let of_slot = |slot: u8| 0x0100 | u16::from(of.rack) << 5 | u16::from(slot);
-        let remotes =
-            of.remote_tsap.or(of.slot.map(of_slot)).map_or([1, 2, 3, 0].map(of_slot).to_vec(), |given| vec![given]);
         let mut why = String::new();
-        for remote in remotes {
-            let stream = Address::parse(&of.url, SCHEME)?.connect(env, &Login::default()).await?;
-            let mut connection = Connection { env: env.clone(), stream, timeout: of.timeout, pdu_bytes: 0, last_id: 0 };
-            match within(env, of.timeout, connection.set_up(of.local_tsap.unwrap_or(0x0100), remote)).await {
-                Ok(()) => return Ok(connection),
-                Err(error) => why = error.to_string(),
+        // A small controller has one connection for a programming device, which an engineer needs.
+        for resource in [Resource::Basic, Resource::Panel, Resource::ProgrammingDevice] {
+            let of_slot = |slot: u8| (resource as u16) << 8 | u16::from(of.rack) << 5 | u16::from(slot);
+            let given = of.remote_tsap.or(of.slot.map(of_slot));
+            for remote in given.map_or([1, 2, 3, 0].map(of_slot).to_vec(), |given| vec![given]) {
+                let stream = Address::parse(&of.url, SCHEME)?.connect(env, &Login::default()).await?;
+                let is_programming_device = resource == Resource::ProgrammingDevice;
+                let mut connection = Connection {
+                    env: env.clone(),
+                    stream,
+                    timeout: of.timeout,
+                    pdu_bytes: 0,
+                    last_id: 0,
+                    is_programming_device,
+                };
+                match env.timeout(of.timeout, connection.set_up(of.local_tsap.unwrap_or(0x0100), remote)).await {
+                    Ok(Ok(())) => return Ok(connection),
+                    Ok(Err(error)) => why = error.to_string(),
+                    Err(_) => {}
+                }
+            }
+            if why.is_empty() {
+                bail!("no response within {}; check `rack` and `slot`", of.timeout);
+            } else if of.remote_tsap.is_some() {
+                break;
             }
         }
         bail!("{why}; check `rack` and `slot`, and that the controller has a free connection")
@@ -83,17 +120,28 @@ impl Connection {
         Ok(bytes)
     }
 
-    /// Returns the parameters and data of the response, which may come in several packets.
+    /// Returns the parameters and data of the response.
     async fn job(&mut self, parameters: &[u8]) -> Result<Vec<u8>> {
+        let response = self.request(JOB, parameters, &[]).await?;
+        body(&response, self.last_id.to_be_bytes()).map(<[u8]>::to_vec)
+    }
+
+    /// Whether the CPU executes its program. `None` when the controller does not tell.
+    pub async fn is_running(&mut self) -> Result<Option<bool>> {
+        let (env, timeout) = (self.env.clone(), self.timeout);
+        Ok(decode_mode(&within(&env, timeout, self.request(USER_DATA, &MODE_PARAMETERS, &MODE_DATA)).await?))
+    }
+
+    /// Returns the whole response, which may come in several packets.
+    async fn request(&mut self, kind: u8, parameters: &[u8], data: &[u8]) -> Result<Vec<u8>> {
         self.last_id = self.last_id.wrapping_add(1);
-        let (id, length) = (self.last_id.to_be_bytes(), (parameters.len() as u16).to_be_bytes());
-        self.send(&[&[2, 0xf0, 0x80, 0x32, 1, 0, 0][..], &id, &length, &[0, 0], parameters].concat()).await?;
+        self.send(&encode_request(kind, self.last_id, parameters, data)).await?;
         let mut response = Vec::new();
         while response.len() <= *PDU_BYTES.end() {
             let [2, 0xf0, flags, ref part @ ..] = self.packet().await?[..] else { break };
             response.extend(part);
             if flags & 0x80 != 0 {
-                return body(&response, id).map(<[u8]>::to_vec);
+                return Ok(response);
             }
         }
         bail!(NOT_S7)
@@ -145,9 +193,37 @@ impl Range {
             Area::Outputs => (0x82, 0),
             Area::Markers => (0x83, 0),
             Area::Block(number) => (0x84, number),
+            Area::Periphery => (0x80, 0),
+            Area::Counters => (0x1c, 0),
+            Area::Timers => (0x1d, 0),
         };
-        let place = (code << 24 | (self.start as u32) << 3).to_be_bytes();
-        [&[0x12, 10, 0x10, 2][..], &(self.bytes as u16).to_be_bytes(), &block.to_be_bytes(), &place].concat()
+        // Counters and timers are addressed by their numbers, and all else by bits.
+        let (element, count, first) = match self.area {
+            Area::Counters | Area::Timers => (code as u8, self.bytes / 2, self.start / 2),
+            _ => (2, self.bytes, self.start * 8),
+        };
+        let place = (code << 24 | first as u32).to_be_bytes();
+        [&[0x12, 10, 0x10, element][..], &(count as u16).to_be_bytes(), &block.to_be_bytes(), &place].concat()
+    }
+}
+
+fn encode_request(kind: u8, id: u16, parameters: &[u8], data: &[u8]) -> Vec<u8> {
+    let numbers = [id, parameters.len() as u16, data.len() as u16].map(u16::to_be_bytes).concat();
+    [&[2, 0xf0, 0x80, 0x32, kind, 0, 0][..], &numbers, parameters, data].concat()
+}
+
+/// Whether the CPU runs, according to the response with the list 0x0424.
+fn decode_mode(response: &[u8]) -> Option<bool> {
+    let [0x32, USER_DATA, _, _, _, _, high, low, _, _, ref body @ ..] = *response else { return None };
+    let data = body.get(usize::from(u16::from_be_bytes([high, low]))..)?;
+    // The header of the data, that of the list, and the first record.
+    let [0xff, _, _, _, 0x04, 0x24, _, _, _, _, _, _, _, _, _, modes, ..] = *data else { return None };
+    // The upper half has the mode before.
+    match modes & 0x0f {
+        0 => None,
+        // STOP, start-up, HOLD and DEFECT.
+        1..=7 | 0x0a | 0x0d => Some(false),
+        _ => Some(true),
     }
 }
 
@@ -185,5 +261,71 @@ fn decode_items(body: &[u8]) -> Option<Vec<Item>> {
 }
 
 pub fn decode_any(bytes: &[u8]) {
+    decode_mode(bytes);
     decode_items(body(bytes, [0, 0]).unwrap_or(bytes));
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn bytes(digits: &str) -> Vec<u8> {
+        hex::decode(digits.replace(' ', "")).unwrap()
+    }
+
+    fn mode(modes: &str) -> Vec<u8> {
+        bytes(&format!(
+            "3207 0000 0001 000c 0020 000112081284010100000000 ff09001c 0424 0000 0014 0001 5144 ff {modes}"
+        ))
+    }
+
+    #[test]
+    fn a_range_is_addressed_by_bits_and_a_counter_by_its_number() {
+        let encoded = |area, start| Range { area, start, bytes: 4 }.encode();
+        assert_eq!(encoded(Area::Block(7), 4), bytes("120a10 02 0004 0007 84 000020"));
+        assert_eq!(encoded(Area::Periphery, 256), bytes("120a10 02 0004 0000 80 000800"));
+        assert_eq!(encoded(Area::Counters, 10), bytes("120a10 1c 0002 0000 1c 000005"));
+        assert_eq!(encoded(Area::Timers, 14), bytes("120a10 1d 0002 0000 1d 000007"));
+    }
+
+    #[test]
+    fn a_request_states_its_number_and_its_lengths() {
+        assert_eq!(encode_request(USER_DATA, 258, &[1, 2], &[3]), bytes("02f080 3207 0000 0102 0002 0001 0102 03"));
+    }
+
+    #[test]
+    fn items_of_odd_length_are_padded_and_a_refused_one_has_no_data() {
+        let items = decode_items(&bytes("0403 ff040008 2a00 0a000000 ff090002 0987")).unwrap();
+        assert_eq!(items, [Ok(vec![0x2a]), Err("the block does not exist, or is optimized"), Ok(vec![0x09, 0x87])]);
+        assert_eq!(decode_items(&bytes("0401 ff040010 2a")), None);
+    }
+
+    #[test]
+    fn a_response_must_have_the_number_of_its_request_and_no_error() {
+        let error = |response: &str| body(&bytes(response), [0, 1]).unwrap_err().to_string();
+        assert!(error("3203 0000 0002 0000 0000 0000").contains("another request"));
+        assert!(error("3202 0000 0001 0000 0000 8104").contains("PUT/GET"));
+    }
+
+    #[test]
+    fn only_the_present_mode_counts() {
+        let modes = ["08", "78", "04", "84", "03", "00"].map(|modes| decode_mode(&mode(modes)));
+        assert_eq!(modes, [Some(true), Some(true), Some(false), Some(false), Some(false), None]);
+    }
+
+    #[test]
+    fn a_controller_without_the_list_has_no_mode() {
+        assert_eq!(decode_mode(&bytes("3207 0000 0001 000c 0004 00011208128401010000d401 0a000000")), None);
+    }
+
+    proptest! {
+        #[test]
+        fn a_damaged_response_never_panics(at in 0usize..38, byte in any::<u8>(), length in 0usize..=38) {
+            let mut response = mode("08");
+            response[at] = byte;
+            decode_any(&response[..length]);
+        }
+    }
 }

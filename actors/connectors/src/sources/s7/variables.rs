@@ -20,6 +20,19 @@ pub struct Located {
 
 /// The area, the letter for the width, the byte and the bit.
 fn address(text: &str) -> Option<(Area, &str, u16, Option<u8>)> {
+    let counted = match text.split_at_checked(1)? {
+        ("C" | "Z", number) => Some((Area::Counters, number)),
+        ("T", number) => Some((Area::Timers, number)),
+        _ => None,
+    };
+    if let Some((area, number)) = counted {
+        return Some((area, "W", number.parse::<u16>().ok()?.checked_mul(2)?, None));
+    }
+    // STEP 7 writes `PIW256`, and TIA Portal `IW256:P`.
+    if let Some(input) = text.strip_prefix('P').or(text.strip_suffix(":P")) {
+        let (_, width, start, bit) = address(Some(input).filter(|input| input.starts_with(['I', 'E']))?)?;
+        return Some((Area::Periphery, width, start, bit));
+    }
     let (area, rest) = match text.strip_prefix("DB") {
         Some(rest) => {
             let (block, rest) = rest.split_once(".DB")?;
@@ -46,10 +59,14 @@ fn address(text: &str) -> Option<(Area, &str, u16, Option<u8>)> {
 impl Located {
     pub fn of(variable: &S7Variable) -> Result<Located> {
         let text = variable.address.to_uppercase().replace(['%', ' '], "");
-        let (area, width, start, bit) =
-            address(text.trim_start_matches("P#")).context("this is not an address such as DB1.DBD4, MW10 or I0.1")?;
+        let (area, width, start, bit) = address(text.trim_start_matches("P#"))
+            .context("this is not an address such as DB1.DBD4, MW10, I0.1, PIW256, C5 or T7")?;
         let value_type = match (variable.value_type, width) {
+            // Other drivers give these types to the decoded number.
+            (Some(Type::Int | Type::Uint), _) if area == Area::Counters => Type::Counter,
             (Some(given), _) => given,
+            (None, _) if area == Area::Counters => Type::Counter,
+            (None, _) if area == Area::Timers => Type::S5time,
             (None, "X") => Type::Bool,
             (None, "B") => Type::Byte,
             (None, _) => bail!("this address needs a `type`, such as int, dint or real"),
@@ -57,9 +74,9 @@ impl Located {
         let characters = usize::from(variable.length.unwrap_or(if value_type == Type::Char { 1 } else { 254 }));
         let bytes = match value_type {
             Type::Bool | Type::Byte | Type::Sint | Type::Usint => 1,
-            Type::Word | Type::Int | Type::Uint | Type::S5time | Type::Date => 2,
+            Type::Word | Type::Int | Type::Uint | Type::S5time | Type::Date | Type::Counter => 2,
             Type::Dword | Type::Dint | Type::Udint | Type::Real | Type::Time | Type::Tod => 4,
-            Type::Lword | Type::Lint | Type::Ulint | Type::Lreal | Type::Dt => 8,
+            Type::Lword | Type::Lint | Type::Ulint | Type::Lreal | Type::Dt | Type::Ltime | Type::Ltod | Type::Ldt => 8,
             Type::Dtl => 12,
             Type::Char => characters,
             Type::String => 2 + characters,
@@ -108,6 +125,12 @@ impl Located {
                 Datum::Text(String::from_utf16_lossy(&Vec::from_iter(units.iter().copied().map(u16::from_be_bytes))))
             }
             Type::S5time => Datum::Unsigned(decimal(bits & 0xfff)? * 10u64.pow(1 + (bits >> 12 & 3) as u32)),
+            Type::Counter => Datum::Unsigned(decimal(bits & 0xfff)?),
+            Type::Ltime | Type::Ltod => Datum::Float(bits as i64 as f64 / 1e6),
+            Type::Ldt => {
+                let time = jiff::Timestamp::from_nanosecond((bits as i64).into()).ok()?;
+                Datum::Text(jiff::tz::Offset::UTC.to_datetime(time).to_string())
+            }
             Type::Date => {
                 Datum::Text(civil::date(1990, 1, 1).checked_add(jiff::Span::new().days(bits as i64)).ok()?.to_string())
             }
@@ -128,5 +151,46 @@ impl Located {
         let S7Variable { name, scale, offset, unit, .. } = &self.variable;
         let value = scaled(value, scale.unwrap_or(1.0), offset.unwrap_or(0.0));
         Some(Reading { unit: unit.clone().unwrap_or_default(), ..Reading::new(name, value) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn located(address: &str, value_type: Option<&str>) -> Result<Located> {
+        Located::of(&serde_json::from_value(json!({ "name": "a", "address": address, "type": value_type }))?)
+    }
+
+    #[test]
+    fn periphery_counters_and_timers_have_english_and_german_names() {
+        let range = |area, start| Range { area, start, bytes: 2 };
+        for address in ["PIW256", "PEW 256", "%IW256:P", "EW256:P"] {
+            assert_eq!(located(address, Some("int")).unwrap().range, range(Area::Periphery, 256), "{address}");
+        }
+        for (address, expected) in
+            [("C5", range(Area::Counters, 10)), ("Z5", range(Area::Counters, 10)), ("T7", range(Area::Timers, 14))]
+        {
+            assert_eq!(located(address, None).unwrap().range, expected, "{address}");
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_no_address() {
+        for address in ["PQW256", "PAW256", "MW0:P", "C", "C40000", "T1.2"] {
+            assert!(located(address, Some("word")).is_err(), "{address}");
+        }
+    }
+
+    #[test]
+    fn counters_and_long_times_are_decoded() {
+        let value = |address, kind, bytes: &[u8]| located(address, kind).unwrap().reading(bytes).unwrap().value;
+        assert_eq!(value("C5", None, &[0x09, 0x87]), Datum::Unsigned(987));
+        assert_eq!(value("T7", None, &[0x21, 0x27]), Datum::Unsigned(127_000));
+        assert_eq!(value("DB1.DBB0", Some("ltime"), &(-1_500_000i64).to_be_bytes()), Datum::Float(-1.5));
+        let ns = 1_772_439_300_250_000_000i64.to_be_bytes();
+        assert_eq!(value("DB1.DBB0", Some("ldt"), &ns), Datum::Text("2026-03-02T08:15:00.25".into()));
     }
 }

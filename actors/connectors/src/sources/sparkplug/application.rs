@@ -1,6 +1,6 @@
 //! A host application for Sparkplug B.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use anyhow::Result;
 use async_trait::async_trait;
@@ -81,8 +81,19 @@ impl Connector for Sparkplug {
                 match effect {
                     Effect::Born(device, content) => devices.report(device, content, Arrival::First).await,
                     Effect::Data(device, content) => devices.report(device, content, Arrival::Change).await,
-                    Effect::Died(device) => devices.died(&device, false).await?,
-                    Effect::NodeDied(device) => devices.died(&device, true).await?,
+                    Effect::Died(device) => devices.died(&device, BTreeSet::new()).await?,
+                    Effect::NodeDied(name) => {
+                        let of_node = devices.of_node(&name).await?;
+                        devices.died(&name, of_node).await?;
+                    }
+                    Effect::Reborn(name, born) => {
+                        let of_node = devices.of_node(&name).await?;
+                        for device in of_node.difference(&born) {
+                            if devices.end(device, false).await {
+                                devices.intake.warns(device, "is offline");
+                            }
+                        }
+                    }
                     Effect::Reject(device, why, payload) => {
                         devices.intake.reject(&device, Reason::Malformed, why.into(), &payload)
                     }

@@ -1,6 +1,6 @@
 //! Reads the metrics of a message with what the birth of their device has declared.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{batch::UNTIMED, time::Timestamp, value::Quality};
 use millpond_payload::{Datum, Reading};
@@ -15,6 +15,7 @@ pub struct Birth {
     aliases: BTreeMap<u64, String>,
     /// Data type and unit, by name.
     metrics: BTreeMap<String, (u32, String)>,
+    transient: BTreeSet<String>,
     pub bytes: usize,
 }
 
@@ -22,6 +23,8 @@ pub struct Birth {
 #[derive(Debug, Default, PartialEq)]
 pub struct Content {
     pub present: Vec<Reading>,
+    /// The arrays and data sets among these, with their times. They have no other members any more.
+    pub lists: Vec<(String, Timestamp)>,
     /// From the edge node's buffer.
     pub past: Vec<Reading>,
     /// The names of the metrics whose values cannot be read.
@@ -53,6 +56,9 @@ impl Birth {
             if let Some(Value::Template(template)) = &metric.value {
                 self.declare(&name, &template.metrics);
             }
+            if metric.is_transient {
+                self.transient.insert(name.clone());
+            }
             self.aliases.extend(metric.alias.map(|alias| (alias, name.clone())));
             self.metrics.insert(name, (metric.datatype, metric.unit().unwrap_or_default().to_owned()));
         }
@@ -76,6 +82,9 @@ impl Birth {
             return out.has_unknown = true;
         }
         if name == SESSION || name.starts_with("Node Control.") || name.starts_with("Device Control.") {
+            return;
+        }
+        if metric.is_transient || self.transient.contains(&name) {
             return;
         }
         let (time, quality) = (metric.timestamp.map_or(around.time, time), metric.quality().max(around.quality));
@@ -103,6 +112,9 @@ impl Birth {
             }
         };
         let Some(parts) = parts.filter(|parts| parts.len() <= ELEMENTS_MAX) else { return out.skipped.push(null.name) };
+        if !is_past {
+            out.lists.push((null.name.clone(), time));
+        }
         let readings =
             parts.into_iter().map(|(part, value)| Reading { name: member(&null.name, &part), value, ..null.clone() });
         if is_past { &mut out.past } else { &mut out.present }.extend(readings);
@@ -168,6 +180,15 @@ mod tests {
         assert_eq!(json!(elements(32, b"\x03\0\0\0\x60")), json!([false, true, true]));
         assert_eq!(json!(elements(33, b"a\0\0b\0")), json!(["a", "", "b"]));
         assert_eq!(elements(30, b"\0\0\0"), None);
+    }
+
+    #[test]
+    fn a_transient_metric_is_not_stored_even_if_only_its_birth_says_so() {
+        let metric = |name| Metric::new(name, Datum::Float(1.0), 0);
+        let birth = Birth::of(&[Metric { is_transient: true, ..metric("a") }, metric("b"), metric("c")], 0);
+        let metrics = vec![metric("a"), Metric { is_transient: true, ..metric("b") }, metric("c")];
+        let content = birth.content(&Payload { metrics, ..Payload::default() });
+        assert_eq!(Vec::from_iter(content.present.iter().map(|reading| &*reading.name)), ["c"]);
     }
 
     proptest! {

@@ -1,6 +1,6 @@
 //! Follows the births, deaths and sequence numbers of edge nodes. It has no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::time::{Mono, Span};
 use millpond_payload::Datum;
@@ -9,6 +9,8 @@ use super::birth::{Birth, Content};
 use crate::sparkplug::{NAMESPACE, Payload, SESSION, kind};
 
 const REBIRTH_EVERY: Span = Span::from_secs(5);
+/// The births of devices follow that of their edge node without a longer pause.
+const BIRTHS_WITHIN: Span = Span::from_secs(5);
 /// Beyond this many bytes of births and waiting messages, the host forgets the births and requests those that it needs again.
 const REMEMBERED_MAX: usize = 64 << 20;
 /// Less than half of the sequence numbers, so that their order is clear.
@@ -22,6 +24,8 @@ pub enum Effect {
     Died(String),
     /// An edge node has died with all its devices, of which the host may not know.
     NodeDied(String),
+    /// The new session of an edge node has only these devices. The others ended with the one before.
+    Reborn(String, BTreeSet<String>),
     Reject(String, &'static str, Vec<u8>),
     /// With the topic of the request.
     Rebirth(String),
@@ -40,6 +44,8 @@ struct EdgeNode {
     next_seq: Option<u8>,
     /// By device, with the edge node itself.
     births: BTreeMap<String, Birth>,
+    /// Its own name and the time of its last birth, while those of its devices may still follow.
+    being_born: Option<(String, Mono)>,
     needs_births: bool,
     requested: Option<Mono>,
     /// Messages that have overtaken another one, in the order of their arrival.
@@ -95,6 +101,14 @@ impl Host {
                 self.remembered += node.bytes;
             }
             out.extend(node.requests_births(now).then(|| Effect::Rebirth(commands.clone())));
+        }
+        let is_over = |(_, last): &mut (String, Mono)| now.since(*last) >= BIRTHS_WITHIN;
+        let reborn = Vec::from_iter(self.nodes.values_mut().filter_map(|node| node.being_born.take_if(is_over)));
+        for (name, _) in reborn {
+            // The name of another edge node may begin with this one.
+            let members = format!("{name}.")..format!("{name}/");
+            let born = self.nodes.values().flat_map(|node| node.births.range(members.clone()));
+            out.push(Effect::Reborn(name, born.map(|(device, _)| device.clone()).collect()));
         }
         out
     }
@@ -156,7 +170,7 @@ impl EdgeNode {
         waiting.into_iter().for_each(|message| self.apply(message, out));
     }
 
-    fn apply(&mut self, Message { kind, device, seq, payload, bytes, .. }: Message, out: &mut Vec<Effect>) {
+    fn apply(&mut self, Message { kind, device, seq, payload, bytes, arrived }: Message, out: &mut Vec<Effect>) {
         self.bytes -= bytes.len();
         self.needs_births |= std::mem::replace(&mut self.next_seq, seq.map(|seq| seq.wrapping_add(1))) != seq;
         if !kind.ends_with("DATA") {
@@ -164,6 +178,11 @@ impl EdgeNode {
         }
         if kind == "DDEATH" {
             return out.push(Effect::Died(device));
+        }
+        if kind == "NBIRTH" {
+            self.being_born = Some((device.clone(), arrived));
+        } else if let Some((_, last)) = self.being_born.as_mut().filter(|_| kind == "DBIRTH") {
+            *last = arrived;
         }
         if kind.ends_with("BIRTH") {
             let birth = Birth::of(&payload.metrics, 256 + device.len() + bytes.len());
@@ -231,6 +250,16 @@ mod tests {
             send(&mut host, "DDATA/m/d", Some(4), data(4))[..],
             [Effect::Reject(..), _, Effect::Rebirth(_)]
         ));
+    }
+
+    #[test]
+    fn a_new_session_has_only_the_devices_that_are_born_in_it() {
+        let (mut host, later) = (born(), Mono(0).after(BIRTHS_WITHIN));
+        let reborn = |devices: &[&str]| Effect::Reborn("g.n".into(), devices.iter().map(ToString::to_string).collect());
+        assert_eq!(host.tick(BIRTHS_WITHIN, later), [reborn(&["g.n.d"])]);
+        send(&mut host, "NBIRTH/n", Some(0), session(8));
+        assert_eq!(host.tick(BIRTHS_WITHIN, Mono(1)), []);
+        assert_eq!(host.tick(BIRTHS_WITHIN, later), [reborn(&[])]);
     }
 
     #[test]

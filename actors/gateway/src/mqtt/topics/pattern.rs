@@ -189,6 +189,18 @@ impl Template {
         self.0.iter().map(part).collect()
     }
 
+    /// The same template for a pattern that spells these levels out.
+    pub fn with_levels(&self, levels: &[&str]) -> String {
+        let text = |piece: &Piece| match piece {
+            Piece::Text(text) => text.to_string(),
+            Piece::Level(level) => levels.get(*level).map(|level| level.replace('/', ".")).unwrap_or_default(),
+            Piece::User => "{user}".to_owned(),
+            Piece::Client => "{client}".to_owned(),
+            Piece::Path(path) => format!("{{payload.{path}}}"),
+        };
+        self.0.iter().map(text).collect()
+    }
+
     /// `None` when a part is in the payload.
     pub fn filled(&self, names: &Names<'_>) -> Option<Box<str>> {
         self.parts(names)

@@ -107,8 +107,10 @@ impl Server {
             ["telemetry"] => {
                 let mut intake = Intake::new(&self.node, "coap", &self.settings.name);
                 intake.source.login = login.name.clone();
-                intake.payload(&payload.into(), &Address { device: device.map(Into::into), ..Address::default() });
-                intake.store().await.map_err(|_| (ServiceUnavailable, "not stored; retry later"))?;
+                let address = Address { device: device.map(Into::into), ..Address::default() }.into();
+                let not_stored = |_| (ServiceUnavailable, "not stored; retry later");
+                intake.payload(&payload.into(), &address).await.map_err(not_stored)?;
+                intake.store().await.map_err(not_stored)?;
                 if intake.rejected > 0 {
                     return Err((BadRequest, "events were rejected; see the dead letters"));
                 }
