@@ -13,7 +13,6 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_proto::{
-    lineage::PROBES_MAX,
     mesh::Seen,
     replication::{JournalId, RunKey},
     wire::{self, Reply, Request},
@@ -54,10 +53,10 @@ impl Mesh {
                 let (env, reader) = (self.context.env.clone(), self.reader_of(JournalId { origin, incarnation }));
                 self.context.env.spawn(async move {
                     let found = env.unblock(move || match reader {
-                        Some(reader) => lineage::stamps(&reader, &at).ok(),
-                        None => Some(vec![None; at.len().min(PROBES_MAX)]),
+                        Some(reader) => lineage::stamps(&reader, &at).ok().map(Reply::Stamps),
+                        None => Some(Reply::Unknown),
                     });
-                    let reply = found.await.flatten().map_or(Reply::Busy { retry_ms: 1000 }, Reply::Stamps);
+                    let reply = found.await.flatten().unwrap_or(Reply::Busy { retry_ms: 1000 });
                     respond(replies, reply).await;
                 });
             }

@@ -6,7 +6,13 @@
 //! `uplink.rs` does the same with a cloud. When they differ, the node stops accepting events and restarts with
 //! a new incarnation ([`Succession`]).
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use millpond_actors::journal::progress::JournalProgress;
 use millpond_api::calls::CallError;
@@ -44,15 +50,21 @@ pub(super) async fn compare(
     report: impl Fn(Input),
 ) {
     let JournalId { origin, incarnation } = me;
+    // What a replica covers shows nothing about its records while they cannot be read.
+    let is_unread = AtomicBool::new(false);
     let ask = async |at: Vec<Seq>| {
         let count = at.len();
         match request(&env, &link, TIMEOUT, &Request::Stamps { origin, incarnation, at }).await? {
             Reply::Stamps(stamps) => Some(stamps),
-            // The peer's version does not support this request.
-            _ => Some(vec![None; count]),
+            // The replica is not open or cannot be read, or the peer's version does not support this request.
+            _ => {
+                is_unread.store(true, Ordering::Relaxed);
+                Some(vec![None; count])
+            }
         }
     };
     let covered = async || match calls::ask(&env, &link, HOLDINGS, &BTreeSet::new()).await {
+        Ok(_) if is_unread.swap(false, Ordering::Relaxed) => Some(Covered::default()),
         Ok(holdings) => {
             let coverage = holdings.journals.into_iter().find(|coverage| coverage.journal_id == me);
             let coverage = coverage.unwrap_or_else(|| Coverage::new(me));
