@@ -98,12 +98,14 @@ impl Broker {
 
     /// Passes new facts to the clients that get them at QoS 0.
     pub(super) fn send_unqueued(&mut self) {
-        for (client, stamp, grant) in std::mem::take(&mut self.tables.unqueued) {
+        let mut unqueued = std::mem::take(&mut self.tables.unqueued).into_iter();
+        while let Some((client, stamp, grant)) = unqueued.next() {
             let Some((published, body)) = self.tables.messages.get(stamp).zip(self.replica.body(stamp)) else {
                 continue;
             };
             if !self.is_stale_will(stamp, published) {
-                self.send_direct(&client, self.outgoing(stamp, published, body.clone(), grant));
+                let follows = |later| unqueued.as_slice().iter().any(|(to, next, _)| *to == client && *next == later);
+                self.send_direct(&client, self.outgoing(stamp, published, body.clone(), grant, follows));
             }
         }
     }
@@ -293,19 +295,28 @@ impl Broker {
         if is_expired || self.is_stale_will(stamp, published) {
             return Next::Skip(item);
         }
+        let follows = |later| session.waiting.contains(later);
         match self.replica.body(stamp).or_else(|| local.loaded.get(&stamp)) {
-            Some(body) => Next::Send(item, self.outgoing(stamp, published, body.clone(), grant)),
+            Some(body) => Next::Send(item, self.outgoing(stamp, published, body.clone(), grant, follows)),
             None => Next::Load(stamp),
         }
     }
 
     /// A repetition of a retained message has the flag, so that the client can tell it from a new one. It can arrive
-    /// after a message that has replaced it, and then repeats that one.
-    fn outgoing(&self, stamp: Stamp, published: &Published, body: Arc<Body>, grant: Grant) -> Outgoing {
+    /// after a message that has replaced it, and then repeats that one, unless the replacement `follows` in any case.
+    fn outgoing(
+        &self,
+        stamp: Stamp,
+        published: &Published,
+        body: Arc<Body>,
+        grant: Grant,
+        follows: impl Fn(Stamp) -> bool,
+    ) -> Outgoing {
         if !published.unusual().is_repeat {
             return grant.apply(published.with(body));
         }
-        let message = match self.tables.retained.winner(&published.topic).filter(|winner| winner.published > stamp) {
+        let winner = self.tables.retained.winner(&published.topic);
+        let message = match winner.filter(|winner| winner.published > stamp && !follows(winner.published)) {
             Some(later) => Message { qos: published.qos, ..later.message.clone() },
             None => published.with(body),
         };
