@@ -54,6 +54,11 @@ fn history_without_a_copy_shows_in_health_and_after_its_loss_in_warnings() {
 }
 
 #[test]
+fn a_replica_that_cannot_be_read_shows_no_restore() {
+    check(include_str!("../../regressions/unread_replica.toml"), &[]);
+}
+
+#[test]
 fn a_site_that_is_reduced_to_one_node_acknowledges_like_one() {
     check(include_str!("../../regressions/pair_reduced.toml"), &[]);
 }
