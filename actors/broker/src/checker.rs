@@ -81,7 +81,7 @@ fn first_seed_for(bug: Bug) -> u64 {
         Bug::DealOnlyOnce => 12,
         Bug::ForgetBeforeAllHaveIt => 121,
         Bug::KeepWhatPeersHaveDeleted => 5,
-        Bug::RetireBeforeAllAreHeard => 18_578,
+        Bug::RetireBeforeAllAreHeard => 107_950,
     }
 }
 
