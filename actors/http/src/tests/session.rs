@@ -47,6 +47,7 @@ async fn a_browser_logs_in_by_a_cookie_that_its_pages_cannot_read() {
             "desired",
             "firmware_undo",
             "mute",
+            "refusals",
             "sources",
             "sinks"
         ])
