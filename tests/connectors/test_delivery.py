@@ -194,7 +194,9 @@ class Delivery(Case):
             payloads = [bytes.fromhex(line.split()[1]) for line in log.read_text().split("\n")[:-1] if "/press " in line]
             # A rebirth repeats the last values, also of a skipped event. It has no key.
             payloads = [payload for payload in payloads if re.search(rb"[0-9a-f]{32}/", payload)]
-            return [metric.value for payload in payloads for metric in pysparkplug.DData.decode(payload).metrics if metric.name == "n"]
+            # A birth declares a metric of history as null.
+            metrics = [metric for payload in payloads for metric in pysparkplug.DData.decode(payload).metrics if not metric.is_null]
+            return [metric.value for metric in metrics if metric.name == "n"]
 
         self.suffer(Destination("sparkplug", broker.url, "", arrived, "maximum packet size"))
 
