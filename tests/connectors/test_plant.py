@@ -211,7 +211,8 @@ class Plant(Case):
             return bool(node.call(f"/v1/plant/report?start={start}&end={start + 600}")["is_stored"])
 
         def next_mails() -> list[str]:
-            set_shift(node, "now", START / 1000, time.time() + 1)
+            # Each end lies ahead when it is set, and then stays long enough for the node to notice it.
+            set_shift(node, "now", START / 1000, (time.time() + 1) // 5 * 5)
             return [text for mail in mailbox.about("now") if "Revised" in (text := mail.get_body(["plain"]).get_content())]
 
         node, mailbox = Node(self, PLANT.replace("Europe/Berlin", "UTC")), Mailbox(self)
