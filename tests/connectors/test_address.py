@@ -141,9 +141,11 @@ class Address(Case):
         boxes["west"].cli("config", "apply", self.write("wall.toml", WALL))
         secrets = boxes["west"].call("/v1/setup/secrets", {})
         boxes["west"].cli("user", "add", "wall", "--role=viewer", f"token_hash={secrets['token_hash']}")
-        until("the login", lambda: all(box.call("/v1/site/config/users/wall") for box in boxes.values()))
+        until("the logins", lambda: all(box.call(f"/v1/site/config/users/{user}") for box in boxes.values() for user in ("admin", "wall")))
         key = secrets["token"]
         self.holder()
+        # mosquitto_sub gives up at the first refusal.
+        until("a connection", lambda: subprocess.run(["mosquitto_sub", *LOGIN, "-E"], capture_output=True, check=False).returncode == 0)
 
         subscriber, wall = Watcher(), Watcher()
         subscriber.follow(self, ["mosquitto_sub", *LOGIN, "-c", "-i", "panel", "-k", KEEP_ALIVE_S], lambda event: event["n"])
