@@ -54,6 +54,11 @@ fn history_without_a_copy_shows_in_health_and_after_its_loss_in_warnings() {
 }
 
 #[test]
+fn records_that_were_never_acknowledged_are_no_loss() {
+    check(include_str!("../../regressions/unacknowledged_hole.toml"), &[]);
+}
+
+#[test]
 fn a_replica_that_cannot_be_read_shows_no_restore() {
     check(include_str!("../../regressions/unread_replica.toml"), &[]);
 }

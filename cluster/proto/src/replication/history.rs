@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use millpond_core::{
     ids::{Origin, Seq},
+    ranges::RangeSet,
     record::{Class, Track},
     time::Timestamp,
 };
@@ -50,6 +51,8 @@ pub struct JournalInfo {
     pub acknowledged: u64,
     /// The origin acknowledges later ones only when peers have them, as long as it has peers.
     pub waits: bool,
+    /// It does not continue alone either. So it has acknowledged nothing after the first record that no peer has.
+    pub always_waits: bool,
     /// While the origin has no link: the members that have not told since what they have of the journal.
     pub unheard: Option<BTreeSet<Origin>>,
     /// When the origin was removed or had lost the journal, in epoch milliseconds.
@@ -93,12 +96,22 @@ impl Kept {
 }
 
 impl JournalInfo {
+    /// The last record that the origin may have acknowledged because replicas had these.
+    pub fn acknowledged_at_most(&self, copied: &RangeSet) -> u64 {
+        if !self.always_waits {
+            return self.acknowledged.max(copied.last());
+        }
+        let known = self.acknowledged.max(self.kept.deleted_events());
+        copied.range_of(known.saturating_add(1)).map_or(self.acknowledged, |(_, last)| last)
+    }
+
     /// Adds what another replica knows.
     fn join(&mut self, other: &JournalInfo) {
         let deleted = Class::ALL.map(|class| self.kept.deleted[class as usize].max(other.kept.deleted[class as usize]));
         if other.kept.limits.is_some() && (self.kept.limits.is_none() || other.acknowledged > self.acknowledged) {
             self.kept = other.kept;
             self.waits = other.waits;
+            self.always_waits = other.always_waits;
         }
         self.kept.deleted = deleted;
         self.acknowledged = self.acknowledged.max(other.acknowledged);
@@ -131,6 +144,7 @@ impl Replication {
                 kept,
                 acknowledged: released.min(self.last_event()).0,
                 waits: self.settings.is_awaited,
+                always_waits: self.settings.is_awaited && !self.settings.continues_alone,
                 ..JournalInfo::default()
             };
             Described { journal_id: self.settings.me, info, has_room: true }
@@ -170,7 +184,7 @@ impl Replication {
             let Some(unheard) = &mut info.unheard else { continue };
             unheard.remove(&from);
             let held = peer.held.get(&(*journal_id, Track::Raw));
-            info.acknowledged = info.acknowledged.max(held.map_or(0, |held| held.covered.last()));
+            info.acknowledged = held.map_or(info.acknowledged, |held| info.acknowledged_at_most(&held.covered));
         }
     }
 

@@ -224,6 +224,11 @@ impl Survey {
         let has_waited = has_a_copy || !still_exists && infos().any(|info| info.waits);
         if has_waited && !assigned.records.is_empty() && !stores.iter().any(is_lost) {
             head = head.min(assigned.records.last());
+            // Nor were those from a hole on, unless the origin has told so.
+            let newest = infos().max_by_key(|info| info.acknowledged).filter(|_| has_a_copy && last_event.is_none());
+            let mut copied = known.clone();
+            copied.insert(1, deleted);
+            head = head.min(newest.map_or(head, |info| info.acknowledged_at_most(&copied)));
         }
         if last_event.is_none() {
             head = infos().map(|info| info.acknowledged).fold(head, u64::max);

@@ -169,6 +169,23 @@ fn events_that_a_removed_node_had_acknowledged_alone_are_a_gap() {
 }
 
 #[test]
+fn a_hole_is_no_gap_if_acknowledgements_have_waited_for_it() {
+    let with = |acknowledged, always_waits| {
+        let info = JournalInfo { acknowledged, always_waits, ..info(0) };
+        [(1, vec![Coverage { info: Some(info), ..replica(&[(1, 9), (12, 12)], 12) }]), (2, vec![])]
+    };
+    let gap = [Cause::NoCopy { before_ms: Some(999) }];
+    assert_eq!(after_removal(with(7, true)), (vec![(1, 9), (12, 12)], vec![]));
+    assert_eq!(after_removal(with(9, true)).1, []);
+    assert_eq!(after_removal(with(10, true)).1, gap);
+    assert_eq!(after_removal(with(7, false)).1, gap);
+    let mut holder_was_lost = survey(1, with(7, true));
+    of(&mut holder_was_lost, 2).journal_id = journal(2, 2);
+    of(&mut holder_was_lost, 1).journals.push(Coverage::new(journal(2, 1)));
+    check(&holder_was_lost, &[(1, &[(1, 9), (12, 12)])], &[(3, gap[0])]);
+}
+
+#[test]
 fn the_store_on_a_lost_disk_is_read_from_replicas() {
     let mut survey = survey(0, [(1, vec![replica(&[], 9)]), (2, vec![replica(&[(1, 9)], 9)]), (3, vec![])]);
     of(&mut survey, 3).journal_id = journal(3, 2);
