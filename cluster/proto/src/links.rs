@@ -213,6 +213,10 @@ impl Links {
         self.settings.revoked.contains(&origin)
     }
 
+    pub fn has_revoked_another(&self) -> bool {
+        self.settings.revoked.iter().any(|origin| *origin != self.settings.me)
+    }
+
     pub fn revoke(&mut self, revoked: BTreeSet<Origin>) {
         self.settings.revoked = revoked;
     }

@@ -54,6 +54,11 @@ fn history_without_a_copy_shows_in_health_and_after_its_loss_in_warnings() {
 }
 
 #[test]
+fn a_node_that_joins_a_reduced_site_waits_for_no_more_peers_than_it_has() {
+    check(include_str!("../../regressions/joins_reduced_site.toml"), &[]);
+}
+
+#[test]
 fn records_that_were_never_acknowledged_are_no_loss() {
     check(include_str!("../../regressions/unacknowledged_hole.toml"), &[]);
 }

@@ -17,7 +17,8 @@ impl<R: RngExt> MeshCore<R> {
         // A new node does not know the size of its site before it has met a member.
         let has_met_none = self.has_peers && self.roster.iter().next().is_none();
         let count = members.len().max(usize::from(has_met_none));
-        let is_reduced = self.removed().next().is_some();
+        // A node that has joined since a removal knows only the revocation.
+        let is_reduced = self.links.has_revoked_another();
         self.replicate(time, replication::Input::Peers { count, is_reduced }, effects);
 
         if self.has_met && !has_met_none {
