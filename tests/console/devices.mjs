@@ -1,6 +1,6 @@
 // Lets a refused plug in, and makes a value of its messages their time.
 //
-//   node devices.mjs ADDRESS ADMIN:PASSWORD MQTT_PORT FOLDER
+//   node devices.mjs ADDRESS ADMIN:PASSWORD MQTT_ADDRESS FOLDER
 //
 // FOLDER gets pictures of both pages.
 import assert from 'node:assert/strict';
@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import mqtt from 'mqtt';
 import { launch, logIn } from './browser.mjs';
 
-const [address, admin, mqttPort, folder] = process.argv.slice(2);
+const [address, admin, broker, folder] = process.argv.slice(2);
 const CLIENT = '<img src=x onerror=alert(1)>';
 
 async function call(path, body) {
@@ -30,7 +30,7 @@ try {
   const value = { name: 'plug', role: 'device', token_hash };
   await call('/v1/site/config', { changes: [{ kind: 'users', name: 'plug', value }] });
   await call('/v1/telemetry', { device: 'filler', flow: 1 });
-  plug = mqtt.connect(`mqtt://127.0.0.1:${mqttPort}`, {
+  plug = mqtt.connect(`mqtt://${broker}`, {
     clientId: CLIENT,
     username: 'plug',
     password: token,
