@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
     correction::Overlay,
+    limits::QUERY_POINTS_MAX,
     signal::{Purpose, Sample},
     summary,
     time::{Span, Timestamp},
@@ -72,6 +73,19 @@ fn is_outdated() -> bool {
 }
 
 impl Query {
+    /// The [newest values](NEWEST_VALUES) of a device, without corrections.
+    pub fn newest_as_sent(device: &str) -> Query {
+        Query {
+            device_id: device.to_owned(),
+            metric: NEWEST_VALUES.to_owned(),
+            start: Timestamp::MIN,
+            end: Timestamp::MAX,
+            limit: QUERY_POINTS_MAX,
+            view: View::as_sent(),
+            ..Query::default()
+        }
+    }
+
     /// Whether the order of values of equal time can change the result.
     pub fn is_ordered(&self) -> bool {
         matches!(self.aggregate, None | Some(QueryAggregate::First | QueryAggregate::Last))

@@ -7,8 +7,7 @@ use millpond_actors::{
     site::names::{Polled, Reservation},
 };
 use millpond_api::calls::{Call, CallError, Handlers};
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp};
-use millpond_query::{ApiError, NEWEST_VALUES, Query, corrected::View};
+use millpond_query::{ApiError, Query};
 
 use super::{MeshApi, calls::Since};
 
@@ -30,15 +29,7 @@ impl MeshApi {
     }
 
     pub(super) async fn stored_metrics(&self, device: &str) -> Result<BTreeSet<String>, ApiError> {
-        let query = Query {
-            device_id: device.to_owned(),
-            metric: NEWEST_VALUES.to_owned(),
-            start: Timestamp::MIN,
-            end: Timestamp::MAX,
-            limit: QUERY_POINTS_MAX,
-            view: View::as_sent(),
-            ..Query::default()
-        };
+        let query = Query::newest_as_sent(device);
         let found = if self.node.progress.is_alone() {
             search(&self.env, vec![Journal::whole(self.node.reader.clone())], &query).await
         } else {

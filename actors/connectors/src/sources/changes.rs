@@ -274,7 +274,8 @@ mod tests {
     #[test]
     fn a_value_that_has_ended_is_marked_once_and_not_repeated() {
         let now = |s| Now { mono: Mono(0).after(Span::from_secs(s)), wall: at(s), usable: at(1)..=at(s + 300) };
-        let (mut changes, mut out) = (Changes::default(), Vec::new());
+        let mut changes = Changes::default();
+        let mut out = Vec::new();
         changes.take(reading(10, 1.0), Change, &now(10), &mut out);
         changes.end("a", at(11), &now(11), &mut out);
         changes.end("a", at(12), &now(12), &mut out);

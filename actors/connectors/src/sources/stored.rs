@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use millpond_core::{
-    limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
     value::Quality,
 };
 use millpond_payload::{Datum, Reading};
-use millpond_query::{ApiError, Json, NEWEST_VALUES, Query};
+use millpond_query::{ApiError, Json, Query};
 use serde::Deserialize;
 
 use crate::Node;
@@ -23,15 +22,7 @@ const SAME_CLOCK: Span = Span::from_secs(300);
 pub type Newest = BTreeMap<String, Reading>;
 
 pub async fn newest(node: &Node, device: &str) -> Result<Newest> {
-    let query = Query {
-        device_id: device.to_owned(),
-        metric: NEWEST_VALUES.to_owned(),
-        start: Timestamp::MIN,
-        end: Timestamp::MAX,
-        limit: QUERY_POINTS_MAX,
-        view: millpond_query::corrected::View::as_sent(),
-        ..Query::default()
-    };
+    let query = Query::newest_as_sent(device);
     let events = match node.services.queries.query(query).await {
         Err(ApiError::NotFound(_)) => Vec::new(),
         found => found?.points,

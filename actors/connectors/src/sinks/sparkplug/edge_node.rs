@@ -77,7 +77,7 @@ impl EdgeNode {
                 }
                 job = jobs.recv() => {
                     let Some(Job { events, reply }) = job else { return };
-                    // The sender may have given up, and brings its events again.
+                    // A sender that has abandoned the attempt sends its events again.
                     if !reply.is_closed() {
                         let _ = reply.send(self.work(events).await);
                     }

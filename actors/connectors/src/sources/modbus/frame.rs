@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn an_incomplete_response_stays_in_the_buffer() {
-        let (tcp, rtu) = (response(Some(9)).encode(), response(None).encode());
+        let tcp = response(Some(9)).encode();
+        let rtu = response(None).encode();
         for length in 0..rtu.len() {
             assert_eq!(take_tcp(&mut tcp[..length + 4].to_vec(), |_| true), None);
             let mut bytes = rtu[..length].to_vec();

@@ -128,7 +128,8 @@ impl Connection {
 
     /// Whether the CPU executes its program. `None` when the controller does not tell.
     pub async fn is_running(&mut self) -> Result<Option<bool>> {
-        let (env, timeout) = (self.env.clone(), self.timeout);
+        let env = self.env.clone();
+        let timeout = self.timeout;
         Ok(decode_mode(&within(&env, timeout, self.request(USER_DATA, &MODE_PARAMETERS, &MODE_DATA)).await?))
     }
 

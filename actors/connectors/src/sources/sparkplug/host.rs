@@ -254,7 +254,8 @@ mod tests {
 
     #[test]
     fn a_new_session_has_only_the_devices_that_are_born_in_it() {
-        let (mut host, later) = (born(), Mono(0).after(BIRTHS_WITHIN));
+        let mut host = born();
+        let later = Mono(0).after(BIRTHS_WITHIN);
         let reborn = |devices: &[&str]| Effect::Reborn("g.n".into(), devices.iter().map(ToString::to_string).collect());
         assert_eq!(host.tick(BIRTHS_WITHIN, later), [reborn(&["g.n.d"])]);
         send(&mut host, "NBIRTH/n", Some(0), session(8));
