@@ -103,9 +103,9 @@ impl Broker {
             let Some((published, body)) = self.tables.messages.get(stamp).zip(self.replica.body(stamp)) else {
                 continue;
             };
-            if !self.is_stale_will(stamp, published) {
-                let follows = |later| unqueued.as_slice().iter().any(|(to, next, _)| *to == client && *next == later);
-                self.send_direct(&client, self.outgoing(stamp, published, body.clone(), grant, follows));
+            if !self.is_stale_will(&client, stamp, published) {
+                let rest = unqueued.as_slice().iter().filter(|(to, ..)| *to == client).map(|(_, next, _)| *next);
+                self.send_direct(&client, self.outgoing(stamp, published, body.clone(), grant, rest));
             }
         }
     }
@@ -292,31 +292,33 @@ impl Broker {
         };
         let was_sent = local.reserved.contains_key(&item) || local.resends.contains_key(&item);
         let is_expired = !was_sent && published.expires.is_some_and(|at| at.has_passed(self.time.now));
-        if is_expired || self.is_stale_will(stamp, published) {
+        if is_expired || self.is_stale_will(local.client(), stamp, published) {
             return Next::Skip(item);
         }
-        let follows = |later| session.waiting.contains(later);
+        let rest = session.waiting.stamps().filter(|next| *next != item);
         match self.replica.body(stamp).or_else(|| local.loaded.get(&stamp)) {
-            Some(body) => Next::Send(item, self.outgoing(stamp, published, body.clone(), grant, follows)),
+            Some(body) => Next::Send(item, self.outgoing(stamp, published, body.clone(), grant, rest)),
             None => Next::Load(stamp),
         }
     }
 
     /// A repetition of a retained message has the flag, so that the client can tell it from a new one. It can arrive
-    /// after a message that has replaced it, and then repeats that one, unless the replacement `follows` in any case.
+    /// after a message that has replaced it, and then repeats that one, unless the `rest` of the queue has more on its
+    /// topic.
     fn outgoing(
         &self,
         stamp: Stamp,
         published: &Published,
         body: Arc<Body>,
         grant: Grant,
-        follows: impl Fn(Stamp) -> bool,
+        mut rest: impl Iterator<Item = Stamp>,
     ) -> Outgoing {
         if !published.unusual().is_repeat {
             return grant.apply(published.with(body));
         }
         let winner = self.tables.retained.winner(&published.topic);
-        let message = match winner.filter(|winner| winner.published > stamp && !follows(winner.published)) {
+        let is_on_topic = |next: Stamp| self.tables.messages.get(next).is_some_and(|of| of.topic == published.topic);
+        let message = match winner.filter(|winner| winner.published > stamp && !rest.any(is_on_topic)) {
             Some(later) => Message { qos: published.qos, ..later.message.clone() },
             None => published.with(body),
         };
@@ -337,16 +339,17 @@ impl Broker {
         self.effects.push(Effect::Load(local.id, stamps));
     }
 
-    /// Whether the client of a will has a later connection that began without it.
-    fn is_stale_will(&self, stamp: Stamp, published: &Published) -> bool {
+    /// Whether the client of a will has a later connection, whose messages the subscriber may have got already.
+    fn is_stale_will(&self, subscriber: &Client, stamp: Stamp, published: &Published) -> bool {
         let Published { author, topic, .. } = published;
         if !author.is_will || planted::is(Bug::WillAfterLaterConnection) {
             return false;
         }
         let is_retained = self.tables.retained.winner(topic).is_some_and(|winner| winner.author == *author);
-        let connections = self.tables.session_of(&author.client).into_iter().flat_map(|of| of.connections.values());
-        let mut later = connections.filter(|other| other.claim > author.claim);
-        !is_retained && later.any(|later| later.state == State::Open && !later.seen.covers(stamp))
+        let connections = self.tables.session_of(&author.client).into_iter().flat_map(|of| of.connections.iter());
+        let mut later = connections.filter(|(_, other)| other.claim > author.claim && other.state == State::Open);
+        let is_past = |opened| self.tables.session_of(subscriber).is_some_and(|of| of.has_gone_past(stamp, opened));
+        !is_retained && later.any(|(opened, later)| !later.seen.covers(stamp) || is_past(*opened))
     }
 
     fn add_receipt(&mut self, local: &Local, item: Stamp) {

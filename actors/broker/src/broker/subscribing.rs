@@ -60,12 +60,15 @@ impl Broker {
     /// Returns `false` when the client or its login has too many subscriptions.
     fn subscribe_to(&mut self, local: &mut Local, Subscribe { filter, options, retain_handling }: Subscribe) -> bool {
         let replaced = self.subscriptions(local.client(), &filter);
-        let is_new = replaced.is_empty();
-        if is_new && !self.may_add(local.client(), &filter) {
+        if replaced.is_empty() && !self.may_add(local.client(), &filter) {
             return false;
         }
+        // A session that the connection has not taken up can end without the client being told.
+        let session = self.tables.session(local.client());
+        let is_new = !replaced.iter().any(|(stamp, _)| session.is_part_of(*stamp, &local.fact.sessions));
         // No node can have an UNSUBSCRIBE for it that this one does not know.
-        let is_unchanged = matches!(&replaced[..], [(_, same)] if same.options == options)
+        let is_unchanged = !is_new
+            && matches!(&replaced[..], [(_, same)] if same.options == options)
             && self.peers.have_all_seen(local.fact.claim);
         let subscription = Subscription { since: self.since(local, &replaced), filter: filter.clone(), options };
         let is_shared = subscription.is_shared();

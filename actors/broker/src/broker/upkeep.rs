@@ -87,6 +87,7 @@ impl Broker {
         let overdue = all.filter(|(_, connection)| self.is_overdue(connection, is_deputy));
         for (stamp, connection) in Vec::from_iter(overdue.map(|(stamp, connection)| (*stamp, connection.clone()))) {
             match connection.will.clone() {
+                _ if self.replica.get(stamp).is_none() => {}
                 None => self.conclude(stamp, &connection, false),
                 Some(will) if self.vetting.insert(stamp) => {
                     self.effects.push(Effect::Vet(stamp, connection.client.clone(), will));
@@ -122,6 +123,7 @@ impl Broker {
         let has_returned = all.into_iter().any(|other| other.claim > connection.claim && other.state == State::Open);
         let has_will = is_permitted && !has_returned;
         if connection.expires().is_none() {
+            self.end_replaced(connection);
             return self.end(stamp, connection, has_will);
         }
         if let Some(will) = connection.will.clone().filter(|_| has_will) {
@@ -129,6 +131,21 @@ impl Broker {
         }
         self.add(Fact::Connection(Arc::new(Connection { will: None, ..connection.clone() })));
         self.retract([stamp]);
+    }
+
+    /// Ends the connections that were lost with their node before this one began. It is the only sign that their client has
+    /// returned.
+    fn end_replaced(&mut self, connection: &Connection) {
+        let all = self.tables.session_of(&connection.client).into_iter().flat_map(|of| of.connections.iter());
+        let is_lost = |log: LogId| log != self.replica.log() && !self.peers.is_running(log);
+        let is_replaced = |other: &Connection| {
+            let are_open = [other.state, connection.state] == [State::Open; 2];
+            are_open && other.claim < connection.claim && is_lost(other.claim.log)
+        };
+        let replaced = all.filter(|(_, other)| is_replaced(other));
+        for (stamp, other) in Vec::from_iter(replaced.map(|(stamp, other)| (*stamp, other.clone()))) {
+            self.end(stamp, &other, false);
+        }
     }
 
     fn delete_expired(&mut self, stable: &Vector) {

@@ -89,6 +89,18 @@ impl Session {
         self.begun.get(session).is_some()
     }
 
+    pub fn is_part_of(&self, part: Stamp, sessions: &[Stamp]) -> bool {
+        sessions.iter().filter_map(|session| self.parts.get(session)).any(|parts| parts.get(&part).is_some())
+    }
+
+    /// Whether the client has got, or is getting, what follows a waiting message. A subscription from a peer can put old
+    /// messages into the queue. The writer of the fact `next` had that message.
+    pub fn has_gone_past(&self, message: Stamp, next: Stamp) -> bool {
+        let mut sent = self.acknowledged.stamps().chain(self.taken.stamps());
+        self.cursors.values().any(|cursor| cursor.done.covers(message))
+            || sent.any(|item| item.log == next.log && item > next)
+    }
+
     pub fn queued(&self) -> impl Iterator<Item = Stamp> {
         self.waiting.stamps().chain(self.taken.stamps())
     }
