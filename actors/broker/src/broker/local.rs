@@ -132,6 +132,11 @@ impl Wait {
         needs_copies: false,
         for_all_until: Mono(0),
     };
+
+    /// For a fact that is lasting.
+    pub fn for_disk(stamp: Stamp) -> Wait {
+        Wait { stamp, for_disk_until: Mono(u64::MAX), ..Wait::NONE }
+    }
 }
 
 impl Local {

@@ -81,7 +81,7 @@ impl Broker {
             self.add_part(local, Part::Received(packet));
         }
         let wait = if self.lasting() > before {
-            Wait { needs_copies: qos > 0, ..self.when_written(self.lasting()) }
+            Wait { needs_copies: qos > 0, ..Wait::for_disk(self.lasting()) }
         } else if is_retained_here {
             self.when_written(self.replica.head())
         } else {

@@ -1,7 +1,10 @@
 //! When facts are written, and when peers get them (rule 2).
 //!
-//! A *lasting* fact is written at once, and leaves the node only then. Peers write it at once too. Other facts describe
-//! what ends with a connection, or can be repeated. They are told at once, and written with the next lasting one.
+//! A *lasting* fact is written at once, and peers write it at once too. It leaves the node only when it is written, because
+//! a node that has crashed must know what its peers act on. Only a message that may arrive twice leaves before.
+//!
+//! Other facts describe what ends with a connection, or can be repeated. They are told at once, and written with the next
+//! lasting one.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -30,6 +33,8 @@ const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
 pub enum Urgency {
     Sometime,
     Soon,
+    /// It is lasting, and peers write it while this node does.
+    Alongside,
     Lasting,
 }
 
@@ -37,6 +42,8 @@ pub enum Urgency {
 pub struct Disk {
     pub written: Vector,
     lasting: Vector,
+    /// Nothing leaves the node until this is written.
+    held: Option<Stamp>,
     /// When the other changes are written.
     due: Option<Mono>,
     writing: Option<Writing>,
@@ -84,6 +91,7 @@ impl Broker {
     pub(super) fn urgency(&self, fact: &Fact) -> Urgency {
         let lasting_if = |is_lasting| if is_lasting { Urgency::Lasting } else { Urgency::Sometime };
         match fact {
+            Fact::Published(published, _) if published.qos < 2 && !published.retain => Urgency::Alongside,
             Fact::Published(..) | Fact::Retained(_) => Urgency::Lasting,
             Fact::Deal(deal) => lasting_if(deal.member.is_some()).max(Urgency::Soon),
             Fact::Connection(connection) => lasting_if(
@@ -101,7 +109,11 @@ impl Broker {
 
     pub(super) fn schedule(&mut self, stamp: Stamp, urgency: Urgency) {
         match urgency {
-            Urgency::Lasting => self.disk.lasting.raise(stamp),
+            Urgency::Lasting => {
+                self.disk.lasting.raise(stamp);
+                self.disk.held = self.disk.held.max(Some(stamp));
+            }
+            Urgency::Alongside => self.disk.lasting.raise(stamp),
             Urgency::Soon => self.write_within(SOON),
             Urgency::Sometime => {}
         }
@@ -116,7 +128,7 @@ impl Broker {
     /// Makes a fact of this node lasting, and waits until it is on this disk.
     pub(super) fn when_written(&mut self, stamp: Stamp) -> Wait {
         self.schedule(stamp, Urgency::Lasting);
-        Wait { stamp, for_disk_until: Mono(u64::MAX), needs_copies: false, for_all_until: Mono(0) }
+        Wait::for_disk(stamp)
     }
 
     pub(super) fn when_safe(&mut self, stamp: Stamp) -> Wait {
@@ -159,7 +171,7 @@ impl Broker {
 
     pub(super) fn write_and_tell(&mut self) {
         let now = self.time.now;
-        let is_held = !self.disk.written.covers(self.lasting());
+        let is_held = self.disk.held.is_some_and(|held| !self.disk.written.covers(held));
         if self.disk.writing.is_none() && self.is_write_due() {
             let mut write = self.replica.take_write();
             write.local = std::mem::take(&mut self.disk.local);
