@@ -286,7 +286,9 @@ impl Broker {
         if twins.iter().any(|twin| session.taken.contains(*twin)) || deal.is_some_and(is_sent) {
             return Next::Wait;
         }
-        let item = twins.into_iter().find(|twin| local.reserved.contains_key(twin)).unwrap_or(first);
+        // Whatever is done with it must shorten the queue.
+        let is_reserved = |twin: &Stamp| local.reserved.contains_key(twin) && session.waiting.contains(*twin);
+        let item = twins.into_iter().find(is_reserved).unwrap_or(first);
         let Some((stamp, published, grant)) = self.tables.resolve(local.client(), item) else {
             return Next::Skip(item);
         };
