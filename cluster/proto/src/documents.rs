@@ -25,8 +25,9 @@
 //! and unresolved conflicts end with the epoch. And an edit that only one node has reaches the others only when that
 //! node is connected again.
 //!
-//! **Durability.** An edit takes effect on this node at once. [`COALESCE`] after the first one, the edits of a document
-//! become one change, which is saved; those of texts do not wait. It is sent when the caller reports [`Input::Saved`]. Received changes are saved
+//! **Durability.** An edit takes effect on this node at once. With the next tick, the edits of a document become one
+//! change, which is saved. Edits that arrive during that save wait for its end, and become one change too. A change is sent
+//! when the caller reports [`Input::Saved`]. Received changes are saved
 //! before they are confirmed. A crash loses edits that were not saved, but no other node has seen them by then. Each
 //! start of a node uses its own automerge actor id, so that a node that lost its disk never reuses a sequence number
 //! for a different change.
@@ -78,8 +79,6 @@ pub use self::{
     read::{Conflict, Head, Version},
 };
 
-/// How long edits are collected into one change.
-pub const COALESCE: Span = Span::from_millis(250);
 /// Number of operations after which a document starts its next epoch.
 pub const OPS_MAX: u64 = 10_000;
 /// Maximum number of changes in all documents together. Above it, the document with the most changes starts its next
@@ -233,7 +232,7 @@ impl Documents {
 
     /// When collected edits become a change, if there are any.
     pub fn next_commit(&self) -> Option<Mono> {
-        self.docs.values().filter_map(|doc| doc.pending_since).map(|since| since.after(COALESCE)).min()
+        self.docs.values().filter(|doc| doc.saving.is_none()).filter_map(|doc| doc.pending_since).min()
     }
 
     pub fn counts(&self) -> Counts {
@@ -253,9 +252,12 @@ impl Documents {
             Input::PeerUp(peer) => self.peer_up(peer, effects),
             Input::PeerDown(peer) => drop(self.peers.remove(&peer)),
             Input::Heard { from, bytes } => self.hear(now, from, bytes, effects),
-            Input::Saved(id) => self.saved(now, id, effects),
+            Input::Saved(id) => {
+                self.saved(now, id, effects);
+                self.commit_due();
+            }
             Input::Tick => {
-                self.commit_due(now);
+                self.commit_due();
                 self.renew();
                 self.compare_notes(now, effects);
             }
@@ -264,9 +266,9 @@ impl Documents {
         effects.extend(std::mem::take(&mut self.changed).into_iter().map(|(kind, name)| Effect::Changed(kind, name)));
     }
 
-    fn commit_due(&mut self, now: Mono) {
+    fn commit_due(&mut self) {
         for doc in self.docs.values_mut() {
-            if doc.pending_since.is_some_and(|since| now >= since.after(COALESCE)) {
+            if doc.pending_since.is_some() && doc.saving.is_none() {
                 doc.commit();
                 self.dirty.insert(doc.slot);
             }

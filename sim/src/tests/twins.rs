@@ -206,7 +206,7 @@ fn three_boxes_share_a_twin() {
 }
 
 #[test]
-fn a_change_is_made_a_quarter_of_a_second_after_its_edit_whenever_that_is() {
+fn a_lone_edit_is_saved_at_once_whenever_it_is_made() {
     let mut town = TestSite::new(4);
     for speed in 0..10 {
         let asked = town.world.now();
@@ -214,7 +214,7 @@ fn a_change_is_made_a_quarter_of_a_second_after_its_edit_whenever_that_is() {
         town.ask("north", "PATCH", "/v1/devices/press/twin/desired", Some(edit)).expect("accepted");
         let took = Span((town.world.now().0 - asked.0) as i64);
         // The client polls every 50 ms.
-        assert!((Span::from_millis(250)..=Span::from_millis(300)).contains(&took), "{speed}: {took}");
+        assert!(took <= Span::from_millis(50), "{speed}: {took}");
         town.run(Span::from_millis(17));
     }
 }

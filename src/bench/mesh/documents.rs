@@ -8,7 +8,7 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_env::Env;
-use millpond_proto::documents::{COALESCE, Documents, Effect, Input, Kind};
+use millpond_proto::documents::{Documents, Effect, Input, Kind};
 use serde::Serialize;
 
 use crate::world::os;
@@ -80,12 +80,12 @@ struct Pair {
 }
 
 impl Pair {
-    /// One edit, and enough time that it is a change by itself.
+    /// One edit, which is a change by itself.
     fn edit(&mut self, side: usize, number: u32) -> anyhow::Result<()> {
         let (name, wall_ms) = (format!("rule-{}", number % NAMES), (self.now.0 / 1_000_000) as i64);
         let text = format!("side {side} says for the time {number}: celsius > {}", number % 97);
         self.sides[side].put_text(self.now, wall_ms, Kind::Rules, &name, &text)?;
-        self.now = self.now.after(COALESCE);
+        self.now = self.now.after(Span::from_millis(250));
         self.tell(side, Input::Tick);
         Ok(())
     }

@@ -4,7 +4,7 @@ use millpond_core::time::Mono;
 use serde_json::json;
 
 use super::site::{MS, Site, origin};
-use crate::documents::{COALESCE, Documents, Effect, Input, Kind, OPS_MAX, Refused};
+use crate::documents::{Documents, Effect, Input, Kind, OPS_MAX, Refused};
 
 #[test]
 fn a_change_reaches_three_nodes_well_below_400_ms() {
@@ -24,16 +24,26 @@ fn a_change_reaches_three_nodes_well_below_400_ms() {
 }
 
 #[test]
-fn edits_of_a_quarter_of_a_second_are_one_change() {
-    let mut site = Site::new(1, 2);
-    for number in 0..100 {
-        site.edit(0, |docs, now, wall| docs.set_desired(now, wall, "press-1", &json!({"speed": number})));
-        site.run(2);
+fn a_lone_edit_is_saved_at_once_and_edits_during_a_save_are_one_change() {
+    let mut documents = Documents::new(origin(0), 1, []);
+    let saves = |documents: &mut Documents, input| {
+        let mut effects = Vec::new();
+        documents.handle(Mono(7), input, &mut effects);
+        let ids = effects.into_iter().filter_map(|effect| match effect {
+            Effect::Save { id, .. } => Some(id),
+            _ => None,
+        });
+        Vec::from_iter(ids)
+    };
+    documents.set_desired(Mono(7), 0, "press-1", &json!({"speed": 0})).expect("an edit");
+    assert_eq!(documents.next_commit(), Some(Mono(7)));
+    let [first] = saves(&mut documents, Input::Tick)[..] else { panic!("one save") };
+    for number in 1..100 {
+        documents.set_desired(Mono(7), 0, "press-1", &json!({"speed": number})).expect("an edit");
+        assert_eq!(saves(&mut documents, Input::Tick), []);
     }
-    site.settles_within(2_000).expect("they agree");
-    let doc = site.docs(1).docs.values().next().expect("one document");
-    assert_eq!(doc.history.get_changes(&[]).len(), 1);
-    assert_eq!(COALESCE.as_millis(), 250);
+    assert_eq!(saves(&mut documents, Input::Saved(first)).len(), 1);
+    assert_eq!(documents.size().changes, 2);
 }
 
 #[test]
