@@ -233,6 +233,7 @@ impl OpenJournal {
             let sealing = Sealing::start(&env, metrics.sealed.clone());
             sealing.add(&store, reader.clone(), settings.now().retention.of_history(), Store::seal);
             let handover = Arc::new(Handover::new(refs.journal.clone(), site.clone()));
+            let log = store.lock().log();
             let store = Arc::downgrade(&store);
             let handle = DataPlaneHandle {
                 sealing,
@@ -243,6 +244,7 @@ impl OpenJournal {
                 registry,
                 opened,
                 reader,
+                log,
                 writer,
                 ages,
                 progress,

@@ -42,7 +42,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{DiskSpace, Env, Mono, Worker};
-use millpond_store::{Commit, CommitError, Committed, Put, Shed, Store, Table};
+use millpond_store::{Commit, CommitError, Committed, NodeLog, Put, Shed, Store, Table};
 use pace::Limit;
 use parking_lot::Mutex;
 use parties::Parties;
@@ -75,6 +75,9 @@ const CHECKPOINT_PAUSE_FACTOR: i64 = 10;
 const CHECKPOINT_SHARE: u64 = 4;
 const TICK: Span = Span::from_millis(250);
 const RETAIN_EVERY: Span = Span::from_secs(1);
+/// Quotas also apply whenever such a share of that of events was written. The file doubles when records exceed it, however
+/// briefly.
+const RETAIN_SHARES: u64 = 64;
 /// Minimum number of bytes to delete when the disk is full, so that not every commit has to delete again.
 const SHED_BYTES_MIN: u64 = 1 << 20;
 
@@ -158,6 +161,7 @@ pub struct State {
     env: Env,
     settings: Arc<Settings>,
     store: Arc<Mutex<Store>>,
+    log: NodeLog,
     worker: Box<dyn Worker>,
     group: Group<Unit>,
     parties: Parties,
@@ -172,6 +176,7 @@ pub struct State {
     retained_at: Mono,
     /// The last record at that time.
     retained_head: Seq,
+    bytes_unretained: usize,
     metrics: JournalMetrics,
     health: Arc<HealthState>,
     progress: Arc<JournalProgress>,
@@ -220,8 +225,10 @@ impl Actor for Journal {
     async fn pre_start(&self, me: ActorRef<JournalMsg>, args: Arguments) -> Result<State, ActorProcessingErr> {
         crate::every(&args.env, TICK, me, || JournalMsg::Tick);
         let reader = args.store.lock().reader();
+        let log = args.store.lock().log();
         let may_give_way = args.settings.store.when_full == crate::settings::WhenFull::DropOldest;
         Ok(State {
+            log,
             worker: args.env.blocking.worker("journal"),
             group: Group::new(Limit::of(&args.settings.store, args.env.disk.medium()), may_give_way),
             parties: Parties::default(),
@@ -234,6 +241,7 @@ impl Actor for Journal {
             delivered: Delivered::restore(&reader, &args.progress)?,
             retained_at: Mono(0),
             retained_head: Seq(0),
+            bytes_unretained: 0,
             env: args.env,
             settings: args.settings,
             store: args.store,
@@ -325,19 +333,24 @@ impl State {
         commit.clock = ClockState::of(self.env.clock.synchronization());
         let at = self.hlc.committed_at(commit.behind_s);
         let now = self.env.now();
-        if give_way || now.since(self.retained_at) >= RETAIN_EVERY {
-            self.retained_at = now;
+        let bytes: usize = units.iter().map(|unit| unit.bytes).sum();
+        self.bytes_unretained += bytes;
+        let is_time = give_way || now.since(self.retained_at) >= RETAIN_EVERY;
+        if is_time || self.bytes_unretained as u64 >= self.settings.retention.raw.max_bytes / RETAIN_SHARES {
+            self.bytes_unretained = 0;
             let mut retention = self.ages.spare(crate::retention_of(&self.settings.retention));
             // Records that no other node has are not deleted because of their age. Quotas and a full disk still apply.
             let copied = !self.has_replicas() || self.acks.confirmed() >= self.retained_head;
-            if !copied {
+            if !copied || !is_time {
                 retention.rules.iter_mut().for_each(|rule| rule.max_age_ms = i64::MAX);
             }
-            self.retained_head = self.committed;
             commit.retain = Some(retention);
+        }
+        if is_time {
+            self.retained_at = now;
+            self.retained_head = self.committed;
             commit.puts.extend(self.delivered.take_unsaved(now, self.progress.delivered()));
         }
-        let bytes: usize = units.iter().map(|unit| unit.bytes).sum();
         commit.shed = give_way
             .then(|| Shed { elsewhere: self.elsewhere(), ..Shed::when_full((2 * bytes as u64).max(SHED_BYTES_MIN)) });
         let clock_saved = self.ages.to_save().map(|(saved, put)| {
@@ -385,8 +398,7 @@ impl State {
                     tracing::info!(committed = committed.records, "the journal accepts events again");
                 }
                 self.group.committed(now);
-                let is_replicated = self.has_replicas();
-                self.group.pace.committed(now, committed.bytes, is_replicated);
+                self.group.pace.committed(now, self.log.wear().unwrap_or_default());
                 self.env.trace.event("committed", &self.committed.0.to_le_bytes());
                 if let Some(tracer) = &self.tracer {
                     tracer.committed(unit::traces(&outcome.units, committed.first));
@@ -468,8 +480,8 @@ impl State {
         }
         if self.group.is_idle() && !matches!(self.group.room(), Room::Failing { .. }) {
             self.health.beat(now);
-            if self.ages.to_save().is_some() {
-                // The clock state is written with any commit; here an empty unit causes one.
+            if self.ages.to_save().is_some() || self.log.is_held_up_by_journal() {
+                // Any commit writes the clock state and frees the log; here an empty unit causes one.
                 self.append(Unit::other(Class::State, Work::default()));
             }
         }

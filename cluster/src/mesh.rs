@@ -191,8 +191,8 @@ impl MeshHandle {
             } else {
                 alone::open_port(&env, &transport, &config).await?;
             }
-            let listing = env.clone();
-            let found = env.unblock(move || replicas::Replicas::found(&listing)).await;
+            let node = running.clone();
+            let found = env.unblock(move || replicas::Replicas::found(&node.env, &node.log)).await;
             let found =
                 found.unwrap_or_else(|| Err(std::io::ErrorKind::Interrupted.into())).map_err(MeshError::Replicas)?;
             let arguments = Arguments {

@@ -12,7 +12,7 @@
 
 use std::{io, sync::Arc};
 
-use millpond_actors::{LOG_FILE, STORE_FILE, stopped_journal};
+use millpond_actors::{STORE_FILE, stopped_journal};
 use millpond_env::Disk;
 use millpond_store::{Options, RepairError, Rescued, rescue, verify};
 
@@ -65,7 +65,7 @@ pub fn finish(disk: &Arc<dyn Disk>) -> Result<bool, Unfinished> {
         if exists(STORE_FILE)? {
             disk.rename(STORE_FILE, &aside)?;
         }
-        remove(LOG_FILE)
+        mesh::replicas::remove_log(disk)
     };
     if Succession::pending(disk.as_ref())?.is_none() {
         remove(&draft)?;

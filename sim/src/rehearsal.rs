@@ -36,7 +36,7 @@ use crate::{
         HostSpec, World,
         bucket::{self, Bucket},
         core::{HostId, Instant},
-        disk::{Backup, DiskSpec},
+        disk::{Backup, Disk, DiskSpec},
         mishap::{self, Panic},
         net::LinkSpec,
     },
@@ -471,15 +471,21 @@ fn site_seed(seed: u64, site: &str) -> u64 {
 
 /// The journal as it is on the disk after the end.
 fn open_journal(world: &World, host: HostId) -> Result<(Store, JournalId), String> {
-    let disk = world.disk(host).ok_or("the node has no disk")?.clone();
-    let open = |file: &'static str| -> OpenDevice {
-        let disk = disk.clone();
-        Box::new(move || disk.snapshot(file).ok_or_else(|| std::io::ErrorKind::NotFound.into()))
-    };
-    match Store::open(with_log(open(STORE_FILE), open(LOG_FILE)), StoreOptions::default(), Origin([0; 16])) {
+    let disk = world.disk(host).ok_or("the node has no disk")?;
+    match Store::open(at_rest(disk, STORE_FILE), StoreOptions::default(), Origin([0; 16])) {
         Ok((store, opened)) => Ok((store, (opened.origin, opened.incarnation))),
         Err(error) => Err(with_cause(&error)),
     }
+}
+
+/// A journal or a replica, with its commits in the log.
+fn at_rest(disk: &Disk, path: &str) -> OpenDevice {
+    let open = |path: &str| -> OpenDevice {
+        let disk = disk.clone();
+        let path = path.to_owned();
+        Box::new(move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into()))
+    };
+    with_log(open(path), open(LOG_FILE))
 }
 
 /// The archive as it is in its store after the end.
@@ -538,9 +544,8 @@ fn open_replicas(world: &World, host: HostId, folder: &str) -> Vec<ReplicaEviden
     names.sort_unstable();
     let open = |name: String| {
         let whose = mesh::journal_of(&name)?;
-        let (disk, path) = (disk.clone(), format!("{folder}/{name}"));
-        let open = move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into());
-        let opened = ReplicaStore::open(Box::new(open), StoreOptions::default(), whose.origin, whose.incarnation);
+        let open = at_rest(disk, &format!("{folder}/{name}"));
+        let opened = ReplicaStore::open(open, StoreOptions::default(), whose.origin, whose.incarnation);
         let replica = opened.map(|(replica, _)| replica).map_err(|error| with_cause(&error));
         Some(ReplicaEvidence { journal_id: (whose.origin, whose.incarnation), replica })
     };

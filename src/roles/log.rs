@@ -64,8 +64,8 @@ fn with_moved(directives: &str) -> String {
 pub fn start(settings: &LogSettings) -> anyhow::Result<()> {
     let filter = match os::var("MILLPOND_LOG") {
         Some(directives) => EnvFilter::try_new(with_moved(&directives))?,
-        // The OPC UA library would repeat each failure that its source reports.
-        None => EnvFilter::new(format!("{},opcua=off", settings.level.name())),
+        // The OPC UA library would repeat each failure that its source reports. Actors would enter a span for each message.
+        None => EnvFilter::new(format!("{},opcua=off,ractor=error", settings.level.name())),
     };
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     // A line that cannot be written is lost. Reporting that on stderr would end the program.

@@ -20,7 +20,7 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_payload::tap::Tap;
 use millpond_query::ApiError;
-use millpond_store::{CommitError, Opened, Reader, Store};
+use millpond_store::{CommitError, NodeLog, Opened, Reader, Store};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use ractor::ActorRef;
@@ -69,6 +69,7 @@ pub struct DataPlaneHandle {
     pub opened: Opened,
     /// Reads the node's own journal and state.
     pub reader: Reader,
+    pub log: NodeLog,
     pub writer: JournalWriter,
     pub ages: Arc<Ages>,
     pub progress: Arc<JournalProgress>,

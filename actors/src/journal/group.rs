@@ -336,7 +336,7 @@ mod tests {
         group.push(at(1001), Small(2, Class::Raw));
         assert_eq!(group.next(at(1001)), Next::Nothing, "one commit at a time");
         group.committed(at(1002));
-        group.pace.committed(at(1002), 0, false);
+        group.pace.committed(at(1002), millpond_store::Wear::default());
         group.push(at(1005), Small(3, Class::Raw));
         assert_eq!(group.next(at(1005)), Next::WaitUntil(at(1022)));
         assert_eq!(committed_numbers(group.next(at(1022))), [2, 3]);

@@ -1,20 +1,21 @@
 //! Decides how long a small commit waits for more, to save flash memory.
 //!
-//! A commit writes some kilobytes, however little it contains. The node has a budget for such writes, which grows with time
-//! up to the amount of [`SAVED_MAX`]. While some is left, nothing waits. When it is spent, commits follow each other as fast
-//! as it grows. With `store.linger` they keep that distance instead, unless much arrives.
+//! A commit writes some kilobytes, however little it contains. The node has one budget for the writes of its journal and its
+//! replicas, which grows with time up to the amount of [`SAVED_MAX`]. While some is left, nothing waits. When it is spent,
+//! the journal's commits keep a distance in which it grows by what they and the replicas' commits between them write. With `store.linger` they keep that distance instead, unless much arrives.
 //!
 //! Clock: monotonic.
 
 use millpond_core::time::Span;
 use millpond_env::{Medium, Mono};
+use millpond_store::Wear;
 
 use crate::settings::StoreSettings;
 
 /// What a small commit writes: a sector of the log, and its share of the database's pages.
 const COMMIT_BYTES: u64 = 5_000;
-/// A replica has no log. Its node probably has the same kind of disk.
-const REPLICA_COMMIT_BYTES: u64 = 45_000;
+/// A commit waits for the budget of at most so many. A busy peer must not stop the devices of this node.
+const COMMITS_MAX: u64 = 4;
 /// The budget that allows a commit per second.
 pub const BYTES_PER_DAY_MIN: u64 = COMMIT_BYTES * 86_400;
 /// No default is lower: it allows a commit every 20 ms.
@@ -51,13 +52,25 @@ pub struct Pace {
     last_done: Mono,
     /// The budget at that time, as the time in which it has grown.
     saved: Span,
+    /// What the node had written then.
+    wear: Wear,
+    /// How many small commits it has had for the last one of the journal.
+    commits: u64,
     last_arrival: Mono,
     bytes_per_s: f64,
 }
 
 impl Pace {
     pub fn new(limit: Limit) -> Pace {
-        Pace { limit, last_done: Mono(0), saved: SAVED_MAX, last_arrival: Mono(0), bytes_per_s: 0.0 }
+        Pace {
+            limit,
+            last_done: Mono(0),
+            saved: SAVED_MAX,
+            wear: Wear::default(),
+            commits: 1,
+            last_arrival: Mono(0),
+            bytes_per_s: 0.0,
+        }
     }
 
     /// Reports bytes that are to be committed.
@@ -67,18 +80,22 @@ impl Pace {
         self.last_arrival = now;
     }
 
-    /// Reports a commit. The budget has no debts, so a flood delays nothing after its end.
-    pub fn committed(&mut self, now: Mono, bytes: u64, is_replicated: bool) {
-        let written = bytes + if is_replicated { REPLICA_COMMIT_BYTES } else { COMMIT_BYTES };
+    /// Reports a commit, with all that the node has written until its end. The budget has no debts, so a flood delays
+    /// nothing after its end.
+    pub fn committed(&mut self, now: Mono, wear: Wear) {
+        let earlier = std::mem::replace(&mut self.wear, wear);
         let saved = self.saved.0.saturating_add(now.since(self.last_done).0).min(SAVED_MAX.0);
-        (self.last_done, self.saved) = (now, Span((saved - self.time_for(written).0).max(0)));
+        self.commits = wear.syncs.saturating_sub(earlier.syncs).clamp(1, COMMITS_MAX);
+        let written = wear.bytes.saturating_sub(earlier.bytes).max(self.commits * COMMIT_BYTES);
+        self.saved = Span((saved - self.time_for(written).0).max(0));
+        self.last_done = now;
     }
 
     /// The time from which the next small commit is allowed.
     pub fn due(&self) -> Mono {
         self.last_done.after(match self.limit {
             Limit::Linger(linger) if self.bytes_per_s < TRICKLE_BYTES_PER_S => linger,
-            _ => Span((self.time_for(COMMIT_BYTES).0 - self.saved.0).max(0)),
+            _ => Span((self.time_for(self.commits * COMMIT_BYTES).0 - self.saved.0).max(0)),
         })
     }
 
@@ -100,7 +117,7 @@ mod tests {
         while now.0 < until_s * 1_000_000_000 {
             pace.arrived(now, 100);
             now = now.max(pace.due()).after(Span::from_millis(1));
-            pace.committed(now, 0, false);
+            pace.committed(now, Wear::default());
             commits += 1;
         }
         commits
@@ -117,10 +134,12 @@ mod tests {
     }
 
     #[test]
-    fn neither_a_flood_nor_replicas_lengthen_the_wait() {
+    fn replicas_share_the_budget_and_a_flood_does_not_lengthen_the_wait() {
         let mut pace = Pace::new(Limit::BytesPerDay(DEFAULT_MIN));
-        pace.committed(Mono(0), 1 << 40, true);
-        assert_eq!(pace.due(), Mono(20_000_000));
+        for (syncs, wait_ms) in [(1, 20), (3, 40), (1000, 80)] {
+            pace.committed(Mono(0), Wear { bytes: 1 << 40, syncs });
+            assert_eq!(pace.due(), Mono(wait_ms * 1_000_000));
+        }
     }
 
     #[test]

@@ -67,6 +67,7 @@ impl JournalProgress {
     pub(crate) fn end_alone(&self) {
         self.set_compared(self.head());
         self.is_alone.store(false, Ordering::Release);
+        self.moved.notify_one();
     }
 
     /// The last record of this node that is on disk.
@@ -79,7 +80,8 @@ impl JournalProgress {
         Seq(self.checkpoint.load(Ordering::Acquire))
     }
 
-    /// Resolves when head or checkpoint have changed since the last call resolved. For one waiter.
+    /// Resolves when head or checkpoint have changed since the last call resolved; on a node that is alone, only the
+    /// checkpoint. For one waiter.
     pub async fn moved(&self) {
         self.moved.notified().await;
     }
@@ -95,7 +97,9 @@ impl JournalProgress {
 
     pub(crate) fn committed(&self, head: Seq) {
         self.head.store(head.0, Ordering::Release);
-        self.moved.notify_one();
+        if !self.is_alone() {
+            self.moved.notify_one();
+        }
         self.wake_listeners();
     }
 

@@ -37,6 +37,7 @@ pub(crate) struct Watch {
     len: AtomicU64,
     /// The length that redb requested when the disk had no space for it; 0 for none.
     wanted_len: AtomicU64,
+    written: AtomicU64,
     /// Whether the file has no holes.
     is_allocated: AtomicBool,
 }
@@ -56,6 +57,11 @@ impl Watch {
     /// Whether the device reported "no space left" since the last call.
     pub fn take_full(&self) -> bool {
         self.full.swap(false, Ordering::AcqRel)
+    }
+
+    /// The bytes that were written since the last call.
+    pub fn take_written(&self) -> u64 {
+        self.written.swap(0, Ordering::Relaxed)
     }
 
     /// While set, the file does not grow, so that a commit can only use free pages inside it.
@@ -222,6 +228,7 @@ impl redb::StorageBackend for Backend {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.with(|device| device.write(offset, data))?;
+        self.watch.written.fetch_add((data.len() as u64).max(PAGE), Ordering::Relaxed);
         if offset < HEADER_BYTES as u64 {
             let start = offset as usize;
             let end = HEADER_BYTES.min(start + data.len());

@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use bytes::Bytes;
 use millpond_core::{
     disk::BlockDevice,
     ids::{Incarnation, Origin},
@@ -24,13 +25,14 @@ use crate::{
     history::catalog::{self, Caches},
     holes,
     layout::Author,
-    log::Log,
+    log::{Log, Loggable, NodeLog, Owner, SharedLog},
     options::Options,
     overlay::Overlay,
     reader::Reader,
+    replica::{self, ReplicaCommit},
     salvage,
     state::Unreadable,
-    tables::{SCHEMA_VERSION, STORE, WITH_LOG, WITHOUT_LOG, names},
+    tables::{SCHEMA_VERSION, STORE, WITH_OWN_LOG, WITH_SEGMENTS, WITHOUT_LOG, names},
     transaction::{self, Identity},
     usage::Usage,
     verify::guarded,
@@ -111,11 +113,11 @@ impl File {
     /// Opens the file, or creates it with the data in `fresh`. Identity and the number of openings are durable on
     /// return. `accept` refuses files with another identity.
     ///
-    /// With `log`, small commits go to that device first. Without it, commits that are only in a log are ignored from
+    /// If `log` returns one, small commits go there first. Without it, commits that are only in a log are ignored from
     /// now on.
     pub fn open(
         open: OpenDevice,
-        log: Option<OpenDevice>,
+        log: impl FnOnce() -> Result<Option<Arc<SharedLog>>, OpenError>,
         options: Options,
         fresh: FileState,
         accept: impl FnOnce(&FileState) -> Result<(), OpenError>,
@@ -141,16 +143,19 @@ impl File {
             unreadable: Mutex::default(),
         });
         identity.boots += 1;
-        let (health, log) =
-            (Health::Good, log.map(|log| open_log(&log, &identity, state.logged)).transpose()?.flatten());
-        let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health, log };
-        file.apply_log(has_log).map_err(open_error)?;
+        let log = log()?.map(|log| Log::open(log, owner(&identity, &state), state.logged));
+        let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health: Health::Good, log };
+        file.apply_log(has_log && !created).map_err(open_error)?;
         file.announce(created)?;
         Ok((file, OpenedFile { created, repaired }))
     }
 
     pub fn reader(&self) -> Reader {
         Reader::new(self.shared.clone())
+    }
+
+    pub fn log(&self) -> NodeLog {
+        NodeLog(self.log.as_ref().map(|log| Arc::downgrade(log.shared())).unwrap_or_default())
     }
 
     /// The state after the last commit.
@@ -322,11 +327,11 @@ impl File {
         }
     }
 
-    /// `logged` is the commit and its entry, if it is written to the log instead of the database.
+    /// `logged` is the encoded commit, if it is written to the log instead of the database.
     fn run_once<T>(
         &mut self,
         now_ms: i64,
-        logged: Option<(Vec<u8>, &Commit)>,
+        logged: Option<Bytes>,
         body: impl FnOnce(&WriteTransaction, &mut State, Author) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
         match &self.health {
@@ -363,7 +368,7 @@ impl File {
     fn transact<T>(
         &mut self,
         state: &mut State,
-        logged: Option<(Vec<u8>, &Commit)>,
+        logged: Option<Bytes>,
         author: Author,
         body: impl FnOnce(&WriteTransaction, &mut State, Author) -> Result<T, Fault>,
         done: &mut Option<T>,
@@ -381,15 +386,18 @@ impl File {
         }
         state.save(&txn)?;
         match (&mut self.log, logged) {
-            (Some(log), Some((entry, commit))) => {
-                log.write(entry, commit, author.opening).map_err(Fault::io)?;
+            (Some(log), Some(commit)) => {
+                log.write(commit, author.opening).map_err(Fault::io)?;
                 txn.commit().inspect_err(|_| log.undo())?;
                 *done = Some(value);
             }
             (log, _) => {
                 *done = Some(value);
                 txn.commit()?;
-                log.iter_mut().for_each(|log| log.restart(state.logged));
+                if let Some(log) = log {
+                    log.shared().count(self.shared.watch.take_written());
+                    log.release(state.logged);
+                }
             }
         }
         Ok(())
@@ -479,7 +487,8 @@ impl File {
         if !has_log {
             return Ok(());
         }
-        let log = log().and_then(|device| Log::open(device, &identity, state.logged)).map_err(Fault::io)?;
+        let log =
+            Log::open(log().and_then(SharedLog::open).map_err(Fault::io)?, owner(&identity, &state), state.logged);
         let shared = Arc::new(Shared {
             db: RwLock::new(Some(db)),
             watch,
@@ -495,19 +504,20 @@ impl File {
     /// Writes a small commit through the log. `None` when it must be written to the database directly.
     pub fn commit_logged<T>(
         &mut self,
-        commit: &Commit,
+        commit: &impl Loggable,
+        now_ms: i64,
         write: impl FnOnce(&WriteTransaction, &mut State, Author) -> Result<T, Fault>,
     ) -> Option<T> {
         let entry = self.log.as_ref().filter(|_| matches!(self.health, Health::Good))?.encode(commit)?;
         // After any failure the database is written directly, which also reports the failure if it persists.
-        self.run_once(commit.now_ms, Some((entry, commit)), write).ok()
+        self.run_once(now_ms, Some(entry), write).ok()
     }
 
     /// Applies the commits that are only in the log.
     fn apply_log(&mut self, has_log: bool) -> Result<(), Fault> {
         let Some(log) = &mut self.log else { return Ok(()) };
         if !has_log {
-            // The file was closed, or an earlier release has written to it since then.
+            // The file is new or was closed, or an earlier release has written to it since then.
             log.discard();
             return Ok(());
         }
@@ -529,13 +539,26 @@ impl File {
                 continue;
             }
             let Identity { origin, incarnation, .. } = self.identity;
-            let (opening, written_ms) = (entry.opening, entry.commit.now_ms);
-            let author = Author { origin, incarnation, opening, written_ms, behind_s: 0, clock: Default::default() };
+            let author = |written_ms| Author {
+                origin,
+                incarnation,
+                opening: entry.opening,
+                written_ms,
+                behind_s: 0,
+                clock: Default::default(),
+            };
+            let malformed = || Fault::corrupt(format!("entry {} of the log is malformed", entry.number));
             let mut state = self.state.clone();
             (state.usage.commits, state.logged) = (state.usage.commits + 1, entry.number);
             let mut txn = self.shared.begin_write()?;
             txn.set_durability(Durability::None)?;
-            transaction::write(&txn, &mut state.usage, author, &entry.commit, limits)?;
+            if state.held.is_some() {
+                let commit = ReplicaCommit::decode(&entry.commit).ok_or_else(malformed)?;
+                replica::write::write(&txn, &mut state, author(commit.now_ms), &commit)?;
+            } else {
+                let commit = Commit::decode(&entry.commit).ok_or_else(malformed)?;
+                transaction::write(&txn, &mut state.usage, author(commit.now_ms), &commit, limits)?;
+            }
             state.save(&txn)?;
             txn.commit()?;
             self.state = state;
@@ -548,18 +571,22 @@ impl File {
 fn set_version(txn: &WriteTransaction, has_log: bool) -> Result<(), Fault> {
     let mut store = txn.open_table(STORE)?;
     let schema = match catalog::generation(&store)? {
-        0 if has_log => WITH_LOG,
+        _ if has_log => SCHEMA_VERSION,
         0 => WITHOUT_LOG,
-        _ => SCHEMA_VERSION,
+        _ => WITH_SEGMENTS,
     };
     store.insert(names::SCHEMA, schema.to_le_bytes().as_slice())?;
     store.insert(names::HAS_LOG, [u8::from(has_log)].as_slice())?;
     Ok(())
 }
 
+fn owner(identity: &Identity, state: &State) -> Owner {
+    Owner { origin: identity.origin, incarnation: identity.incarnation, is_replica: state.held.is_some() }
+}
+
 /// `None` when the disk has no space for a new log.
-fn open_log(open: &OpenDevice, identity: &Identity, applied: u64) -> Result<Option<Log>, OpenError> {
-    match open().and_then(|device| Log::open(device, identity, applied)) {
+pub(crate) fn open_log(open: &OpenDevice) -> Result<Option<Arc<SharedLog>>, OpenError> {
+    match open().and_then(SharedLog::open) {
         Ok(log) => Ok(Some(log)),
         Err(error) if is_full(&error) => Ok(None),
         Err(error) => Err(OpenError::Device(error)),
@@ -589,7 +616,7 @@ impl Drop for File {
         // A start that failed may not have applied all entries. They stay in the log, and the file says so.
         let has_all = |log: &Log| log.entries().iter().all(|entry| entry.number <= self.state.logged);
         if self.log.as_ref().is_some_and(has_all) && matches!(self.health, Health::Good) {
-            // Without segments, earlier releases can open the file again.
+            // Earlier releases can open the file again.
             // If this fails, the log still has its commits.
             let _ = self.run_once(0, None, |txn, _, _| set_version(txn, false));
         }
@@ -672,8 +699,8 @@ pub(crate) fn load(db: &Database, watch: &Watch) -> Result<Option<FileState>, Fa
     let logged = store.get(names::LOGGED)?.map(|row| row.value().try_into().map(u64::from_le_bytes));
     let logged = logged.transpose().map_err(|_| Fault::corrupt("the number of the log's last entry is damaged"))?;
     let state = State { usage, held, logged: logged.unwrap_or_default() };
-    let has_log =
-        schema == WITH_LOG || schema > WITH_LOG && store.get(names::HAS_LOG)?.is_some_and(|row| row.value() == [1]);
+    let has_log = schema == WITH_OWN_LOG
+        || schema > WITH_OWN_LOG && store.get(names::HAS_LOG)?.is_some_and(|row| row.value() == [1]);
     Ok(Some(FileState { schema, has_log, identity, state, ballast }))
 }
 

@@ -27,6 +27,7 @@ pub(crate) mod catalog;
 mod columns;
 mod copies;
 mod digests;
+mod edges;
 mod events;
 pub(crate) mod excluded;
 mod newest;
@@ -43,6 +44,7 @@ pub(crate) mod stored;
 mod tests;
 pub(crate) mod tiers;
 mod units;
+mod unsealed;
 
 pub use self::{
     catalog::{Reach, Sealed},

@@ -67,7 +67,7 @@ pub use export::export;
 pub use file::OpenError;
 pub use held::Held;
 pub use layout::RecordRef;
-pub use log::{merge_log, with_log};
+pub use log::{NodeLog, Wear, merge_log, with_log};
 pub use options::{DeadLetterLimits, Options};
 pub use reader::{ReadError, Reader};
 pub use repair::{RepairError, Repaired, Rescued, repair, rescue};

@@ -8,13 +8,15 @@ use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{DropRange, Track},
 };
+use redb::WriteTransaction;
 
 use crate::{
     commit::{Append, CommitError, Put, Retention, Shed},
     device::OpenDevice,
-    file::{File, FileState, OpenError, OpenedFile},
+    file::{File, FileState, OpenError, OpenedFile, State},
     held::Held,
     history::{Change, Copying},
+    log::NodeLog,
     options::Options,
     reader::Reader,
     scrub::{self, Hole},
@@ -22,7 +24,7 @@ use crate::{
     usage::Usage,
 };
 
-mod write;
+pub(crate) mod write;
 
 /// The only writer of a replica. When the device fails, it behaves like a [`Store`](crate::Store).
 #[derive(Debug)]
@@ -88,6 +90,21 @@ impl ReplicaStore {
         origin: Origin,
         incarnation: Incarnation,
     ) -> Result<(ReplicaStore, Opened), OpenError> {
+        ReplicaStore::open_with_log(open, &NodeLog::default(), options, origin, incarnation)
+    }
+
+    /// The same with the log of the node's journal, which makes small commits cheap. After a crash, both together contain
+    /// the replica: [`with_log`](crate::with_log) reads them.
+    ///
+    /// # Errors
+    /// See [`open`](Self::open).
+    pub fn open_with_log(
+        open: OpenDevice,
+        log: &NodeLog,
+        options: Options,
+        origin: Origin,
+        incarnation: Incarnation,
+    ) -> Result<(ReplicaStore, Opened), OpenError> {
         let fresh = FileState::fresh(origin, incarnation, Some(Held::default()));
         let accept = |found: &FileState| {
             let theirs = found.identity;
@@ -98,7 +115,8 @@ impl ReplicaStore {
             let detail = format!("{what} the journal of {}, incarnation {}", theirs.origin, theirs.incarnation.0);
             Err(OpenError::Foreign { detail: detail.trim_start().to_owned() })
         };
-        let (file, OpenedFile { created, repaired }) = File::open(open, None, options, fresh, accept)?;
+        let (file, OpenedFile { created, repaired }) =
+            File::open(open, || Ok(log.0.upgrade()), options, fresh, accept)?;
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
         Ok((ReplicaStore { file }, Opened { origin, incarnation, next_seq, created, repaired, boots }))
     }
@@ -124,10 +142,14 @@ impl ReplicaStore {
     /// Writes all of `commit` durably, or nothing. [`CommitError`] describes the state after each failure.
     pub fn commit(&mut self, commit: &ReplicaCommit) -> Result<ReplicaCommitted, CommitError> {
         write::check(commit).map_err(|detail| CommitError::Refused { detail })?;
+        let write = |txn: &WriteTransaction, state: &mut State, author| write::write(txn, state, author, commit);
+        if let Some(committed) = self.file.commit_logged(commit, commit.now_ms, write) {
+            return Ok(committed);
+        }
         let (mut committed, shed) = self.file.commit(
             commit.shed.as_ref(),
             |txn, state, _| write::shed(txn, state, commit),
-            |txn, state, author| write::write(txn, state, author, commit),
+            write,
             commit.now_ms,
         )?;
         committed.dropped.splice(0..0, shed);

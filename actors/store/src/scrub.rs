@@ -192,7 +192,9 @@ pub(crate) fn fill(file: &mut File, hole: Hole, records: &[(Seq, Append)]) -> Re
         state.usage.class_mut(hole.class).replace((1, bytes_before), hole.first, &row);
         Ok(())
     };
-    file.commit(None, |_, _, _| Ok(Vec::new()), write, 0).map(drop)
+    file.commit(None, |_, _, _| Ok(Vec::new()), write, 0)?;
+    reader.caches().unsealed.forget_before(file.state.usage.commits);
+    Ok(())
 }
 
 /// The value and its row in the index, and the size of the value that it replaces.

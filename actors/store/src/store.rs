@@ -7,8 +7,9 @@ use redb::WriteTransaction;
 use crate::{
     commit::{Append, Commit, CommitError, Committed},
     device::OpenDevice,
-    file::{File, FileState, OpenError, OpenedFile, State},
+    file::{self, File, FileState, OpenError, OpenedFile, State},
     history::Change,
+    log::NodeLog,
     options::Options,
     reader::Reader,
     scrub::{self, Hole},
@@ -66,6 +67,7 @@ impl Store {
         fresh: Origin,
     ) -> Result<(Store, Opened), OpenError> {
         let fresh = FileState::fresh(fresh, options.fresh_incarnation, None);
+        let log = || log.as_ref().map_or(Ok(None), file::open_log);
         let (file, OpenedFile { created, repaired }) = File::open(open, log, options, fresh, |_| Ok(()))?;
         let (origin, incarnation) = (file.identity.origin, file.identity.incarnation);
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
@@ -75,6 +77,11 @@ impl Store {
     /// A reader of this store; clones are cheap.
     pub fn reader(&self) -> Reader {
         self.file.reader()
+    }
+
+    /// Its log, which the node's replicas share.
+    pub fn log(&self) -> NodeLog {
+        self.file.log()
     }
 
     /// The state after the last commit.
@@ -93,7 +100,7 @@ impl Store {
         let write = |txn: &WriteTransaction, state: &mut State, author| {
             transaction::write(txn, &mut state.usage, author, commit, limits)
         };
-        if let Some(committed) = self.file.commit_logged(commit, write) {
+        if let Some(committed) = self.file.commit_logged(commit, commit.now_ms, write) {
             return Ok(committed);
         }
         let (mut committed, shed) = self.file.commit(

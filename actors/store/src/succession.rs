@@ -170,7 +170,7 @@ fn append_of(record: &RecordRef<'_>) -> Append {
 /// When the file cannot be opened or written. It is unchanged then.
 pub fn retire(journal: OpenDevice, common: Seq, missing: &[(u64, u64)]) -> Result<(), SuccessionError> {
     let fresh = FileState::fresh(Default::default(), Incarnation(0), None);
-    let (mut file, _) = File::open(journal, None, Options::default(), fresh, |_| Ok(()))?;
+    let (mut file, _) = File::open(journal, || Ok(None), Options::default(), fresh, |_| Ok(()))?;
     if file.state.held.is_some() {
         return Ok(());
     }

@@ -6,10 +6,12 @@ use redb::TableDefinition;
 /// The newest version that this crate reads and writes. Files with a newer version are refused. An additional table
 /// needs no new version: a file without it gets it when it is opened for writing.
 ///
-/// A file has this version from its first segment on. Before, it has [`WITH_LOG`] while commits may be in its log, and
-/// [`WITHOUT_LOG`] when the store is closed, so that earlier releases can open it.
-pub const SCHEMA_VERSION: u32 = 3;
-pub(crate) const WITH_LOG: u32 = 2;
+/// A file has this version while commits may be in the log. When it is closed it has [`WITH_SEGMENTS`] or [`WITHOUT_LOG`], so
+/// that earlier releases can open it.
+pub const SCHEMA_VERSION: u32 = 4;
+pub(crate) const WITH_SEGMENTS: u32 = 3;
+/// Commits may be in a log of the earlier format.
+pub(crate) const WITH_OWN_LOG: u32 = 2;
 pub(crate) const WITHOUT_LOG: u32 = 1;
 
 /// State besides the journal: entries by key. Each entry is replaced or deleted as a whole.

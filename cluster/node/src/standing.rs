@@ -103,7 +103,7 @@ impl Found {
         let identity = if is_alone { None } else { NodeIdentity::load(disk.as_ref())? };
         // The log is created after the journal, so this one was complete once.
         if has(STORE_FILE) && has(LOG_FILE) && is_blank(&device(disk, STORE_FILE)).map_err(StartError::Store)? {
-            set_aside(disk.as_ref(), identity.is_some() && site.replicas > 0)?;
+            set_aside(disk, identity.is_some() && site.replicas > 0)?;
         }
 
         let has_replicas = disk.list(mesh::FOLDER).is_ok_and(|names| !names.is_empty());
@@ -126,14 +126,14 @@ impl Found {
 }
 
 /// A node whose peers have its records continues as with a new disk. Another one does not start without its history.
-fn set_aside(disk: &dyn Disk, may_have_replicas: bool) -> Result<(), OpenError> {
-    if !may_have_replicas || files::load_known(disk)?.members.len() < 2 {
+fn set_aside(disk: &Arc<dyn Disk>, may_have_replicas: bool) -> Result<(), OpenError> {
+    if !may_have_replicas || files::load_known(disk.as_ref())?.members.len() < 2 {
         let detail = "it has only zeros; restore a backup, or delete the file to start without its records".to_owned();
         return Err(StartError::Store(millpond_store::OpenError::Corrupt { detail }).into());
     }
     tracing::error!("the journal has only zeros (MP0402); fetching its records from the peers");
     let failed = |error| StartError::Store(millpond_store::OpenError::Device(error));
     // In this order, so that the next start does not take the journal for one that was never created.
-    disk.remove(STORE_FILE).and_then(|()| disk.remove(LOG_FILE)).map_err(failed)?;
+    disk.remove(STORE_FILE).and_then(|()| mesh::replicas::remove_log(disk)).map_err(failed)?;
     Ok(())
 }

@@ -243,7 +243,7 @@ impl Mesh {
             served: Served::new(api.clone()),
             credentials: Credentials::new(&env, identity, provider, options.certificate_life, authority),
             journal: JournalQueues::new(&env, &node.writer, &actor),
-            replicas: Replicas::new(env.clone(), node.ages.clone(), node.sealing.clone(), retention, tell),
+            replicas: Replicas::new(&node, retention, tell),
             history: History::default(),
             aggregates: Aggregates::default(),
             repairs: Repairs::default(),

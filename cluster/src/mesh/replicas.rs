@@ -1,5 +1,5 @@
-//! The replicas of other nodes' journals that this node stores. Each has its own file and worker, so that a slow commit
-//! does not delay the other replicas.
+//! The replicas of other nodes' journals that this node stores. Each has its own file and worker, so that a large commit
+//! does not delay the other replicas. Small commits go through the log of the node's journal.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_actors::{
-    Fill,
+    DataPlaneHandle, Fill, LOG_FILE,
     journal::{ages::Ages, sealing::Sealing},
     site::rows::is_shared,
 };
@@ -27,12 +27,14 @@ use millpond_proto::{
     wire::{self, Checkpoint, Run},
 };
 use millpond_store::{
-    Append, CommitError, OpenDevice, OpenError, Options, Put, ReadError, Reader, ReplicaCommit, ReplicaCommitted,
-    ReplicaRun, ReplicaStore, Retention, RetentionRule, RowKind, Rows, Table, Usage, history::Policy,
+    Append, CommitError, NodeLog, OpenDevice, OpenError, Options, Put, ReadError, Reader, ReplicaCommit,
+    ReplicaCommitted, ReplicaRun, ReplicaStore, Retention, RetentionRule, RowKind, Rows, Table, Usage, history::Policy,
+    merge_log,
 };
 use parking_lot::Mutex;
 
 use super::{actor::Mesh, allotted::Share, record_reader::state_records};
+use crate::succession::device;
 
 /// The folder of the replicas on a node's disk.
 pub const FOLDER: &str = "replicas";
@@ -112,6 +114,7 @@ impl Open {
 
 pub struct Replicas {
     env: Env,
+    log: NodeLog,
     ages: Arc<Ages>,
     sealing: Arc<Sealing>,
     /// That of the node's own journal.
@@ -140,14 +143,16 @@ struct Replica {
 }
 
 impl Replicas {
-    pub fn new(
-        env: Env,
-        ages: Arc<Ages>,
-        sealing: Arc<Sealing>,
-        retention: Retention,
-        tell: Arc<dyn Fn(Done) + Send + Sync>,
-    ) -> Replicas {
-        Replicas { env, ages, sealing, retention, tell, all: BTreeMap::new() }
+    pub fn new(node: &DataPlaneHandle, retention: Retention, tell: Arc<dyn Fn(Done) + Send + Sync>) -> Replicas {
+        Replicas {
+            env: node.env.clone(),
+            log: node.log.clone(),
+            ages: node.ages.clone(),
+            sealing: node.sealing.clone(),
+            retention,
+            tell,
+            all: BTreeMap::new(),
+        }
     }
 
     /// Opens the replicas that are on disk. Blocks.
@@ -155,16 +160,18 @@ impl Replicas {
     /// # Errors
     /// When the folder cannot be listed. A replica that cannot be opened is skipped and logged, and a damaged one
     /// is copied again.
-    pub fn found(env: &Env) -> io::Result<Vec<(JournalId, Open)>> {
-        let journal_ids = env.disk.list(FOLDER)?.into_iter().filter_map(|name| journal_of(&name));
-        let open = |journal_id: JournalId| match open_shared(&env.disk, journal_id) {
+    pub fn found(env: &Env, log: &NodeLog) -> io::Result<Vec<(JournalId, Open)>> {
+        let journal_ids = Vec::from_iter(env.disk.list(FOLDER)?.into_iter().filter_map(|name| journal_of(&name)));
+        let open = |journal_id: JournalId| match open_shared(&env.disk, log, journal_id) {
             Ok(open) => Some((journal_id, open)),
             Err(error) => {
                 tracing::error!(origin = %journal_id.origin, %error, "a replica could not be opened");
                 None
             }
         };
-        Ok(journal_ids.filter_map(open).collect())
+        let opened = journal_ids.iter().copied().filter_map(open).collect();
+        log.keep_only(&Vec::from_iter(journal_ids.iter().map(|of| (of.origin, of.incarnation))));
+        Ok(opened)
     }
 
     /// Starts to open a replica, creating it if it does not exist. `tell` gets the result.
@@ -173,8 +180,10 @@ impl Replicas {
             return;
         }
         let worker = self.env.blocking.worker("copy");
-        let (disk, tell) = (self.env.disk.clone(), self.tell.clone());
-        worker.run(Box::new(move || tell(Done::Opened { journal_id, result: open_shared(&disk, journal_id) })));
+        let disk = self.env.disk.clone();
+        let log = self.log.clone();
+        let tell = self.tell.clone();
+        worker.run(Box::new(move || tell(Done::Opened { journal_id, result: open_shared(&disk, &log, journal_id) })));
         self.all.insert(journal_id, Replica::new(worker, self.env.now()));
     }
 
@@ -223,6 +232,7 @@ impl Replicas {
         let has_work = has_expired || copy.info.as_ref().is_some_and(|(_, is_saved)| !is_saved);
         let pause = if has_work { IDLE_COMMITS.0 } else { IDLE_COMMITS.1 };
         copy.is_due |= reclaim.is_some() || self.env.now().since(copy.committed_at) >= pause;
+        copy.is_due |= self.log.is_held_up_by_replica(journal_id.origin, journal_id.incarnation);
         copy.reclaim = copy.reclaim.or(reclaim);
         self.work(journal_id);
     }
@@ -260,12 +270,14 @@ impl Replicas {
         let Some(copy) = self.all.get_mut(&journal_id) else { return false };
         let Some(Open { replica, .. }) = copy.open.take() else { return false };
         copy.puts.clear();
-        let (disk, tell) = (self.env.disk.clone(), self.tell.clone());
+        let disk = self.env.disk.clone();
+        let log = self.log.clone();
+        let tell = self.tell.clone();
         copy.worker.run(Box::new(move || {
             drop(replica);
             let removed = disk.remove(&path_of(journal_id)).map_err(OpenError::Device);
             tell(Done::Discarded(journal_id));
-            tell(Done::Opened { journal_id, result: removed.and_then(|()| open_shared(&disk, journal_id)) });
+            tell(Done::Opened { journal_id, result: removed.and_then(|()| open_shared(&disk, &log, journal_id)) });
         }));
         true
     }
@@ -517,7 +529,7 @@ pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, ReadE
 }
 
 /// A damaged file is renamed, because it may have the only copy of some records.
-fn open_shared(disk: &Arc<dyn Disk>, journal_id: JournalId) -> Result<Open, OpenError> {
+fn open_shared(disk: &Arc<dyn Disk>, log: &NodeLog, journal_id: JournalId) -> Result<Open, OpenError> {
     let path = path_of(journal_id);
     let open = || {
         let disk = disk.clone();
@@ -525,7 +537,7 @@ fn open_shared(disk: &Arc<dyn Disk>, journal_id: JournalId) -> Result<Open, Open
         let share = Share::default();
         let of_file = share.clone();
         let device = Box::new(move || Ok(of_file.around(disk.open(&path)?)));
-        let open = open_at(device, Options { cache_bytes: CACHE_BYTES, ..Options::default() }, journal_id)?;
+        let open = open_at(device, log, Options { cache_bytes: CACHE_BYTES, ..Options::default() }, journal_id)?;
         Ok(Open { share, ..open })
     };
     match open() {
@@ -543,13 +555,34 @@ fn open_shared(disk: &Arc<dyn Disk>, journal_id: JournalId) -> Result<Open, Open
 ///
 /// # Errors
 /// When the file is damaged or contains something else.
-pub(crate) fn open_at(device: OpenDevice, options: Options, journal_id: JournalId) -> Result<Open, OpenError> {
-    let (replica, _) = ReplicaStore::open(device, options, journal_id.origin, journal_id.incarnation)?;
+pub(crate) fn open_at(
+    device: OpenDevice,
+    log: &NodeLog,
+    options: Options,
+    journal_id: JournalId,
+) -> Result<Open, OpenError> {
+    let (replica, _) = ReplicaStore::open_with_log(device, log, options, journal_id.origin, journal_id.incarnation)?;
     let held = replica.held();
     let copied = |track| Copied { journal_id, track, covered: held.track(track).clone(), floor: held.floor(track) };
     let copied = Track::ALL.into_iter().map(copied).collect();
     let reader = replica.reader();
     Ok(Open { replica: Arc::new(Mutex::new(replica)), reader, copied, share: Share::default() })
+}
+
+/// Removes the log of a stopped node whose journal is lost. The commits of replicas are moved to their files first. Blocks.
+///
+/// # Errors
+/// When the log cannot be removed.
+pub fn remove_log(disk: &Arc<dyn Disk>) -> io::Result<()> {
+    if !disk.list("")?.iter().any(|name| name == LOG_FILE) {
+        return Ok(());
+    }
+    for journal_id in disk.list(FOLDER)?.iter().filter_map(|name| journal_of(name)) {
+        if let Err(error) = merge_log(device(disk, &path_of(journal_id)), &device(disk, LOG_FILE)) {
+            tracing::warn!(origin = %journal_id.origin, %error, "a replica lacks its newest records; fetching them again");
+        }
+    }
+    disk.remove(LOG_FILE)
 }
 
 /// The path of a replica's file.

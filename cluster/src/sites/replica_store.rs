@@ -20,7 +20,7 @@ use millpond_proto::{
     replication::{JournalId, RunKey},
     wire::Run,
 };
-use millpond_store::{OpenError, Options, Reader, ReplicaCommit, Retention};
+use millpond_store::{NodeLog, OpenError, Options, Reader, ReplicaCommit, Retention};
 use parking_lot::Mutex;
 use tracing::error;
 
@@ -90,7 +90,8 @@ impl SiteReplicas {
             // The system caches their pages. After a crash there is no time to read thousands of files whole.
             Options { cache_bytes: 0, ballast_bytes: 64 << 10, quick_repair_above: 4 << 20, ..Options::default() }
         };
-        let open = replicas::open_at(self.files.device(path_of(site, journal_id)), options, journal_id)?;
+        let open =
+            replicas::open_at(self.files.device(path_of(site, journal_id)), &NodeLog::default(), options, journal_id)?;
         self.sealing.iter().for_each(|sealing| drop(open.keep_sealed(sealing, &self.retention)));
         Ok(open)
     }

@@ -18,6 +18,7 @@ use super::{
     restore::Restored,
     stored::{self, SEALED},
     tiers::{self, Rollup, Tier, Tiers},
+    unsealed::Remembered,
 };
 use crate::{
     ReadError, Reader,
@@ -26,7 +27,7 @@ use crate::{
     held::Held,
     index::{Facts, IndexRow},
     layout::ValueHeader,
-    tables::{INDEX, SCHEMA_VERSION, SEGMENTS, STORE, Table, names},
+    tables::{INDEX, SEGMENTS, STORE, Table, WITH_SEGMENTS, names},
 };
 
 /// So many readers can follow different segments without decoding them again and again.
@@ -80,6 +81,7 @@ pub(crate) struct Caches {
     /// By first record.
     pub(super) hidden: BTreeMap<u64, Hidden>,
     pub damaged_rollups: BTreeSet<u64>,
+    pub unsealed: Remembered,
 }
 
 impl Caches {
@@ -123,7 +125,8 @@ pub(super) fn changed(txn: &WriteTransaction) -> Result<(), Fault> {
     let mut store = txn.open_table(STORE)?;
     let next = generation(&store)?.wrapping_add(1);
     store.insert(names::GENERATION, next.to_le_bytes().as_slice())?;
-    store.insert(names::SCHEMA, SCHEMA_VERSION.to_le_bytes().as_slice())?;
+    let schema = store.get(names::SCHEMA)?.and_then(|row| row.value().try_into().ok()).map_or(0, u32::from_le_bytes);
+    store.insert(names::SCHEMA, schema.max(WITH_SEGMENTS).to_le_bytes().as_slice())?;
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     ops::{ControlFlow, Range},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use millpond_core::{
@@ -22,11 +22,13 @@ use super::{
     catalog::{Catalog, Segment},
     columns::{Columns, Extent, Kind, Table, overlaps},
     digests::{self, hour_of},
+    edges::{self, Divided, Edges},
     excluded::Excluded,
     readings::{EVENTS, Readings, labeled},
     rollup::{self, HOUR, MINUTES},
     tiers::{Rollup, Tier},
     units,
+    unsealed::Unsealed,
 };
 use crate::{
     ReadError, Reader,
@@ -34,7 +36,7 @@ use crate::{
     index::IndexRow,
     layout::RecordRef,
     reader::may_hold,
-    tables::{self, BLOOM, INDEX},
+    tables::{self, BLOOM},
 };
 
 /// For more devices, reading a value is cheaper than asking its filter.
@@ -56,6 +58,7 @@ pub type Coarse = (Span, Timestamp, Timestamp);
 pub struct Search<'a> {
     pub(super) reader: Reader,
     pub(super) catalog: Arc<Catalog>,
+    pub(super) unsealed: OnceLock<Option<Arc<Unsealed>>>,
     pub(super) excluded: Excluded,
     pub(super) devices: Option<&'a [String]>,
     pub(super) without: &'a RangeSet,
@@ -74,6 +77,7 @@ impl Reader {
         let reader = self.snapshot()?;
         Ok(Search {
             catalog: reader.catalog()?,
+            unsealed: OnceLock::new(),
             excluded: reader.excluded()?,
             reader,
             devices,
@@ -106,7 +110,15 @@ impl Search<'_> {
             self.divide(range, is_even && fits(HOUR)).into_iter().map(move |part| (part, is_even))
         };
         let parts = Vec::from_iter(by_evenness(sink.range(), sink.uneven()).into_iter().flat_map(divided));
+        let has_minutes = |range: &Range<i64>| {
+            self.catalog.tiers.of(Tier::Minutes).any(|rollup| overlaps(rollup.times, range) && fits(rollup.length))
+        };
+        let long_step = steps.length.map(|step| step.0).filter(|step| *step >= edges::STEP_MIN && !fits(HOUR));
         for ((range, tier, is_whole, is_old), is_even) in parts {
+            if let Some(step) = long_step.filter(|_| is_even && !is_old && !has_minutes(&range)) {
+                self.with_edges(metric, steps.part, &Edges { range, step }, sink)?;
+                continue;
+            }
             let mut without = self.without.clone();
             for rollup in self.catalog.tiers.of(tier).filter(|rollup| overlaps(rollup.times, &widened(&range, rollup)))
             {
@@ -119,6 +131,22 @@ impl Search<'_> {
             self.readings(metric, range, &without, sink)?;
         }
         Ok(())
+    }
+
+    /// For a range in which no events are deleted.
+    fn with_edges(&self, metric: &str, part: Part, edges: &Edges, sink: &mut dyn Sink) -> Result<(), Fault> {
+        let mut rolled = RangeSet::default();
+        let mut divided = Divided { edges, sink };
+        for rollup in self.catalog.tiers.of(Tier::Hours).filter(|rollup| overlaps(rollup.times, &edges.range)) {
+            if self.is_current(rollup) && self.may_use(rollup) {
+                self.aggregates(rollup, metric, part, true, &edges.range, &mut divided)?;
+                rollup.records.iter().for_each(|(first, last)| rolled.insert(*first, *last));
+            }
+        }
+        let unrolled = RangeSet::from_iter(rolled.gaps(0, u64::MAX - 1));
+        self.some_readings(metric, edges.range.clone(), &unrolled, &|times| edges.touch(times), &mut divided)?;
+        let without = RangeSet::from_iter(self.without.iter().chain(rolled.iter()));
+        self.readings(metric, edges.range.clone(), &without, sink)
     }
 
     /// Finds the readings of a metric, and in the hours in which events are deleted, what remains of them.
@@ -303,15 +331,30 @@ impl Search<'_> {
     }
 
     fn readings(&self, metric: &str, range: Range<i64>, without: &RangeSet, sink: &mut dyn Sink) -> Result<(), Fault> {
+        self.some_readings(metric, range, without, &|_| true, sink)
+    }
+
+    /// Skips the segments and pages whose earliest and latest time are not needed.
+    fn some_readings(
+        &self,
+        metric: &str,
+        range: Range<i64>,
+        without: &RangeSet,
+        are_needed: &dyn Fn((i64, i64)) -> bool,
+        sink: &mut dyn Sink,
+    ) -> Result<(), Fault> {
         let mut blocks = MetricReader::default();
         self.each(&range, without, sink, &|_| true, &mut |found, sink| {
             let range = common(&range, sink);
             let see = &mut |run: &Run<'_>| sink.run(&run.within(&range));
             match found {
                 Found::Record(record) => self.block(&mut blocks, &record, metric, see).map_err(damaged(&record)),
+                Found::Segment(segment, _) if !are_needed(segment.times) => Ok(()),
                 Found::Segment(segment, hidden) => self.reader.in_segment(segment, |columns| {
                     let rows = Rows::of(segment, hidden, columns);
-                    let is_wanted = |page: &Extent<'_>| page.may_have(self.devices) && page.overlaps(&range);
+                    let is_wanted = |page: &Extent<'_>| {
+                        page.may_have(self.devices) && page.overlaps(&range) && are_needed((page.earliest, page.latest))
+                    };
                     rows.runs(&columns.tables(Kind::Readings, Some(metric))?, &is_wanted, &|name| self.wants(name), see)
                 }),
             }
@@ -357,22 +400,18 @@ impl Search<'_> {
         reads: &dyn Fn(&IndexRow) -> bool,
         see: &mut dyn FnMut(Found<'_>, &mut dyn Sink) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (txn, raw) = (self.reader.begin()?, Class::Raw as u8);
-        let (index, mut opened) = (txn.open_table(INDEX)?, None);
+        let txn = self.reader.begin()?;
+        let index = self.unsealed.get_or_init(|| self.reader.unsealed(&self.catalog));
         let few = self.devices.filter(|devices| devices.len() <= FILTERED_MAX);
         let hashes: Vec<u64> = few.into_iter().flatten().map(|device| device_hash(device)).collect();
-        let start =
-            index.range((raw, 0)..=(raw, first))?.next_back().transpose()?.map_or(first, |(key, _)| key.value().1);
-        let (mut rows, mut needed) = (index.range((raw, start)..=(raw, last))?, common(range, sink));
+        let mut needed = common(range, sink);
+        let mut rows = self.reader.unsealed_rows(index.as_deref(), (first, last), needed.clone())?;
+        let mut opened = None;
         while let Some(entry) =
             if self.is_backward { rows.next_back() } else { rows.next() }.filter(|_| !needed.is_empty())
         {
             let (key, row) = entry?;
-            if IndexRow::times(row.value()).is_some_and(|times| !overlaps(times, &needed)) {
-                continue;
-            }
-            let (key, row) = (key.value().1, IndexRow::decode(row.value())?);
-            if row.last.0 < first {
+            if !overlaps((row.min_time.0, row.max_time.0), &needed) {
                 continue;
             }
             let (journal, blooms) = match &mut opened {
@@ -430,7 +469,7 @@ impl Search<'_> {
             }
         };
         let counts = |row: usize| is_plain || column.is_present(row) && !excluded.has(row);
-        for (device, mut rows) in readings.devices().zip(readings.runs()) {
+        for (device, mut rows) in readings.devices().zip(readings.runs()).filter(|(device, _)| self.wants(device)) {
             while let Some(start) = rows.find(|row| counts(*row)) {
                 rows.start = rows.clone().find(|row| !counts(*row) || times[*row] < times[row - 1]).unwrap_or(rows.end);
                 let all =

@@ -48,7 +48,7 @@ pub(super) fn check(commit: &ReplicaCommit) -> Result<(), String> {
 }
 
 /// The transaction of a commit, except for deletions because of a full disk.
-pub(super) fn write(
+pub(crate) fn write(
     txn: &WriteTransaction,
     state: &mut State,
     author: Author,

@@ -1,8 +1,13 @@
 //! The log beside the file.
 
+use millpond_core::{
+    ids::{Incarnation, Origin},
+    record::Track,
+};
+
 use super::*;
 use crate::{
-    Commit, CommitError, Put, Table,
+    Commit, CommitError, Put, ReplicaCommit, ReplicaRun, ReplicaStore, Table,
     testing::{Dice, Disk, ORIGIN, append, open, small_options},
     with_log,
 };
@@ -108,4 +113,88 @@ fn a_log_that_fails_delays_nothing() {
     drop(store);
     [&file, &log].iter().for_each(|disk| disk.restart(&mut Dice(4)));
     assert_eq!(payloads(&open_both(&file, &log).reader()), expected(21));
+}
+
+const PEER: Origin = Origin([9; 16]);
+
+fn open_replica(file: &Disk, store: &Store) -> ReplicaStore {
+    let opened = ReplicaStore::open_with_log(file.opener(), &store.log(), small_options(), PEER, Incarnation(1));
+    let replica = opened.expect("the replica opens").0;
+    store.log().keep_only(&[(PEER, Incarnation(1))]);
+    replica
+}
+
+fn copied(tag: u64) -> ReplicaCommit {
+    let records = vec![(Seq(tag), reading(tag).records.remove(0))];
+    let run = ReplicaRun { track: Track::Raw, first: Seq(tag), last: Seq(tag), records, age_ms: 0 };
+    ReplicaCommit { runs: vec![run], now_ms: tag as i64, ..ReplicaCommit::default() }
+}
+
+#[test]
+fn a_journal_and_a_replica_keep_their_commits_whenever_the_power_fails() {
+    for seed in 0..30 {
+        let mut dice = Dice(seed);
+        let file = Disk::default();
+        let log = file.beside();
+        let copy = file.beside();
+        let mut counts = [0, 0];
+        for _ in 0..4 {
+            let mut store = open_both(&file, &log);
+            let mut replica = open_replica(&copy, &store);
+            for (count, reader) in counts.iter_mut().zip([store.reader(), replica.reader()]) {
+                let found = payloads(&reader);
+                assert!([*count, *count + 1].contains(&(found.len() as u64)), "seed {seed}");
+                *count = found.len() as u64;
+                assert_eq!(found, expected(*count), "seed {seed}");
+            }
+            let journal_share = dice.below(11);
+            file.crash_in(dice.below(1200) as _);
+            loop {
+                let is_own = dice.below(10) < journal_share;
+                let count = &mut counts[usize::from(!is_own)];
+                let is_stored = match is_own {
+                    true => store.commit(&reading(*count + 1)).is_ok(),
+                    false => replica.commit(&copied(*count + 1)).is_ok(),
+                };
+                if !is_stored {
+                    break;
+                }
+                *count += 1;
+            }
+            drop((store, replica));
+            [&file, &log, &copy].iter().for_each(|disk| disk.restart(&mut dice));
+        }
+    }
+}
+
+#[test]
+fn an_idle_replica_is_asked_for_its_sectors_and_writes_little_until_then() {
+    let file = Disk::default();
+    let log = file.beside();
+    let copy = file.beside();
+    let mut store = open_both(&file, &log);
+    let mut replica = open_replica(&copy, &store);
+    let written = copy.written();
+    (1..=100).for_each(|tag| drop(replica.commit(&copied(tag)).expect("a commit")));
+    assert_eq!(copy.written(), written);
+    assert!(!store.log().is_held_up_by_replica(PEER, Incarnation(1)));
+    (1..=200).for_each(|tag| drop(store.commit(&reading(tag)).expect("a commit")));
+    assert!(store.log().is_held_up_by_replica(PEER, Incarnation(1)));
+    replica.commit(&ReplicaCommit::default()).expect("a commit");
+    assert!(!store.log().is_held_up_by_replica(PEER, Incarnation(1)));
+    assert!(store.log().wear().is_some_and(|wear| wear.syncs >= 295 && wear.bytes > wear.syncs * 4096));
+}
+
+#[test]
+fn a_replica_that_is_created_again_gets_no_commits_of_the_removed_one() {
+    let file = Disk::default();
+    let log = file.beside();
+    let store = open_both(&file, &log);
+    let mut replica = open_replica(&file.beside(), &store);
+    (1..=5).for_each(|tag| drop(replica.commit(&copied(tag)).expect("a commit")));
+    file.crash_in(0);
+    drop((store, replica));
+    [&file, &log].iter().for_each(|disk| disk.restart(&mut Dice(5)));
+    let store = open_both(&file, &log);
+    assert_eq!(payloads(&open_replica(&file.beside(), &store).reader()), expected(0));
 }

@@ -24,7 +24,9 @@ fn assert_same(sealed: &Reader, plain: &Reader) {
     }
     for range in [START..START + 9 * HOUR, START + 1..START + 3 * HOUR + 1, START + 700 * SECOND..START + 9000 * SECOND]
     {
-        for (length, part) in [HOUR, HOUR / 4, 77 * SECOND].into_iter().flat_map(|of| PARTS.map(|part| (of, part))) {
+        for (length, part) in
+            [HOUR, HOUR / 4, 77 * SECOND, 2 * HOUR + 7 * SECOND].into_iter().flat_map(|of| PARTS.map(|part| (of, part)))
+        {
             let [found, expected] = [sealed, plain].map(|of| steps(of, range.clone(), length, part).0);
             assert_eq!(found, expected, "{part:?} of {length} in {range:?}");
         }
@@ -121,4 +123,19 @@ fn a_full_disk_deletes_segments_and_leaves_their_aggregates() {
     assert_eq!(found, expected);
     drop(store);
     assert_sound(&disk);
+}
+
+#[test]
+fn long_steps_that_fit_no_rollup_read_single_values_only_at_their_edges() {
+    let (_, store) = sealed(1200);
+    let (_, expected) = plain(1200);
+    for length in [2 * HOUR + 1, 3 * HOUR + 7 * SECOND, 5 * HOUR - SECOND] {
+        for (range, part) in
+            [ALWAYS, START + 700 * SECOND..START + 5 * HOUR + 3].into_iter().zip([Part::Sum, Part::Last])
+        {
+            let (found, aggregates) = steps(&store.reader(), range.clone(), length, part);
+            assert_eq!(found, steps(&expected.reader(), range, length, part).0, "{length}");
+            assert!(aggregates > 0, "{length}");
+        }
+    }
 }

@@ -1,0 +1,340 @@
+//! The one log of a node: who needs which sector, and writes that several owners share.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, OnceLock, Weak},
+};
+
+use millpond_core::{
+    disk::BlockDevice,
+    ids::{Incarnation, Origin},
+};
+use parking_lot::Mutex;
+
+use super::{
+    Entry, Owner, earlier,
+    sectors::{self, HEADER, SECTOR},
+};
+
+/// The file never grows, so that a sync only writes its content.
+const SECTORS: usize = 256;
+const LOG_BYTES: u64 = (SECTORS * SECTOR) as u64;
+/// With fewer free sectors no commit is taken. They are for those that are under way, and for revoking them.
+const FREE_MIN: usize = 12;
+/// An owner's oldest entry should be given up when so many sectors were written since.
+const AGE_MAX: u64 = (SECTORS - 2 * FREE_MIN) as u64;
+
+/// The log of a node's journal, for its replicas to share. It does not keep the file open.
+#[derive(Clone, Debug, Default)]
+pub struct NodeLog(pub(crate) Weak<SharedLog>);
+
+/// What a node's journal and replicas have written since its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Wear {
+    /// To the log and to their files.
+    pub bytes: u64,
+    /// The writes to the log.
+    pub syncs: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct SharedLog {
+    /// It is locked for a whole write, and before `state`.
+    device: Mutex<Box<dyn BlockDevice>>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    file: LogFile,
+    /// By sector, how many owners need it.
+    users: Vec<u16>,
+    claims: BTreeMap<Owner, Claim>,
+    /// The entries of the owners that are not open, and their last numbers.
+    closed: BTreeMap<Owner, (Vec<Entry>, u64)>,
+    /// The content of a file in the earlier format, until the journal is durable.
+    earlier: Option<Vec<u8>>,
+    next: Waiting,
+    last_frame: u64,
+    last_sector: usize,
+    sectors_written: u64,
+    wear: Wear,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LogFile {
+    /// As an earlier run left it, or empty.
+    #[default]
+    Found,
+    Ready,
+    /// There is no space for it.
+    Unusable,
+}
+
+/// The sectors that an owner needs.
+#[derive(Debug)]
+struct Claim {
+    sectors: Vec<usize>,
+    /// How many had been written before the first of them.
+    since: u64,
+}
+
+/// The next frame.
+#[derive(Debug, Default)]
+struct Waiting {
+    owners: Vec<Owner>,
+    content: Vec<u8>,
+    outcome: Arc<OnceLock<io::Result<()>>>,
+}
+
+impl NodeLog {
+    /// Tells the log which replicas exist, after they were opened. Until then it keeps all that it has found, and takes no
+    /// commits if that is anything.
+    pub fn keep_only(&self, replicas: &[(Origin, Incarnation)]) {
+        let Some(log) = self.0.upgrade() else { return };
+        let device = log.device.lock();
+        let mut state = log.state.lock();
+        let is_gone = |owner: &Owner| !replicas.contains(&(owner.origin, owner.incarnation)) || !owner.is_replica;
+        for owner in Vec::from_iter(state.closed.keys().copied().filter(is_gone)) {
+            state.release(owner);
+        }
+        state.prepare(device.as_ref());
+        if state.file == LogFile::Found && state.earlier.is_none() {
+            state.file = LogFile::Ready;
+        }
+    }
+
+    /// Whether the journal has had entries in the log for so long that others lack space there. Any commit of it ends that.
+    pub fn is_held_up_by_journal(&self) -> bool {
+        self.is_held_up(|owner| !owner.is_replica)
+    }
+
+    /// The same for a replica.
+    pub fn is_held_up_by_replica(&self, origin: Origin, incarnation: Incarnation) -> bool {
+        self.is_held_up(|owner| owner == Owner { origin, incarnation, is_replica: true })
+    }
+
+    pub fn wear(&self) -> Option<Wear> {
+        Some(self.0.upgrade()?.state.lock().wear)
+    }
+
+    fn is_held_up(&self, is_meant: impl Fn(Owner) -> bool) -> bool {
+        let Some(log) = self.0.upgrade() else { return false };
+        let state = log.state.lock();
+        state.claims.keys().any(|owner| is_meant(*owner) && state.is_overdue(*owner))
+    }
+}
+
+impl SharedLog {
+    /// The device can be empty. Nothing is written to it before the first durable commit.
+    pub fn open(device: Box<dyn BlockDevice>) -> io::Result<Arc<SharedLog>> {
+        let mut state = State { users: vec![0; SECTORS], last_sector: SECTORS - 1, ..State::default() };
+        if device.len()? >= LOG_BYTES {
+            let mut bytes = vec![0; LOG_BYTES as usize];
+            device.read(0, &mut bytes)?;
+            if earlier::is_format_of(&bytes) {
+                state.earlier = Some(bytes);
+            } else {
+                state.load(&bytes);
+            }
+        }
+        Ok(Arc::new(SharedLog { device: Mutex::new(device), state: Mutex::new(state) }))
+    }
+
+    /// Counts bytes that an owner has written to its own file.
+    pub fn count(&self, bytes: u64) {
+        self.state.lock().wear.bytes += bytes;
+    }
+
+    /// The entries of an owner that is opened, in their order, and the last number that it has used.
+    pub(super) fn claim(&self, owner: Owner) -> (Vec<Entry>, u64) {
+        let mut state = self.state.lock();
+        let Some(file) = state.earlier.as_ref().filter(|_| !owner.is_replica) else {
+            return state.closed.remove(&owner).unwrap_or_default();
+        };
+        let entries = earlier::entries(file, owner);
+        let last = entries.last().map_or(0, |entry| entry.number);
+        (entries, last)
+    }
+
+    /// For an owner that is closed. It may be opened again.
+    pub(super) fn hand_back(&self, owner: Owner, entries: Vec<Entry>, last: u64) {
+        self.state.lock().closed.insert(owner, (entries, last));
+    }
+
+    pub(super) fn takes(&self, owner: Owner) -> bool {
+        let state = self.state.lock();
+        state.file == LogFile::Ready && !state.is_overdue(owner) && state.free().nth(FREE_MIN).is_some()
+    }
+
+    /// Returns when the entry is durable. Whoever gets the device first writes all entries that wait.
+    pub(super) fn write(&self, owner: Owner, entry: &Entry) -> io::Result<()> {
+        let outcome = self.state.lock().next.add(owner, entry);
+        let device = self.device.lock();
+        match outcome.get_or_init(|| self.write_frame(device.as_ref())) {
+            Ok(()) => Ok(()),
+            Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
+        }
+    }
+
+    /// The file of an owner is durable, with all its entries.
+    pub(super) fn release(&self, owner: Owner) {
+        let mut state = self.state.lock();
+        state.release(owner);
+        if !owner.is_replica {
+            state.earlier = None;
+        }
+        if state.file == LogFile::Found {
+            drop(state);
+            let device = self.device.lock();
+            self.state.lock().prepare(device.as_ref());
+        }
+    }
+
+    fn write_frame(&self, device: &dyn BlockDevice) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let Waiting { owners, content, .. } = std::mem::take(&mut state.next);
+        state.last_frame += 1;
+        let encoded = sectors::encode(state.last_frame, &content);
+        let places = Vec::from_iter(state.free().take(encoded.len()));
+        if places.len() < encoded.len() {
+            return Err(io::Error::other("the log is full"));
+        }
+        owners.into_iter().for_each(|owner| state.hold(owner, &places));
+        state.last_sector = places.last().copied().unwrap_or(state.last_sector);
+        state.sectors_written += places.len() as u64;
+        state.wear.bytes += (places.len() * SECTOR) as u64;
+        state.wear.syncs += 1;
+        drop(state);
+
+        let offsets = || places.iter().map(|sector| (sector * SECTOR) as u64);
+        let written = offsets().zip(encoded).try_for_each(|(at, sector)| device.write(at, &sector));
+        written.and_then(|()| device.sync()).inspect_err(|_| {
+            // If this fails too, the next durable commit of each owner revokes its entry.
+            let _ = offsets().try_for_each(|at| device.write(at, &[0; HEADER])).and_then(|()| device.sync());
+        })
+    }
+}
+
+impl Waiting {
+    fn add(&mut self, owner: Owner, entry: &Entry) -> Arc<OnceLock<io::Result<()>>> {
+        self.owners.push(owner);
+        sectors::push(&mut self.content, owner, entry);
+        self.outcome.clone()
+    }
+}
+
+impl State {
+    fn load(&mut self, file: &[u8]) {
+        let (frames, last_frame) = sectors::decode(file);
+        self.last_frame = last_frame;
+        for frame in frames {
+            for (owner, entry) in frame.entries {
+                self.hold(owner, &frame.sectors);
+                let (entries, last) = self.closed.entry(owner).or_default();
+                *last = entry.number.max(*last);
+                // Only a revocation repeats a number.
+                entries.retain(|earlier| earlier.number < entry.number);
+                if !entry.commit.is_empty() {
+                    entries.push(entry);
+                }
+            }
+        }
+    }
+
+    /// In turn, so that all are worn alike.
+    fn free(&self) -> impl Iterator<Item = usize> {
+        (1..=SECTORS).map(|step| (self.last_sector + step) % SECTORS).filter(|sector| self.users[*sector] == 0)
+    }
+
+    fn hold(&mut self, owner: Owner, sectors: &[usize]) {
+        let claim = self.claims.entry(owner).or_insert(Claim { sectors: Vec::new(), since: self.sectors_written });
+        claim.sectors.extend_from_slice(sectors);
+        sectors.iter().for_each(|sector| self.users[*sector] += 1);
+    }
+
+    fn release(&mut self, owner: Owner) {
+        for sector in self.claims.remove(&owner).into_iter().flat_map(|claim| claim.sectors) {
+            self.users[sector] -= 1;
+        }
+        self.closed.entry(owner).and_modify(|(entries, _)| entries.clear());
+    }
+
+    fn is_overdue(&self, owner: Owner) -> bool {
+        self.claims.get(&owner).is_some_and(|claim| self.sectors_written - claim.since >= AGE_MAX)
+    }
+
+    /// Creates the file anew, once nothing in it is needed.
+    fn prepare(&mut self, device: &dyn BlockDevice) {
+        if self.file == LogFile::Found && self.claims.is_empty() && self.earlier.is_none() {
+            self.file = if create(device).is_ok() { LogFile::Ready } else { LogFile::Unusable };
+        }
+    }
+}
+
+/// Writes the whole file once. The first write to a hole would also change the tables of the file system. Linux keeps a
+/// file in memory in pieces as large as the writes that created it, and counts whole pieces as written: so these writes
+/// are as small as later ones.
+fn create(device: &dyn BlockDevice) -> io::Result<()> {
+    device.set_len(0)?;
+    device.allocate(LOG_BYTES)?;
+    (0..LOG_BYTES).step_by(SECTOR).try_for_each(|at| device.write(at, &[0; SECTOR]))?;
+    device.sync()
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::testing::{Disk, ORIGIN};
+
+    const JOURNAL: Owner = Owner { origin: ORIGIN, incarnation: Incarnation(1), is_replica: false };
+    const REPLICA: Owner = Owner { is_replica: true, ..JOURNAL };
+
+    fn entry(number: u64, commit: &'static str) -> Entry {
+        Entry { number, opening: 1, commit: Bytes::from_static(commit.as_bytes()) }
+    }
+
+    fn open(disk: &Disk) -> Arc<SharedLog> {
+        SharedLog::open(disk.opener()().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn entries_that_wait_together_share_a_sync_and_are_revoked_singly() {
+        let disk = Disk::default();
+        let log = open(&disk);
+        log.release(JOURNAL);
+        let of_replica = log.state.lock().next.add(REPLICA, &entry(1, "copied"));
+        log.write(JOURNAL, &entry(1, "own")).unwrap();
+        assert!(matches!(of_replica.get(), Some(Ok(()))));
+        assert_eq!(log.state.lock().wear, Wear { bytes: SECTOR as u64, syncs: 1 });
+        log.write(JOURNAL, &entry(1, "")).unwrap();
+        drop(log);
+
+        let log = open(&disk);
+        assert_eq!(log.claim(REPLICA), (vec![entry(1, "copied")], 1));
+        assert_eq!(log.claim(JOURNAL), (Vec::new(), 1));
+    }
+
+    #[test]
+    fn a_replica_that_cannot_be_opened_keeps_its_entries() {
+        let disk = Disk::default();
+        let log = open(&disk);
+        log.release(JOURNAL);
+        log.write(REPLICA, &entry(1, "copied")).unwrap();
+        drop(log);
+
+        let log = open(&disk);
+        NodeLog(Arc::downgrade(&log)).keep_only(&[(ORIGIN, Incarnation(1))]);
+        for number in 1..=3 * SECTORS as u64 {
+            if !log.takes(JOURNAL) {
+                log.release(JOURNAL);
+            }
+            log.write(JOURNAL, &entry(number, "own")).unwrap();
+        }
+        drop(log);
+        assert_eq!(open(&disk).claim(REPLICA).0, [entry(1, "copied")]);
+    }
+}
