@@ -269,6 +269,9 @@ pub trait DeviceApi: Send + Sync {
     /// All devices, by name.
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError>;
 
+    /// Only the names of all devices, in order. `tenant` is as in a [`DeviceQuery`].
+    async fn device_names(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError>;
+
     async fn device(&self, device: &str) -> Result<Device, ApiError>;
 
     /// Deletes a device: on a node of a site from the registry, otherwise until it sends again.

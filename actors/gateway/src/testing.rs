@@ -212,6 +212,10 @@ impl DeviceApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
+    async fn device_names(&self, _: Option<&str>) -> Result<Listed<String>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     async fn device(&self, _: &str) -> Result<Device, ApiError> {
         Err(ApiError::Unavailable)
     }

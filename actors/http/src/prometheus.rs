@@ -207,7 +207,7 @@ pub(super) async fn query(
     request: Request<Body>,
 ) -> Result<Response, Refused> {
     let asking = Asking::new(&server, &who)?;
-    asking.respond(instant(&asking, request).await)
+    instant(&asking, request).await
 }
 
 pub(super) async fn query_range(
@@ -277,7 +277,7 @@ pub(super) async fn build_info(State(_): State<Arc<Server>>) -> Response {
     response::success(&build, &response::Remarks::default())
 }
 
-async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
+async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Result<Response, Refused> {
     let asked = Asked::of(asking.server, request).await?;
     let at = asked.time("time")?.unwrap_or_else(|| asking.server.env.wall());
     let plan = asking.plan(&asked).await?;
@@ -285,7 +285,8 @@ async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
     let found = evaluate(asking, plan, Times::single(at)).await?;
     let mut lines = match found {
         Evaluated::Scalar(values) => {
-            return Ok(json!({ "resultType": "scalar", "result": values.first().map(|value| point(at, *value)) }));
+            let result = values.first().map(|value| point(at, *value));
+            return asking.respond(Ok(json!({ "resultType": "scalar", "result": result })));
         }
         Evaluated::Series(lines) => lines,
     };
@@ -296,8 +297,7 @@ async fn instant(asking: &Asking<'_>, request: Request<Body>) -> Answer {
             value(a).is_nan().cmp(&value(b).is_nan()).then((sign * value(a)).total_cmp(&(sign * value(b))))
         });
     }
-    let result = lines.iter().map(|(labels, points)| json!({ "metric": labels, "value": point(at, value(points)) }));
-    Ok(json!({ "resultType": "vector", "result": result.collect::<Vec<_>>() }))
+    Ok(response::vector(lines.iter().map(|(labels, points)| (labels, value(points))), at, &asking.remarks()))
 }
 
 async fn range(asking: &Asking<'_>, request: Request<Body>) -> Result<Matrix, Refused> {

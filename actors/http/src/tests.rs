@@ -320,7 +320,7 @@ async fn a_user_of_a_tenant_gets_no_further() {
         "window ten None None None 5 of acme",
         "alerts None None 5 of acme",
         "devices None 5 of acme",
-        "devices None 10000 of acme",
+        "device names of Some(\"acme\")",
     ];
     assert_eq!(calls(), expected);
     // Routes that are not separated by tenant are closed.

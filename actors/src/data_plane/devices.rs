@@ -43,6 +43,19 @@ impl DataPlaneHandle {
         Ok(found.iter().map(|(_, seen)| seen).zip(connected).map(device).collect())
     }
 
+    /// Only their names, in any order.
+    pub async fn device_names_here(&self) -> Result<Vec<String>, ApiError> {
+        let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
+        let names = |core: &mut ShardCore| {
+            Vec::from_iter(core.gate.devices().filter(|device| !device.deleted).map(|device| device.name.to_owned()))
+        };
+        let mut all = Vec::new();
+        for shard in 0..shards {
+            all.extend(self.ask_shard(shard, names).await?);
+        }
+        Ok(all)
+    }
+
     /// Number of devices that this node itself knows.
     pub(super) async fn count_devices(&self) -> Result<u64, ApiError> {
         let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();

@@ -46,6 +46,9 @@ pub(super) enum Wanted {
     Page {
         after: Option<String>,
         limit: usize,
+        /// Without a filter. Nodes of earlier versions send all fields.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        only_names: bool,
         #[serde(flatten)]
         only: DeviceFilter,
     },
@@ -54,7 +57,14 @@ pub(super) enum Wanted {
 pub(super) fn handlers() -> Handlers<MeshApi> {
     Handlers::<MeshApi>::default().on(DEVICES, async |api, _, wanted| match wanted {
         Wanted::One { device } => Ok(vec![api.node.device_here(&device).await?]),
-        Wanted::Page { after, limit, only } => {
+        Wanted::Page { after, limit, only_names: true, .. } => {
+            let mut names = api.node.device_names_here().await?;
+            names.extend(api.read(|mesh| Vec::from_iter(mesh.orphaned_names().map(str::to_owned))).await?);
+            let later = BTreeSet::from_iter(names.into_iter().filter(|name| Some(name) > after.as_ref()));
+            let device = |name: String| Device(Fields::from_iter([("device_id".into(), name.into())]));
+            Ok(later.into_iter().take(limit.min(DEVICES_MAX)).map(device).collect())
+        }
+        Wanted::Page { after, limit, only, .. } => {
             let asked = DeviceQuery { after, only, tenant: None, limit: limit.min(DEVICES_MAX) };
             let here = api.node.devices_here(asked.clone()).await?;
             let orphans = api.read(move |mesh| mesh.orphaned_devices(&asked)).await?;
@@ -74,7 +84,8 @@ impl MeshApi {
     /// Adds the devices of the registry and of other nodes to `here`, those that this node has received events from.
     /// Deleted ones are omitted.
     pub async fn merge_devices(&self, asked: DeviceQuery, mut here: Vec<Json>) -> Result<Listed<Json>, ApiError> {
-        let wanted = Wanted::Page { after: asked.after.clone(), limit: asked.limit, only: asked.only.clone() };
+        let DeviceQuery { after, limit, only, .. } = asked.clone();
+        let wanted = Wanted::Page { after, limit, only, only_names: false };
         let mut responded = BTreeSet::new();
         for (peer, found) in self.ask_all(Since::Always, DEVICES, &wanted).await?.given {
             responded.insert(peer.origin);
@@ -87,6 +98,32 @@ impl MeshApi {
                 items: mesh.list_devices(mesh.registered_devices(&asked), here, asked.limit),
                 warnings: mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0),
             }
+        })
+        .await
+    }
+
+    /// The same for the names of all devices. They are in any order, and can repeat.
+    pub async fn merge_device_names(&self, mut names: Vec<String>) -> Result<Listed<String>, ApiError> {
+        let mut after = None;
+        let mut always_responded: Option<BTreeSet<Origin>> = None;
+        loop {
+            let wanted = Wanted::Page { after, limit: DEVICES_MAX, only: DeviceFilter::default(), only_names: true };
+            let given = self.ask_all(Since::Always, DEVICES, &wanted).await?.given;
+            let responded = BTreeSet::from_iter(given.iter().map(|(peer, _)| peer.origin));
+            always_responded.get_or_insert_with(|| responded.clone()).retain(|peer| responded.contains(peer));
+            let pages = given.iter().map(|(_, found)| BTreeSet::from_iter(found.iter().map(Device::name)));
+            after = pages.filter_map(|page| page.into_iter().nth(DEVICES_MAX - 1)).min().map(str::to_owned);
+            names.extend(given.iter().flat_map(|(_, found)| found).map(|device| device.name().to_owned()));
+            if after.is_none() {
+                break;
+            }
+        }
+        self.read(move |mesh| {
+            names.extend(mesh.orphaned_names().map(str::to_owned));
+            names.retain(|name| !mesh.core.documents().is_deleted(name));
+            names.extend(mesh.registered_names());
+            let responded = always_responded.unwrap_or_default();
+            Listed { items: names, warnings: mesh.device_warnings(&responded, |_| false) }
         })
         .await
     }
@@ -248,16 +285,24 @@ impl Mesh {
         first.filter_map(|device| serde_json::from_value(device).ok()).collect()
     }
 
+    fn orphaned_names(&self) -> impl Iterator<Item = &str> {
+        self.core.orphaned_activity().map(|(name, ..)| name)
+    }
+
     /// The devices of the registry, and those of absent nodes.
-    fn registered_devices(&self, DeviceQuery { after, only, limit, .. }: &DeviceQuery) -> Vec<Json> {
+    fn registered_names(&self) -> BTreeSet<String> {
         let documents = self.core.documents();
-        let from = after.as_deref().unwrap_or_default();
-        let mut names: BTreeSet<String> = documents.devices().into_iter().collect();
+        let mut names = documents.devices();
         // A node may have failed before it could register its newest devices.
         let is_away = |home: Origin| home != self.context.me.origin && !self.core.is_reachable(home);
         let of_absent = self.core.devices().homes().filter(|(name, home)| is_away(*home) && documents.is_unknown(name));
         names.extend(of_absent.map(|(name, _)| name.to_owned()));
-        let names = names.into_iter().filter(|name| name.as_str() > from);
+        names
+    }
+
+    fn registered_devices(&self, DeviceQuery { after, only, limit, .. }: &DeviceQuery) -> Vec<Json> {
+        let from = after.as_deref().unwrap_or_default();
+        let names = self.registered_names().into_iter().filter(|name| name.as_str() > from);
         let fields = names.map(|name| Json::from(self.device_fields(&name)));
         fields.filter(|device| only.matches_json(device)).take(*limit).collect()
     }

@@ -137,7 +137,7 @@ pub async fn metrics(asking: &Asking<'_>, selector: &Selector) -> Result<Vec<Str
 
 /// The names of all devices, in order.
 pub async fn all_devices(asking: &Asking<'_>) -> Result<Vec<String>, Refused> {
-    let all = many::all_devices(&asking.server.node, Some(asking.tenant)).await?;
+    let all = asking.server.node.devices.device_names(Some(asking.tenant)).await?;
     asking.warn(all.warnings);
     Ok(all.items)
 }

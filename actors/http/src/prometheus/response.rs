@@ -81,6 +81,22 @@ pub fn success(data: &Value, remarks: &Remarks) -> Response {
     (JSON, body).into_response()
 }
 
+/// The result of a query for one time.
+pub fn vector<'a>(series: impl Iterator<Item = (&'a LabelSet, f64)>, at: Timestamp, remarks: &Remarks) -> Response {
+    let mut body = br#"{"data":{"result":["#.to_vec();
+    for (number, (labels, value)) in series.enumerate() {
+        body.extend((number > 0).then_some(b','));
+        body.extend(br#"{"metric":"#);
+        put_json(&mut body, labels);
+        body.extend(br#","value":"#);
+        put_point(&mut body, at, value);
+        body.push(b'}');
+    }
+    body.extend(br#"],"resultType":"vector"}"#);
+    body.extend(end(remarks));
+    (JSON, body).into_response()
+}
+
 /// The result of a query over a range. Its text is made series by series.
 pub async fn matrix(series: Matrix, remarks: &Remarks, meter: Meter) -> Result<Response, Refused> {
     let series = series.into_iter().enumerate().map(|(number, (labels, points))| {

@@ -92,7 +92,12 @@ async fn totals(
     all: Times,
 ) -> Result<BTreeMap<String, Vec<Total>>, Refused> {
     let (mut totals, mut gauge) = (BTreeMap::<String, Vec<Total>>::new(), asking.meter.gauge());
-    let (mut done, mut count, mut count_max) = (0, all.count, all.count);
+    let mut done = 0;
+    let mut count_max = all.count;
+    let mut count = match &sought.devices {
+        Chosen::Many(names) => (VALUES / 2 / names.len()).max(FIRST),
+        _ => all.count,
+    };
     while done < all.count {
         let (part, meter) =
             (Times { first: all.at(done), count: count.min(all.count - done), ..all }, asking.meter.part());

@@ -1,15 +1,11 @@
 //! The devices that a request selects.
 
-use millpond_api::{
-    Services,
-    devices::{DeviceFilter, DeviceQuery},
-};
+use millpond_api::devices::{DeviceFilter, DeviceQuery};
 use millpond_core::{limits::LIST_LINES_MAX, schema::Pattern};
 use millpond_query::{
     ApiError,
     read::Devices,
     series::{By, Selection},
-    warnings::{Listed, Warnings},
 };
 
 use super::request::Parameters;
@@ -83,24 +79,5 @@ async fn is_known(server: &Server, tenant: Option<&str>, device: &str) -> Result
         Ok(_) => Ok(true),
         Err(ApiError::NotFound(_)) => Ok(false),
         Err(error) => Err(error.into()),
-    }
-}
-
-/// The names of all devices (of a tenant).
-pub async fn all_devices(node: &Services, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
-    let (mut names, mut warnings): (Vec<String>, _) = (Vec::new(), Warnings::default());
-    loop {
-        let asked = DeviceQuery {
-            after: names.last().cloned(),
-            tenant: tenant.map(str::to_owned),
-            limit: DEVICES_PAGE,
-            ..DeviceQuery::default()
-        };
-        let listed = node.devices.devices(asked).await?.noting(&mut warnings);
-        names.extend(listed.iter().map(|device| device.name().to_owned()));
-        if listed.len() < DEVICES_PAGE {
-            names.dedup();
-            return Ok(Listed { items: names, warnings: warnings.of_names() });
-        }
     }
 }

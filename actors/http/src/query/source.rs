@@ -18,7 +18,6 @@ use millpond_query::{
 };
 use serde_json::Value;
 
-use super::many;
 use crate::Server;
 
 pub struct NodeSource {
@@ -73,7 +72,7 @@ impl Source for NodeSource {
     }
 
     async fn devices(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
-        many::all_devices(&self.node, tenant).await
+        self.node.devices.device_names(tenant).await
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {

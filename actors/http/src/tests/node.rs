@@ -255,6 +255,11 @@ impl DeviceApi for MemoryBackend {
         Ok(Listed::complete(vec![named("a")]))
     }
 
+    async fn device_names(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
+        self.called(format!("device names of {tenant:?}"));
+        Ok(Listed::complete(vec!["a".into()]))
+    }
+
     async fn device(&self, device: &str) -> Result<Device, ApiError> {
         Ok(named(device))
     }

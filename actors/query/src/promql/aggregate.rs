@@ -117,23 +117,23 @@ fn fold(lines: &[TimeSeries], times: usize, f: impl Fn(f64, f64) -> f64) -> Vec<
     all
 }
 
-/// Keeps the first `count` values of each time, in this order; NaN is last.
+/// Keeps the first `count` values of each time, in this order; NaN is last. Of equal ones, those of earlier series win.
 fn selected(
     mut lines: Vec<TimeSeries>,
     times: usize,
     count: usize,
     order: impl Fn(f64, f64) -> std::cmp::Ordering,
 ) -> Vec<TimeSeries> {
-    let mut places: Vec<usize> = Vec::with_capacity(lines.len());
+    let mut places: Vec<(f64, usize)> = Vec::with_capacity(lines.len());
     for at in 0..times {
         places.clear();
-        places.extend((0..lines.len()).filter(|line| !is_absent(lines[*line].values[at])));
-        let value = |line: usize| lines[line].values[at];
-        places.sort_by(|a, b| {
-            let (a, b) = (value(*a), value(*b));
-            a.is_nan().cmp(&b.is_nan()).then_with(|| order(a, b))
-        });
-        places.iter().skip(count).for_each(|line| lines[*line].values[at] = ABSENT);
+        places.extend(lines.iter().map(|line| line.values[at]).zip(0..).filter(|(value, _)| !is_absent(*value)));
+        if places.len() > count {
+            places.select_nth_unstable_by(count, |(a, of_a), (b, of_b)| {
+                a.is_nan().cmp(&b.is_nan()).then_with(|| order(*a, *b)).then(of_a.cmp(of_b))
+            });
+            places[count..].iter().for_each(|(_, line)| lines[*line].values[at] = ABSENT);
+        }
     }
     lines.retain(|line| !line.is_empty());
     lines

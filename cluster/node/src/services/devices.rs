@@ -33,6 +33,20 @@ impl DeviceApi for Combined {
         Ok(listed)
     }
 
+    async fn device_names(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
+        let mut listed = Listed::complete(Vec::new());
+        if !is_of_another(tenant) {
+            listed = self.site.merge_device_names(self.plane.device_names_here().await?).await?;
+        }
+        if let Some(cloud) = &self.cloud {
+            let of_sites = cloud.devices(tenant).await?;
+            listed.items.extend(of_sites.iter().filter_map(|device| device["device_id"].as_str()).map(str::to_owned));
+        }
+        listed.items.sort();
+        listed.items.dedup();
+        Ok(listed)
+    }
+
     async fn device(&self, device: &str) -> Result<Device, ApiError> {
         let here = if_known(self.plane.device_here(device).await)?.map(|device| device.0.into());
         let mut found = if_known(self.site.merge_device(device, here).await)?.and_then(of_json);
