@@ -122,6 +122,10 @@ def run(program: list[str], address: str, ready: str, fill: Callable[[str], None
         fill(address)
         print(f"{name:10} filled in {time.monotonic() - begun:.0f} s", flush=True)
         measure(name, process.pid, address + api)
+        if name == "millpond":
+            # Until then, the CPU of the process includes that of sealing the flood.
+            urllib.request.urlopen(f"{address}/v1/journal/seal", b"").read()
+            measure("sealed", process.pid, address + api)
     finally:
         process.terminate()
         process.wait()
