@@ -75,8 +75,8 @@ const CHECKPOINT_PAUSE_FACTOR: i64 = 10;
 const CHECKPOINT_SHARE: u64 = 4;
 const TICK: Span = Span::from_millis(250);
 const RETAIN_EVERY: Span = Span::from_secs(1);
-/// Quotas also apply whenever such a share of that of events was written. The file doubles when records exceed it, however
-/// briefly.
+/// Quotas also apply each time that one of so many parts of the quota of events was written, because redb doubles a full
+/// file even for a short burst.
 const RETAIN_SHARES: u64 = 64;
 /// Minimum number of bytes to delete when the disk is full, so that not every commit has to delete again.
 const SHED_BYTES_MIN: u64 = 1 << 20;

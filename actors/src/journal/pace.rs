@@ -2,7 +2,8 @@
 //!
 //! A commit writes some kilobytes, however little it contains. The node has one budget for the writes of its journal and its
 //! replicas, which grows with time up to the amount of [`SAVED_MAX`]. While some is left, nothing waits. When it is spent,
-//! the journal's commits keep a distance in which it grows by what they and the replicas' commits between them write. With `store.linger` they keep that distance instead, unless much arrives.
+//! a commit waits until the budget covers it and the replicas' commits since the last one.
+//! With `store.linger`, commits keep that distance instead, unless much arrives.
 //!
 //! Clock: monotonic.
 

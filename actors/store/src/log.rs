@@ -135,7 +135,7 @@ impl Log {
         if self.has_failed && has_all { self.last } else { applied }
     }
 
-    /// Gives up the entries if the database, which is durable, contains all of them.
+    /// Frees the sectors of the entries if the database, which is durable, contains all of them.
     pub fn release(&mut self, applied: u64) {
         if applied == self.last {
             self.entries.clear();

@@ -85,7 +85,9 @@ pub fn success(data: &Value, remarks: &Remarks) -> Response {
 pub fn vector<'a>(series: impl Iterator<Item = (&'a LabelSet, f64)>, at: Timestamp, remarks: &Remarks) -> Response {
     let mut body = br#"{"data":{"result":["#.to_vec();
     for (number, (labels, value)) in series.enumerate() {
-        body.extend((number > 0).then_some(b','));
+        if number > 0 {
+            body.push(b',');
+        }
         body.extend(br#"{"metric":"#);
         put_json(&mut body, labels);
         body.extend(br#","value":"#);

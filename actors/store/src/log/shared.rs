@@ -22,7 +22,7 @@ const SECTORS: usize = 256;
 const LOG_BYTES: u64 = (SECTORS * SECTOR) as u64;
 /// With fewer free sectors no commit is taken. They are for those that are under way, and for revoking them.
 const FREE_MIN: usize = 12;
-/// An owner's oldest entry should be given up when so many sectors were written since.
+/// An owner makes its file durable when so many sectors were written since its oldest entry.
 const AGE_MAX: u64 = (SECTORS - 2 * FREE_MIN) as u64;
 
 /// The log of a node's journal, for its replicas to share. It does not keep the file open.
@@ -168,7 +168,7 @@ impl SharedLog {
         state.file == LogFile::Ready && !state.is_overdue(owner) && state.free().nth(FREE_MIN).is_some()
     }
 
-    /// Returns when the entry is durable. Whoever gets the device first writes all entries that wait.
+    /// Returns when the entry is durable. The first owner that gets the device writes all entries that wait.
     pub(super) fn write(&self, owner: Owner, entry: &Entry) -> io::Result<()> {
         let outcome = self.state.lock().next.add(owner, entry);
         let device = self.device.lock();
