@@ -157,12 +157,13 @@ impl Tables {
         self.groups.deal(item).is_some_and(|deal| self.groups.options(&deal.filter, client).is_none())
     }
 
-    /// Removes the items that a session's subscriptions no longer ask for.
+    /// Removes the waiting items that a session's subscriptions no longer ask for. One that is on its way stays until it
+    /// is answered, so that a subscription from a peer cannot send it a second time.
     pub fn refresh(&mut self, client: &Client) {
         let Some(session) = self.sessions.get_mut(client).filter(|session| session.is_stale) else { return };
         session.is_stale = false;
-        let queued = session.queued().collect();
-        self.dequeue_unowed(client, queued);
+        let waiting = session.waiting.stamps().collect();
+        self.dequeue_unowed(client, waiting);
     }
 
     /// The client needs an item no more.
@@ -307,13 +308,11 @@ impl Tables {
         if self.groups.insert_deal(stamp, deal) {
             self.messages.release(deal.message);
         }
-        self.add_receipt(deal.message, stamp);
-        if let Some(member) = &deal.member {
-            self.messages.hold(deal.message);
-            // Also when the message is forgotten, so that the member finishes the deal.
-            if self.groups.options(&deal.filter, member).is_some() {
-                self.enqueue_deal(member, stamp);
-            }
+        let Some(member) = &deal.member else { return self.add_receipt(deal.message, stamp) };
+        self.messages.hold(deal.message);
+        // Also when the message is forgotten here. Peers hold it until the member has finished the deal.
+        if self.groups.options(&deal.filter, member).is_some() {
+            self.enqueue_deal(member, stamp);
         }
     }
 
@@ -354,8 +353,10 @@ impl Tables {
                 self.count_subscription(client, subscription, -1);
             }
             Part::Delivery(delivery) => {
-                if let Some(item) = delivery.item {
-                    self.messages.remove_receipt(item, stamp);
+                let Some(item) = delivery.item else { return };
+                self.messages.remove_receipt(item, stamp);
+                if delivery.step != Step::Sent && self.resolve(client, item).is_some() {
+                    self.session(client).lacks_cursor = true;
                 }
             }
             Part::Cursor(_) | Part::Received(_) => {}

@@ -85,6 +85,9 @@ impl Broker {
     pub(super) fn deliver(&mut self, local: &mut Local) {
         if local.is_safe {
             self.adopt(local);
+            if let Some(session) = self.tables.sessions.get_mut(local.client()) {
+                local.progress += usize::from(std::mem::take(&mut session.lacks_cursor));
+            }
         }
         local.is_clearing = false;
         while local.is_accepted() && local.deliveries.len() < DELIVERIES_MAX && self.deliver_one(local) {}

@@ -125,7 +125,8 @@ impl World {
         self.after_up_to(self.plan.fault_every, Event::Fault);
         while let Some(((at, _), event)) = self.agenda.pop_first() {
             // A backlog can take longer.
-            if at > END && (at - self.delivered_at > QUIET || at > 10 * END) {
+            let is_quiet = at - self.delivered_at > QUIET && self.nodes.iter().all(|node| !node.is_writing());
+            if at > END && (is_quiet || at > 10 * END) {
                 break;
             }
             self.now = at;
@@ -362,6 +363,12 @@ impl World {
         let write = self.nodes[node].write.take().expect("it is under way");
         self.nodes[node].disk.apply(write, self.now);
         self.feed(node, Input::Written);
+    }
+}
+
+impl Node {
+    fn is_writing(&self) -> bool {
+        self.write.is_some()
     }
 }
 

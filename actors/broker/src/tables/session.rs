@@ -40,6 +40,8 @@ pub struct Session {
     pub acknowledged: Stamps,
     /// Subscriptions have ended, so the queue may have items that are not owed.
     pub is_stale: bool,
+    /// A receipt has ended with an earlier session. Peers that never saw it hold its message until a cursor passes that.
+    pub lacks_cursor: bool,
     /// Set while the client has an accepted connection at this node.
     pub direct: Option<Direct>,
     /// Messages that this node has dropped because the session was full.
