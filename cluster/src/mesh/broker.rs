@@ -9,10 +9,9 @@ use millpond_api::{
     calls::{Call, Codec, Handlers},
 };
 use millpond_core::{ids::Origin, site::SiteView, time::Span};
-use millpond_env::Env;
 use millpond_query::ApiError;
 
-use super::{Mesh, MeshApi, calls};
+use super::{Mesh, MeshApi, calls::Series};
 use crate::transport::Link;
 
 pub(super) const BROKER: Call<Bytes, ()> = Call::new("broker_facts", Codec::RAW, Codec::MESSAGE_PACK);
@@ -23,12 +22,12 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
     })
 }
 
-struct ToPeer(Env, Link);
+struct ToPeer(Series);
 
 #[async_trait]
 impl BrokerLink for ToPeer {
     async fn send(&self, frame: Bytes, patience: Span) -> bool {
-        calls::ask(&self.0, &self.1, BROKER.within(patience), &frame).await.is_ok()
+        self.0.ask(BROKER.within(patience), &frame).await.is_ok()
     }
 }
 
@@ -42,7 +41,8 @@ impl Mesh {
             self.separate_brokers.insert(peer);
         }
         if let Some(link) = self.connections.link(peer).filter(|_| hello.shares_facts) {
-            self.context.broker.linked(peer, Arc::new(ToPeer(self.context.env.clone(), link.clone())));
+            let series = Series::new(self.context.env.clone(), link.clone());
+            self.context.broker.linked(peer, Arc::new(ToPeer(series)));
         }
     }
 

@@ -7,7 +7,7 @@ mod tests;
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
-    calls::{Answer, Call, CallError, Handler, Handlers},
+    calls::{Answer, Call, CallError, Handler, Handlers, Responding},
     peers::{Answers, Peer, PeerApi, Responded},
 };
 use millpond_core::{ids::Origin, record::Class, time::Span};
@@ -17,6 +17,7 @@ use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},
 };
+use parking_lot::Mutex;
 
 use super::{
     Mesh, MeshApi,
@@ -61,9 +62,24 @@ impl Served {
             return context.env.spawn(respond(replies, Reply::Unknown));
         };
         match handler.respond(from, body) {
-            Some(answer) => context.env.spawn(async move { respond(replies, reply_of(answer.await)).await }),
+            Some(answer) => context.env.spawn(serve(handler.clone(), from, answer, replies)),
             None => context.reject(replies),
         }
+    }
+}
+
+/// Responds to a call, and to those that follow it in a [`Series`].
+async fn serve(handler: Handler, from: Origin, mut answer: Responding, mut replies: Replies) {
+    loop {
+        if replies.send(wire::encode(&reply_of(answer.await))).await.is_err() {
+            return;
+        }
+        let Some(frame) = replies.next_request().await else { return replies.finish() };
+        let Ok(Request::Ask { what, body }) = wire::decode(&frame) else { return };
+        let Some(next) = handler.name.is_of(&what, &body).then(|| handler.respond(from, &body)).flatten() else {
+            return;
+        };
+        answer = next;
     }
 }
 
@@ -122,6 +138,44 @@ pub(crate) fn ask<Request, Response>(
     let link = link.clone();
     let outgoing = Outgoing::of(call, request);
     async move { call.decode_response(outgoing.send(&env, &link).await?) }
+}
+
+/// Repeats one call at one peer over a stream that stays open. A stream for each would triple the datagrams.
+pub(super) struct Series {
+    env: Env,
+    link: Link,
+    /// `None` before the first call, during one, and after one without a response.
+    stream: Mutex<Option<(Replies, ReplyFrames)>>,
+}
+
+impl Series {
+    pub fn new(env: Env, link: Link) -> Series {
+        Series { env, link, stream: Mutex::default() }
+    }
+
+    pub async fn ask<Request, Response>(
+        &self,
+        call: Call<Request, Response>,
+        request: &Request,
+    ) -> Result<Response, CallError> {
+        let outgoing = Outgoing::of(call, request);
+        let reply = self.env.timeout(outgoing.timeout, self.exchange(outgoing)).await;
+        call.decode_response(answer_in(reply.ok().flatten())?)
+    }
+
+    async fn exchange(&self, Outgoing { frame, class, .. }: Outgoing) -> Option<Reply> {
+        let open = self.stream.lock().take();
+        let (requests, mut replies) = match open {
+            Some((mut requests, replies)) => {
+                requests.send(frame).await.ok()?;
+                (requests, replies)
+            }
+            None => self.link.begin_requests(class, frame).await.ok()?,
+        };
+        let reply = next_reply(&mut replies).await?;
+        *self.stream.lock() = Some((requests, replies));
+        Some(reply)
+    }
 }
 
 /// Calls peers without waiting for them. The request may be lost.

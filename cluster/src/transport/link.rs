@@ -13,7 +13,11 @@ use rustls::pki_types::CertificateDer;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    DATAGRAM_BYTES_MAX, Dialect, GOODBYE, frame::LinkError, handshake::Mark, lanes::Lanes, request::ReplyFrames,
+    DATAGRAM_BYTES_MAX, Dialect, GOODBYE,
+    frame::LinkError,
+    handshake::Mark,
+    lanes::Lanes,
+    request::{Replies, ReplyFrames},
 };
 
 /// A connection to a peer. Cheap to clone. Holding it does not keep the connection open.
@@ -99,6 +103,14 @@ impl Link {
     /// When the connection has closed.
     pub async fn request(&self, class: Class, frame: Bytes) -> Result<ReplyFrames, LinkError> {
         ReplyFrames::ask(&self.0.connection, class, self.0.dialect.speak(frame)).await
+    }
+
+    /// Like [`request`](Self::request), and also returns the way for further requests on the same stream.
+    ///
+    /// # Errors
+    /// When the connection has closed.
+    pub async fn begin_requests(&self, class: Class, first: Bytes) -> Result<(Replies, ReplyFrames), LinkError> {
+        ReplyFrames::open(&self.0.connection, class, self.0.dialect.speak(first)).await
     }
 
     pub fn is_closed(&self) -> bool {

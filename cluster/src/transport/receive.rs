@@ -15,7 +15,7 @@ use super::{
     Event, GOODBYE, MALFORMED, Shared,
     frame::{self, LinkError},
     link::Link,
-    request::Replies,
+    request::{Replies, ReplyFrames},
 };
 
 /// Maximum number of bytes of a class in events that the node has not dropped yet. A longer frame is read only when
@@ -109,7 +109,8 @@ async fn request(
     let Some(length) = frame::read_length(&mut stream, FRAME_BYTES_MAX).await? else { return Ok(()) };
     let credit = take(&credits.requests, length).await?;
     let frame = frame::read_body(&mut stream, length).await?;
-    let replies = Replies::new(send, link.dialect(), Some(credit));
+    let further = ReplyFrames::new(link.connection().clone(), stream, FRAME_BYTES_MAX);
+    let replies = Replies::new(send, link.dialect(), Some(credit)).with_further(further);
     shared.tell(Event::Request { from: link.peer(), link: link.id(), class, frame, replies }).await
 }
 

@@ -1,5 +1,5 @@
 //! Requests and responses on bidirectional streams. The request is the class (u8) and one frame, the response any
-//! number of frames.
+//! number of frames. A caller that leaves its side open can send further requests, each after the response to the last.
 
 use bytes::Bytes;
 use millpond_core::record::Class;
@@ -65,12 +65,24 @@ pub struct Replies {
     stream: Option<SendStream>,
     dialect: Dialect,
     /// Held until the response is complete.
-    _credit: Option<OwnedSemaphorePermit>,
+    credit: Option<OwnedSemaphorePermit>,
+    further: Option<ReplyFrames>,
 }
 
 impl Replies {
     pub(super) fn new(stream: SendStream, dialect: Dialect, credit: Option<OwnedSemaphorePermit>) -> Replies {
-        Replies { stream: Some(stream), dialect, _credit: credit }
+        Replies { stream: Some(stream), dialect, credit, further: None }
+    }
+
+    pub(super) fn with_further(mut self, requests: ReplyFrames) -> Replies {
+        self.further = Some(requests);
+        self
+    }
+
+    /// The next request on this stream. `None` when the caller has no more.
+    pub async fn next_request(&mut self) -> Option<Bytes> {
+        self.credit = None;
+        self.further.as_mut()?.next().await.ok()?
     }
 
     /// Sends a frame. Waits while the other side does not read earlier ones.
