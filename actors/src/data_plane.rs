@@ -118,6 +118,9 @@ impl OpenJournal {
             let ages = Arc::new(Ages::resume(env.clone(), &reader, metrics.clock.clone()).map_err(tree)?);
             let health = Arc::new(HealthState::new(env.now()));
             health.set_schema_problems(&problems);
+            if opened.lost_commits > 0 {
+                health.note_lost_commits(opened.lost_commits);
+            }
             let (ack, settled) = match settings.membership.as_ref().filter(|membership| membership.enrolled.is_some()) {
                 Some(membership) => (membership.ack, Some(Saved::read(&reader).map_err(tree)?.settled())),
                 None => (Ack::Local, None),

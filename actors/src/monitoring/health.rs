@@ -38,6 +38,7 @@ struct State {
     /// While the data plane is being rebuilt: from when the node is not ready.
     rebuilding: Option<Mono>,
     ended: Option<String>,
+    loss: Option<String>,
     schema_problems: Vec<String>,
     site_problems: Vec<String>,
     /// The site keeps the node from acknowledging.
@@ -52,6 +53,7 @@ impl HealthState {
             failure: None,
             rebuilding: Some(now),
             ended: None,
+            loss: None,
             schema_problems: Vec::new(),
             site_problems: Vec::new(),
             is_held_up: false,
@@ -69,6 +71,15 @@ impl HealthState {
 
     pub fn fail(&self, why: String) {
         self.with(|beats| beats.failure = Some(why));
+    }
+
+    /// Reports what the start has found missing in the journal. It stays until the next start.
+    pub fn note_lost_commits(&self, count: u64) {
+        let loss = format!(
+            "the journal's log is damaged: its last {count} commits before this start are lost, unless a peer has them (MP0402)"
+        );
+        tracing::error!("{loss}");
+        self.with(|beats| beats.loss = Some(loss));
     }
 
     /// Reports changes of schemas that are not in effect.
@@ -115,6 +126,7 @@ impl HealthState {
             let stalled = now.since(beats.beat) > STALLED_AFTER;
             reasons.extend(beats.ended.clone());
             reasons.extend(beats.failure.clone());
+            reasons.extend(beats.loss.clone());
             if stalled {
                 reasons.push(format!(
                     "the journal has made no progress for {}",
@@ -167,6 +179,17 @@ mod tests {
         health.rebuilding(Mono(0));
         assert!(health.health(Mono(1)).ready);
         assert!(!health.health(Mono(0).after(BRIEF)).ready);
+    }
+
+    #[test]
+    fn lost_commits_stay_in_the_health_while_the_node_works() {
+        let health = HealthState::new(Mono(0));
+        health.running();
+        health.note_lost_commits(4);
+        health.beat(Mono(1));
+        let health = health.health(Mono(1));
+        assert_eq!((health.status, health.ready), ("degraded", true));
+        assert!(health.reasons[0].contains("last 4 commits"), "{:?}", health.reasons);
     }
 
     #[test]

@@ -158,6 +158,10 @@ impl File {
         NodeLog(self.log.as_ref().map(|log| Arc::downgrade(log.shared())).unwrap_or_default())
     }
 
+    pub fn lost_commits(&self) -> u64 {
+        self.log.as_ref().map_or(0, Log::lost)
+    }
+
     /// The state after the last commit.
     pub fn usage(&self) -> Usage {
         Usage { file_bytes: self.shared.watch.len(), ..self.state.usage }

@@ -64,6 +64,8 @@ pub(crate) struct Log {
     last: u64,
     /// An entry has failed. The next commit makes the database durable.
     has_failed: bool,
+    /// So many entries were found missing, or behind a missing one.
+    lost: u64,
 }
 
 impl Log {
@@ -71,11 +73,19 @@ impl Log {
     pub fn open(shared: Arc<SharedLog>, owner: Owner, applied: u64) -> Log {
         let (mut entries, last) = shared.claim(owner);
         entries.retain(|entry| entry.number > applied);
-        // Entries beyond a gap follow a later state of a file that was restored.
+        // Entries beyond a gap build on one whose sector is damaged, or on a later state of a file that was restored.
         let following = entries.iter().zip(applied + 1..).take_while(|(entry, next)| entry.number == *next).count();
+        let readable = applied + following as u64;
+        let lost = entries.last().map_or(0, |entry| entry.number - readable);
         entries.truncate(following);
         let last = last.max(applied);
-        Log { shared, owner, has_failed: last != applied + following as u64, entries, last }
+        Log { shared, owner, has_failed: last != readable, entries, last, lost }
+    }
+
+    /// How many durable commits could not be applied when it was opened. Damage to the last one looks like a power
+    /// failure during its write, so that one does not count.
+    pub fn lost(&self) -> u64 {
+        self.lost
     }
 
     pub fn shared(&self) -> &Arc<SharedLog> {
@@ -91,6 +101,7 @@ impl Log {
     pub fn discard(&mut self) {
         self.entries.clear();
         self.has_failed = true;
+        self.lost = 0;
     }
 
     /// The encoded commit, if it belongs into the log and has space there.

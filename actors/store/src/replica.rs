@@ -118,7 +118,8 @@ impl ReplicaStore {
         let (file, OpenedFile { created, repaired }) =
             File::open(open, || Ok(log.0.upgrade()), options, fresh, accept)?;
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
-        Ok((ReplicaStore { file }, Opened { origin, incarnation, next_seq, created, repaired, boots }))
+        let lost_commits = file.lost_commits();
+        Ok((ReplicaStore { file }, Opened { origin, incarnation, next_seq, created, repaired, boots, lost_commits }))
     }
 
     /// A reader of the replica. Clones are cheap.

@@ -38,6 +38,8 @@ pub struct Opened {
     pub repaired: bool,
     /// Number of times that a process has opened the file, including this one.
     pub boots: u32,
+    /// So many commits were only in the log, which is damaged or does not belong to this state of the file.
+    pub lost_commits: u64,
 }
 
 impl Store {
@@ -71,7 +73,8 @@ impl Store {
         let (file, OpenedFile { created, repaired }) = File::open(open, log, options, fresh, |_| Ok(()))?;
         let (origin, incarnation) = (file.identity.origin, file.identity.incarnation);
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
-        Ok((Store { file }, Opened { origin, incarnation, next_seq, created, repaired, boots }))
+        let lost_commits = file.lost_commits();
+        Ok((Store { file }, Opened { origin, incarnation, next_seq, created, repaired, boots, lost_commits }))
     }
 
     /// A reader of this store; clones are cheap.

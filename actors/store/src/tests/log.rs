@@ -53,6 +53,29 @@ fn a_small_commit_writes_one_sector_and_survives_a_power_failure() {
 }
 
 #[test]
+fn the_commits_from_a_damaged_sector_on_are_counted_as_lost() {
+    let file = Disk::default();
+    let log = file.beside();
+    let mut store = open_both(&file, &log);
+    for tag in 1..=10 {
+        store.commit(&reading(tag)).expect("a commit");
+    }
+    file.crash_in(0);
+    drop(store);
+    [&file, &log].iter().for_each(|disk| disk.restart(&mut Dice(5)));
+    let mut bytes = log.bytes();
+    let seventh = bytes.windows(9).position(|window| window == b"reading 7").expect("it is in the log");
+    bytes[seventh] ^= 1;
+    let log = Disk::with_bytes(bytes);
+
+    let open = || Store::open_with_log(file.opener(), log.opener(), small_options(), ORIGIN).expect("the store opens");
+    let (store, opened) = open();
+    assert_eq!((payloads(&store.reader()), opened.lost_commits), (expected(6), 4));
+    drop(store);
+    assert_eq!(open().1.lost_commits, 0);
+}
+
+#[test]
 fn a_full_log_and_a_large_commit_lose_nothing() {
     let (file, mut dice) = (Disk::default(), Dice(2));
     let log = file.beside();
