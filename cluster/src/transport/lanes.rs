@@ -125,10 +125,12 @@ impl Lanes {
             *stream = Some(opened);
         }
         let Some(stream) = stream else { return Ok(()) };
-        stream.write_all(&length).await?;
-        while !frame.is_empty() {
+        // Written alone, the length could leave in a datagram of its own.
+        let mut head = Bytes::copy_from_slice(&length);
+        while !head.is_empty() || !frame.is_empty() {
             let _ = stream.set_priority(priority_at(env.now(), class));
-            stream.write_chunk(frame.split_to(frame.len().min(PIECE_BYTES))).await?;
+            let piece = frame.split_to(frame.len().min(PIECE_BYTES));
+            stream.write_all_chunks(&mut [std::mem::take(&mut head), piece]).await?;
         }
         Ok(())
     }
