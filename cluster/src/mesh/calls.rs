@@ -140,7 +140,7 @@ pub(crate) fn ask<Request, Response>(
     async move { call.decode_response(outgoing.send(&env, &link).await?) }
 }
 
-/// Repeats one call at one peer over a stream that stays open. A stream for each would triple the datagrams.
+/// Repeats one call at one peer over a stream that stays open. A stream for each would double the datagrams.
 pub(super) struct Series {
     env: Env,
     link: Link,
