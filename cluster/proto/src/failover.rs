@@ -3,7 +3,7 @@
 //! When a node is down, or has lost its disk, each node with a replica of its events recovers from it, unless a peer has
 //! a better one: the devices with their known events, and the partial panes that the node did not publish. It does so
 //! again when more records of the node arrive. One of the holders publishes the panes. When the node is back, it
-//! publishes its own.
+//! publishes its own. When it is removed or has another disk, its panes are closed as soon as their time is over.
 //!
 //! Invariants
 //! 1. A replica is read up to the last record up to which it gives the same results as its node would
@@ -68,6 +68,8 @@ struct Journal {
     recovered: Option<Recovered>,
     /// After a failed read, the time of the next attempt.
     rests_until: Mono,
+    /// The earliest end of a recovered pane that is open.
+    next_end: Option<Timestamp>,
     /// The panes that were published, by window, key, start and end.
     published: BTreeMap<(String, String, i64, i64), Pane>,
 }
@@ -112,7 +114,11 @@ impl Failover {
         let journal = self.all.entry(journal_id).or_default();
         journal.busy = false;
         match recovered {
-            Some(recovered) => (journal.events, journal.recovered) = (events, Some(recovered)),
+            Some(recovered) => {
+                journal.next_end = next_end(&recovered.panes);
+                journal.events = events;
+                journal.recovered = Some(recovered);
+            }
             None => journal.rests_until = now.after(TRY_AGAIN),
         }
     }
@@ -141,6 +147,18 @@ impl Failover {
         })
     }
 
+    /// Closes the panes that end by `until`, for a journal that gets no more events. Returns whether there were any.
+    pub fn close(&mut self, journal_id: JournalId, until: Timestamp) -> bool {
+        let is_due = |journal: &&mut Journal| journal.next_end.is_some_and(|end| end <= until);
+        let Some(journal) = self.all.get_mut(&journal_id).filter(is_due) else { return false };
+        let Some(recovered) = &mut journal.recovered else { return false };
+        for pane in recovered.panes.iter_mut().filter(|pane| pane.end <= until) {
+            pane.open = false;
+        }
+        journal.next_end = next_end(&recovered.panes);
+        true
+    }
+
     /// The panes to publish. Each is returned once.
     pub fn publish(&mut self, journal_id: JournalId) -> Vec<Pane> {
         let Some(journal) = self.all.get_mut(&journal_id) else { return Vec::new() };
@@ -160,6 +178,10 @@ impl Failover {
     pub fn end(&mut self, origin: Origin) {
         self.all.retain(|journal_id, _| journal_id.origin != origin);
     }
+}
+
+fn next_end(panes: &[Pane]) -> Option<Timestamp> {
+    panes.iter().filter(|pane| pane.open).map(|pane| pane.end).min()
 }
 
 /// The last record up to which a replica gives the same results as its node would. A node that does not hold another
@@ -222,6 +244,18 @@ mod tests {
         failover.recovered(at(1), JOURNAL, vec![(1, 9)], None);
         assert_eq!(failover.begin(at(10), JOURNAL, vec![(1, 9)], &[]), None);
         assert!(failover.begin(at(11), JOURNAL, vec![(1, 9)], &[]).is_some());
+    }
+
+    #[test]
+    fn an_open_pane_is_closed_when_its_time_is_over() {
+        let open = |start, end| Pane { open: true, end: Timestamp(end), ..pane(start, 0) };
+        let mut failover = Failover::default();
+        failover.recovered(at(0), JOURNAL, vec![(1, 9)], recovered(vec![open(0, 10), open(10, 20)]));
+        assert!(!failover.close(JOURNAL, Timestamp(9)));
+        assert_eq!(failover.publish(JOURNAL), [open(0, 10), open(10, 20)]);
+        assert!(failover.close(JOURNAL, Timestamp(15)));
+        assert_eq!(failover.publish(JOURNAL), [Pane { open: false, ..open(0, 10) }]);
+        assert!(!failover.close(JOURNAL, Timestamp(15)));
     }
 
     #[test]

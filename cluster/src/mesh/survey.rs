@@ -207,9 +207,7 @@ impl Mesh {
 
     /// Whether a gap may have events from `start` on. An event may be of any time before it was accepted.
     pub(super) fn reaches(&self, gap: &Gap, start: Timestamp) -> bool {
-        let (Cause::NoCopy { before_ms: Some(before) } | Cause::Deleted { before_ms: Some(before) }) = gap.cause else {
-            return true;
-        };
+        let Some(before) = gap.cause.before_ms() else { return true };
         start
             <= Timestamp::from_millis(before.saturating_add(1))
                 .saturating_add(self.context.node.settings.now().ingest.future_limit)
@@ -239,6 +237,9 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
         Cause::Unreachable { after_ms } => (after_ms, None, "it does not respond"),
         Cause::NoCopy { before_ms } => (None, before_ms, "no node that responds can read all its records"),
         Cause::Deleted { before_ms } => (None, before_ms, "its replicas were at capacity"),
+        Cause::Unconfirmed { before_ms } => {
+            (None, before_ms, "it acknowledged without its peers, so its last ones may be lost with its disk")
+        }
         Cause::Isolated => {
             let message =
                 format!("{} of other nodes may be missing: {node} has not reached its site yet", noun(missing));

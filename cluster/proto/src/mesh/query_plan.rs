@@ -142,6 +142,8 @@ impl<R: RngExt> MeshCore<R> {
         };
         let mut gaps = self.plan_without(survey, Some(node)).gaps;
         gaps.retain(|gap| gap.store.origin == node || may_have(gap.store));
+        // Waiting for other nodes would not bring these back.
+        gaps.retain(|gap| !matches!(gap.cause, Cause::Unconfirmed { .. }));
         gaps
     }
 

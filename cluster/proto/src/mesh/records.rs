@@ -5,7 +5,7 @@ use millpond_core::{
     ids::{Origin, Seq},
     planted::{self, Bug},
     record::{Class, Home, RecordKind, Track},
-    time::Timestamp,
+    time::{Span, Timestamp},
 };
 use rand::RngExt;
 
@@ -18,6 +18,9 @@ use crate::{
     twins::twins_in,
     wire::{self, Message, Run},
 };
+
+/// How long after the end of a pane its devices may still send its events to another node.
+const RESENT_WITHIN: Span = Span::from_secs(10);
 
 impl<R: RngExt> MeshCore<R> {
     pub(super) fn replicate(&mut self, time: Time, input: replication::Input, effects: &mut Vec<Effect>) {
@@ -196,11 +199,12 @@ impl<R: RngExt> MeshCore<R> {
             let (events, results) =
                 (self.records_of(journal_id, Track::Raw), self.records_of(journal_id, Track::Results));
             effects.extend(self.failover.begin(time.now, journal_id, events, &results).map(Effect::Recover));
+            if self.close_panes(time, journal_id) {
+                self.publish_panes(journal_id, effects);
+            }
         }
     }
 
-    /// Only the first holder publishes the panes of a failed node. If there is no holder
-    /// and the node itself has a new store, it publishes the panes of the lost one.
     pub(super) fn recovered(
         &mut self,
         time: Time,
@@ -210,6 +214,19 @@ impl<R: RngExt> MeshCore<R> {
         effects: &mut Vec<Effect>,
     ) {
         self.failover.recovered(time.now, journal_id, events, recovered);
+        self.close_panes(time, journal_id);
+        self.publish_panes(journal_id, effects);
+    }
+
+    /// No event will close the panes of a store that is lost or removed. Returns whether some were closed now.
+    fn close_panes(&mut self, time: Time, journal_id: JournalId) -> bool {
+        let has_ended = self.is_lost(journal_id) || self.links.is_revoked(journal_id.origin);
+        has_ended && self.failover.close(journal_id, time.wall.saturating_sub(RESENT_WITHIN))
+    }
+
+    /// Only the first holder publishes the panes of a failed node. If there is no holder
+    /// and the node itself has a new store, it publishes the panes of the lost one.
+    fn publish_panes(&mut self, journal_id: JournalId, effects: &mut Vec<Effect>) {
         let publisher = self.replication.holders(journal_id.origin).first().copied().unwrap_or(journal_id.origin);
         if publisher != self.me.origin || !self.is_abandoned(journal_id) {
             return;

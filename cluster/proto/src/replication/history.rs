@@ -17,6 +17,8 @@ use super::{JournalId, Replication, limits::JOURNALS_MAX};
 
 /// An earlier time is that of a clock which was never set: 2020-01-01.
 const PLAUSIBLE_MS: i64 = 1_577_836_800_000;
+/// The last deleted record of a journal of which retention has left nothing.
+const ALL_DELETED: u64 = u64::MAX - 1;
 
 /// What the retention of a journal has left of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,6 +107,11 @@ impl JournalInfo {
         copied.range_of(known.saturating_add(1)).map_or(self.acknowledged, |(_, last)| last)
     }
 
+    /// Whether the origin has said that it waits for no peer, and its last events would still be kept.
+    pub fn may_be_ahead_of_replicas(&self) -> bool {
+        self.kept.limits.is_some() && !self.waits && self.kept.deleted_events() < ALL_DELETED
+    }
+
     /// Adds what another replica knows.
     fn join(&mut self, other: &JournalInfo) {
         let deleted = Class::ALL.map(|class| self.kept.deleted[class as usize].max(other.kept.deleted[class as usize]));
@@ -120,7 +127,7 @@ impl JournalInfo {
 
     /// Retention would have deleted everything by now.
     fn expire(&mut self) {
-        self.kept.deleted = [u64::MAX - 1; 4];
+        self.kept.deleted = [ALL_DELETED; 4];
         self.kept.aggregated = None;
         self.unheard = Some(BTreeSet::new());
     }

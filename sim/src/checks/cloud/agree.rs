@@ -4,6 +4,7 @@
 //! lost its disk is not used, because it does not fetch its earlier records.
 
 use millpond_actors::panes::site_windows;
+use millpond_core::window::Pane;
 
 use super::Delivered;
 use crate::{
@@ -43,8 +44,8 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
             match in_cloud.get(name) {
                 Some(known) if known == pane => {}
                 Some(known) => different.add_unless(excused, || {
-                    let (edge, cloud) = (pane.revision, known.revision);
-                    format!("{}: revision {edge} at {}, {cloud} in the cloud", describe(spec, name), member.node.name)
+                    let node = &member.node.name;
+                    format!("{}: {} at {node}, {} in the cloud", describe(spec, name), version(pane), version(known))
                 }),
                 None => unknown.add_unless(excused, || format!("{} is not known in the cloud", describe(spec, name))),
             }
@@ -59,6 +60,11 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     said.tell(&different, &format!("panes of {} are told differently by the cloud", delivered.name));
     said.tell(&unknown, &format!("panes of {} are told by one of both only", delivered.name));
     compared
+}
+
+fn version(pane: &Pane) -> String {
+    let values: u64 = pane.metrics.iter().map(|metric| metric.count).sum();
+    format!("{} revision {} of {values} values", if pane.open { "open" } else { "closed" }, pane.revision)
 }
 
 /// A node of the site that has caught up.

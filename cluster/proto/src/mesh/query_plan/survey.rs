@@ -14,7 +14,7 @@ use millpond_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{Holdings, StoreId};
-use crate::replication::{Coverage, JournalId};
+use crate::replication::{Coverage, JournalId, history::JournalInfo};
 
 /// Maximum number of reads into which those of a store are split. Each takes the memory of a page.
 const READS_MAX: usize = 8;
@@ -74,8 +74,20 @@ pub enum Cause {
     NoCopy { before_ms: Option<i64> },
     /// The replicas were at capacity, and have deleted old records or their aggregates.
     Deleted { before_ms: Option<i64> },
+    /// The node acknowledged events before a peer had them, and its store is lost. No one knows how far it had come.
+    Unconfirmed { before_ms: Option<i64> },
     /// This node has not met the other nodes of its site yet.
     Isolated,
+}
+
+impl Cause {
+    /// What is missing was accepted before this time.
+    pub fn before_ms(self) -> Option<i64> {
+        match self {
+            Cause::NoCopy { before_ms } | Cause::Deleted { before_ms } | Cause::Unconfirmed { before_ms } => before_ms,
+            Cause::Unreachable { .. } | Cause::Isolated => None,
+        }
+    }
 }
 
 /// Ranges of records, by journal.
@@ -248,7 +260,10 @@ impl Survey {
         }
         let aggregated = infos().map(|info| info.kept.aggregated).min().flatten();
         let lacks_aggregates = aggregated.zip(assigned.reach).is_some_and(|(kept, read)| kept < read);
-        let last_missing = last_missing.or(lacks_aggregates.then_some(retired))?;
+        let Some(last_missing) = last_missing.or(lacks_aggregates.then_some(retired)) else {
+            let has_unknown_end = !still_exists && infos().any(JournalInfo::may_be_ahead_of_replicas);
+            return has_unknown_end.then_some(Cause::Unconfirmed { before_ms: ended_ms });
+        };
         let before_ms = times().filter(|(seq, _)| *seq > last_missing).map(|(_, ms)| *ms).min().or(ended_ms);
         let is_deleted = last_missing <= deleted.max(retired);
         Some(if is_deleted { Cause::Deleted { before_ms } } else { Cause::NoCopy { before_ms } })

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     RangeSet,
-    replication::history::{JournalInfo, Kept},
+    replication::history::{JournalInfo, Kept, Limit},
 };
 
 type Ranges<'a> = &'a [(u64, u64)];
@@ -166,6 +166,18 @@ fn events_that_a_removed_node_had_acknowledged_alone_are_a_gap() {
         |acknowledged| vec![Coverage { info: Some(JournalInfo { acknowledged, ..info(0) }), ..replica(&[(1, 9)], 12) }];
     assert_eq!(after_removal([(1, until(9)), (2, vec![])]).1, []);
     assert_eq!(after_removal([(1, until(11)), (2, vec![])]).1, [Cause::NoCopy { before_ms: Some(999) }]);
+}
+
+#[test]
+fn the_end_of_a_lost_store_is_unknown_if_its_node_waited_for_no_peer() {
+    let gaps = |waits, deleted| {
+        let mut info = JournalInfo { waits, acknowledged: 9, ..info(deleted) };
+        info.kept.limits = Some([Limit { max_bytes: 1000, max_age_ms: 1000 }; 4]);
+        after_removal([(1, vec![Coverage { info: Some(info), ..replica(&[(1, 9)], 9) }]), (2, vec![])]).1
+    };
+    assert_eq!(gaps(false, 0), [Cause::Unconfirmed { before_ms: Some(999) }]);
+    assert_eq!(gaps(true, 0), []);
+    assert_eq!(gaps(false, u64::MAX - 1), [], "its events would be deleted by now");
 }
 
 #[test]
