@@ -1,6 +1,7 @@
 //! The long-running roles of the program.
 
 pub mod edge;
+pub mod examiner;
 pub mod log;
 pub mod service;
 pub mod signals;

@@ -27,10 +27,7 @@ mod write;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use millpond_api::{
-    audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded},
-    tenants::SiteOfCloud,
-};
+use millpond_api::audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded};
 use millpond_core::{
     planted::{self, Bug},
     time::Span,
@@ -69,7 +66,7 @@ struct Inner {
     site: Option<String>,
     retention: AuditRetention,
     /// On a cloud node: the tenants of the sites.
-    sites: Vec<SiteOfCloud>,
+    tenants: Arc<crate::site::tenants::Tenants>,
     reader: Reader,
     writer: JournalWriter,
     ages: Arc<Ages>,
@@ -134,7 +131,7 @@ impl Trail {
     ///
     /// # Errors
     /// When the store cannot be read.
-    pub fn open(running: &DataPlaneHandle, sites: Vec<SiteOfCloud>) -> Result<Trail, ApiError> {
+    pub fn open(running: &DataPlaneHandle) -> Result<Trail, ApiError> {
         let (env, settings) = (&running.env, running.settings.now());
         let metrics = Metrics::new(&running.registry).map_err(|error| ApiError::Failed(error.to_string()))?;
         let (streams, begun) = rows::load(&running.reader).map_err(unreadable)?;
@@ -146,7 +143,7 @@ impl Trail {
             node: settings.name.clone(),
             site: settings.site().map(str::to_owned),
             retention: settings.retention.audit,
-            sites,
+            tenants: running.site.tenants.clone(),
             reader: running.reader.clone(),
             writer: running.writer.clone(),
             ages: running.ages.clone(),

@@ -5,6 +5,8 @@ mod ledger;
 pub mod logbook;
 pub mod names;
 pub mod rows;
+pub mod tenants;
+pub(crate) mod wishes;
 
 use std::sync::{
     Arc, OnceLock, Weak,
@@ -22,7 +24,7 @@ use millpond_env::Env;
 use millpond_store::{Opened, ReadError, Reader};
 use parking_lot::{Mutex, RwLock};
 
-use self::rows::SharedRows;
+use self::{rows::SharedRows, tenants::Tenants};
 use crate::{ingest::handover::Homes, journal::replica::Replica};
 
 /// An older view shows that the node has stalled. Its peers may have taken it for down.
@@ -47,6 +49,7 @@ pub struct Site {
     /// The mesh, which has a reference to the data plane.
     homes: OnceLock<Weak<dyn Homes>>,
     pub rows: SharedRows,
+    pub tenants: Arc<Tenants>,
 }
 
 impl Site {
@@ -62,6 +65,7 @@ impl Site {
             open_panes: Mutex::default(),
             homes: OnceLock::new(),
             rows: SharedRows::open(env, reader)?,
+            tenants: Arc::default(),
         })
     }
 

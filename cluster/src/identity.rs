@@ -6,6 +6,7 @@ mod enrollment_server;
 pub mod files;
 #[cfg(test)]
 mod tests;
+mod ticket;
 pub mod tls;
 mod trusted;
 
@@ -36,6 +37,7 @@ pub use self::{
         found_alone, invite, renew, renew_own,
     },
     files::IdentityError,
+    ticket::{Guest, Terms},
     trusted::{load_trusted, remove_trusted, save_trusted},
 };
 use crate::quic::Identity;

@@ -325,7 +325,9 @@ impl Sites {
                     | Stamps { .. }
                     | Instructions(_)
                     | sites::Question::Corrections(_)
-                    | sites::Question::Shifts(_)),
+                    | sites::Question::Shifts(_)
+                    | sites::Question::Wishes(_)
+                    | sites::Question::Diagnostics(_)),
                 ),
             ) => intake.asked(site, from, question, more, replies),
             (Some(_), Ok(sites::Question::Firmware(body))) => self.respond_on_firmware(site.to_owned(), body, replies),
@@ -347,7 +349,8 @@ impl Sites {
             );
         }
         let (copies, windows) = self.0.replicas.copies(site)?;
-        let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question)).await;
+        let ends = self.0.own.node.site.rows.wishes().ends(site).cloned().unwrap_or_default();
+        let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &ends, &question)).await;
         Some(answer.unwrap_or(Err(ApiError::Unavailable)))
     }
 

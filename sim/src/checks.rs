@@ -215,6 +215,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 | Promise::CorrectionsHold
                 | Promise::ShiftsAgree
                 | Promise::WithdrawalWins
+                | Promise::SitesFollow
                 | Promise::LikeOneNode
                 | Promise::LedgerCloses
                 | Promise::NobodyImpersonates

@@ -11,6 +11,7 @@ pub mod foreman;
 mod keeper;
 mod line;
 mod mqtt_client;
+mod office;
 mod operator;
 mod presence;
 mod probe;
@@ -77,6 +78,8 @@ struct Shared {
     quiet: bool,
     /// Nodes are shutting down, so clients send no more requests.
     closed: bool,
+    /// The sites of operators who steer have lost their clouds.
+    is_site_away: bool,
     /// When clients ask the nodes for their final state. `None`: the end of the run is not known yet.
     last_look: Option<Instant>,
 }
@@ -142,6 +145,11 @@ impl Floor {
                     operator.clone(),
                     keeper::nodes(env, operator, addresses),
                 ));
+            }
+            let first = scenario.nodes.iter().find(|node| operator.steers && node.name == operator.nodes[0]);
+            if let Some(site) = first.and_then(|node| node.site.clone()) {
+                let office = office::Office { env: env.clone(), floor: self.clone(), spec: operator.clone(), site };
+                env.spawn(office.run(operator::Clients::of(env, scenario, operator, addresses)));
             }
             if let Some(machine) = &operator.machine {
                 foreman::start(env, self, machine, operator, operator::Clients::of(env, scenario, operator, addresses));
@@ -279,6 +287,11 @@ impl Floor {
         env.spawn(operator::remove(env.clone(), self.clone(), node.to_owned(), after, peers));
     }
 
+    /// Operators who steer make their last changes now.
+    pub fn site_goes_away(&self) {
+        self.shared.lock().is_site_away = true;
+    }
+
     /// Stops the health checks.
     pub fn stop_asking(&self) {
         self.shared.lock().closed = true;
@@ -329,6 +342,14 @@ impl Floor {
 
     fn is_quiet(&self) -> bool {
         self.shared.lock().quiet
+    }
+
+    fn is_site_away(&self) -> bool {
+        self.shared.lock().is_site_away
+    }
+
+    fn knows_the_end(&self) -> bool {
+        self.shared.lock().last_look.is_some()
     }
 
     fn is_closed(&self) -> bool {

@@ -55,6 +55,7 @@ pub enum Promise {
     CorrectionsHold,
     ShiftsAgree,
     WithdrawalWins,
+    SitesFollow,
 }
 
 impl Promise {
@@ -125,6 +126,11 @@ impl Promise {
             Promise::WithdrawalWins => {
                 "a token that was replaced, or whose user was removed, is refused for good by each node that has heard of \
                  that, and by all nodes at the end, whatever was edited concurrently"
+            }
+            Promise::SitesFollow => {
+                "however long a site was away and whichever disk it has now, its nodes end up with the desired states, \
+                 registry entries and rules that all nodes of its cloud show for it; and the cloud still shows each set point \
+                 and the last rollout that it accepted, unless they were overruled"
             }
             Promise::KeepsToTerms => {
                 "a node that fetches another site's records has every part of them that the sharing policy permits, \

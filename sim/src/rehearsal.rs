@@ -109,7 +109,8 @@ impl Rehearsal {
         // The longest quiet time, until the actual one is known.
         if let Some(within) = plan.scenario.recovers_within {
             let once = within + recovery::OBSERVED;
-            plan.scenario.settle = plan.scenario.leap.map_or(once, |leap| once + leap + once);
+            plan.scenario.settle =
+                plan.scenario.leap.map_or(once, |leap| once + recovery::AWAY_BEFORE_LEAP + leap + once);
         }
         let panics = mishap::Watch::begin();
         let scenario = &plan.scenario;
@@ -347,6 +348,7 @@ impl Rehearsal {
             }
             Todo::Heal => self.heal(),
             Todo::Recover => self.check_recovery(),
+            Todo::GoAway => self.go_away(),
             Todo::Leap => self.leap(),
             Todo::Stop => {
                 self.sample();
@@ -399,7 +401,7 @@ impl Rehearsal {
             self.world.kill(node.host);
             node.gone(now);
         }
-        let injections = [self.injections.clone(), self.pauses_of_leap()].concat();
+        let injections = [self.injections.clone(), self.pauses_of_leap(), self.partitions_of_leap()].concat();
         let net = self.world.network().stats();
         let panics: Vec<Panic> = self.panics.seen();
         let (hash, noted, divergence) = {
@@ -501,8 +503,9 @@ fn trusted(seed: u64, trust: &TrustSpec, scenario: &Scenario) -> Trusted {
     let addresses = trust.from.iter().map(|name| format!("{name}:{SITE_PORT}")).collect();
     let cloud = scenario.cloud_of(&trust.site).filter(|_| trust.uplink);
     let uplink = cloud.map(|node| format!("{}:{SITE_PORT}", node.name)).collect();
-    let is_steered = trust.uplink && scenario.fleets.iter().any(|fleet| fleet.instructions_every.is_some());
-    let permit = is_steered.then(|| ["rollouts", "desired", "commands"].map(str::to_owned).to_vec());
+    let has_instructions = scenario.fleets.iter().any(|fleet| fleet.instructions_every.is_some());
+    let is_steered = trust.uplink && (has_instructions || scenario.operators.iter().any(|operator| operator.steers));
+    let permit = is_steered.then(|| ["rollouts", "desired", "registry", "commands"].map(str::to_owned).to_vec());
     Trusted { uplink, permit, budget: trust.budget.clone(), ..authority(seed, &trust.site).trusted(terms, addresses) }
 }
 

@@ -473,8 +473,8 @@ impl Scenario {
             if let Some(node) = operator.nodes.iter().find(|name| !of_site(name)) {
                 return wrong(place + ".nodes", format!("there is no node `{node}` that belongs to a site"));
             }
-            let is_idle =
-                operator.changes.is_empty() && !operator.corrects && operator.machine.is_none() && !operator.withdraws;
+            let has_job = operator.corrects || operator.withdraws || operator.steers || operator.machine.is_some();
+            let is_idle = operator.changes.is_empty() && !has_job;
             if operator.nodes.is_empty() || is_idle || operator.devices * operator.keys == 0 {
                 return wrong(place, "it has no node, or nothing to change".to_owned());
             }

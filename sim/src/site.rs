@@ -241,6 +241,7 @@ async fn live(
         rehearsal: options,
         models: None,
         read_config: None,
+        examiner: None,
     };
     let opened = Program::open(env, config, options).await;
     let mut program = match opened {

@@ -42,6 +42,9 @@ struct Plant<'a> {
     of_shifts: StdRng,
     /// For the administrator who withdraws tokens.
     of_withdrawals: StdRng,
+    /// For the head office, which steers the site through its cloud.
+    of_office: StdRng,
+    has_office: bool,
     given: Option<Given<'a>>,
     duration_s: i64,
     nodes: Vec<&'static str>,
@@ -66,6 +69,8 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
         of_corrections: StdRng::from_seed(seed_of(seed, "corrections")),
         of_shifts: StdRng::from_seed(seed_of(seed, "shifts")),
         of_withdrawals: StdRng::from_seed(seed_of(seed, "withdrawals")),
+        of_office: StdRng::from_seed(seed_of(seed, "office")),
+        has_office: false,
         given,
         nodes: NODES[..nodes].to_vec(),
         clouds: CLOUD_NODES[..clouds].to_vec(),
@@ -199,7 +204,8 @@ impl Plant<'_> {
             yields = yields
             receivers = (self.receivers.clone())
         };
-        if self.chance(if self.config.contains_key("retention") { 0.3 } else { 0.08 }) {
+        let leaps = self.chance(if self.config.contains_key("retention") { 0.3 } else { 0.08 });
+        if leaps || self.has_office && self.of_office.random_bool(0.2) {
             head.insert("leap".into(), self.pick(&["14d", "45d", "80d"]).into());
         }
         let mut text = head.to_string();

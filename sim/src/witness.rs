@@ -77,6 +77,33 @@ pub struct Witness {
     pub forwarded: BTreeMap<String, BTreeMap<(u32, u64), BTreeSet<String>>>,
     /// By `[[firmware]]` of the scenario and device: the versions that it has installed, in order.
     pub installed: BTreeMap<(usize, usize), Vec<String>>,
+    /// By the name of an operator who steers.
+    pub offices: BTreeMap<String, Office>,
+}
+
+/// What an operator has asked of a site through its cloud.
+#[derive(Debug, Default)]
+pub struct Office {
+    pub site: String,
+    pub site_nodes: Vec<String>,
+    pub cloud_nodes: Vec<String>,
+    /// The accepted set points that no one changes again, by device and key.
+    pub lasting: Vec<(String, String)>,
+    /// The hash of the definitions of the last rollout that was accepted for the site.
+    pub last_head: Option<String>,
+    /// By node: what it has for the site in the end, or why it did not say.
+    pub looks: BTreeMap<String, Result<OfficeLook, String>>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub struct OfficeLook {
+    /// By device.
+    pub desired: BTreeMap<String, serde_json::Value>,
+    pub registry: BTreeMap<String, serde_json::Value>,
+    /// The names of the operator's rules.
+    pub rules: BTreeSet<String>,
+    /// In the cloud: the hashes of the definitions of all rollouts for the site.
+    pub heads: BTreeSet<String>,
 }
 
 /// One device and all it has measured. Sequence numbers begin at 1.

@@ -137,7 +137,7 @@ fn remote(args: &Args, subject: &Subject) -> Remote {
 }
 
 /// An address at which this machine reaches one of its listeners.
-fn local(address: SocketAddr) -> SocketAddr {
+pub fn local(address: SocketAddr) -> SocketAddr {
     match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => ([127, 0, 0, 1], address.port()).into(),
         IpAddr::V6(ip) if ip.is_unspecified() => ([0, 0, 0, 0, 0, 0, 0, 1], address.port()).into(),

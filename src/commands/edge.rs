@@ -58,7 +58,7 @@ pub struct Source {
 }
 
 impl Source {
-    fn read(&self) -> Result<Config, ApiError> {
+    pub fn read(&self) -> Result<Config, ApiError> {
         match config::load(self.file.as_deref(), &self.sets) {
             Ok(loaded) => Ok(loaded.config),
             Err(problems) => {
@@ -101,7 +101,7 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role, invites: bool) ->
     })?;
     let mut signals = Signals::new()?;
     let was_restarted = continues(&config.node.data);
-    let opening = edge::open(&config, role, Some(Box::new(move || source.read())));
+    let opening = edge::open(&config, role, Some(source));
     let mut edge = tokio::select! {
         biased;
         signal = signals.end() => {

@@ -313,6 +313,7 @@ pub fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
         EnrolError::Refused(Refusal::OriginTaken { .. }) => {
             refused("was the data directory copied from another node? Each node needs its own")
         }
+        EnrolError::Refused(Refusal::Failed { .. }) if token.is_for_site => refused("the ticket is not used up"),
         EnrolError::Refused(_) => refused("the log of the inviting node has the details"),
         EnrolError::Answer(_) => UserError::new("the response to the invitation is invalid")
             .code("MP0603")

@@ -152,7 +152,8 @@ async fn enter_site(args: &Args, data: &Path, name: String, invitation: Option<&
         return Ok(());
     }
     let is_alone = files::is_alone(disk).map_err(identity_told)?;
-    let site = args.site.clone().or_else(|| (ticket.is_some() && me.is_none()).then(|| name.clone()));
+    let replaced = ticket.as_ref().and_then(|ticket| Some(ticket.replaces.as_ref()?.site.clone()));
+    let site = args.site.clone().or(replaced).or_else(|| (ticket.is_some() && me.is_none()).then(|| name.clone()));
     if let Some(site) = site.filter(|site| is_alone || me.is_none_or(|me| me.site != *site)) {
         site::found(data, &site, name)?;
         eprintln!("Created site {site}. `millpond node invite` admits further nodes.");

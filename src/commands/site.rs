@@ -1,10 +1,13 @@
 //! `millpond site`.
 
+mod diagnostics;
+mod life;
 mod trust;
 
 use std::{path::Path, process::ExitCode};
 
-use millpond_cluster::identity::{self, Guests, NodeIdentity, Token, is_file_name};
+use millpond_api::fleet::Diagnosis;
+use millpond_cluster::identity::{self, Guests, NodeIdentity, Terms, Token, is_file_name};
 
 use super::node::{
     Place, enrol_told, identity_told,
@@ -17,7 +20,7 @@ use crate::{
     world::World,
 };
 
-/// Create a site, connect it to a cloud or another site, or list the sites of a cloud
+/// Create a site, connect it to a cloud or another site, or manage the sites of a cloud
 ///
 /// The nodes of a site authenticate each other with certificates of one authority. The first three nodes have the key of the authority, and new nodes
 /// join through them. While there is only one, store a copy of DATA_DIR/identity in a safe place: without the key, no further node can join.
@@ -30,7 +33,15 @@ use crate::{
   millpond site trust plant-8.crt --address 10.1.0.5:7800   changes only the address
   millpond site trust plant-8.crt --devices '*'             shares all devices from now on
   millpond site trusts
-  millpond site distrust plant-8")]
+  millpond site distrust plant-8
+
+In a cloud:
+  millpond site list
+  millpond site invite --tenant acme
+  millpond site doctor plant-7                              also `logs` and `support`
+  millpond site move plant-7 acme
+  millpond site replace plant-7                             prints a ticket for its new box
+  millpond site remove plant-7")]
 pub struct Args {
     #[command(subcommand)]
     what: What,
@@ -50,6 +61,9 @@ enum What {
     },
     /// On a cloud node: print a ticket with which one site can connect, once
     Invite {
+        /// Tenant to which the site belongs. Default: the one in `cloud.sites`, or else `default`
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
         #[command(flatten)]
         invitation: Invitation,
         #[command(flatten)]
@@ -72,6 +86,31 @@ enum What {
     /// Stop sharing records with another site, and fetching them
     Distrust(trust::Distrust),
     List(super::sites::Args),
+    /// In a cloud: move a site to another tenant, with its history
+    ///
+    /// The site gets the rollouts of its new tenant at once. While its archived events follow, the queries of both tenants have a warning.
+    Move(life::Move),
+    /// In a cloud: print a ticket for the new box of a site
+    ///
+    /// The box that connects with it takes the site's name and permits, and gets its rollouts, desired states and registry entries. From then on
+    /// the cloud no longer trusts the old one. Unless that is connected, its alerts end now.
+    Replace(life::Replace),
+    /// In a cloud: stop trusting a site, end its alerts and take it off the list
+    ///
+    /// Its history stays with its tenant. `millpond site replace` brings the site back.
+    Remove(life::Remove),
+    /// In a cloud: run `millpond doctor` on a node of a site that permits `diagnostics`
+    Doctor(diagnostics::Args),
+    /// In a cloud: print the recent log of a node of a site that permits `diagnostics`
+    Logs(diagnostics::Args),
+    /// In a cloud: get the file of `millpond support` from a node of a site that permits `diagnostics`
+    Support {
+        /// File to write. Default: millpond-support-SITE-NODE.tar.gz in the working directory
+        #[arg(long, short, value_name = "FILE")]
+        output: Option<std::path::PathBuf>,
+        #[command(flatten)]
+        args: diagnostics::Args,
+    },
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -86,7 +125,15 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             );
             eprintln!("Next: start the node, then run `millpond node invite` for each further node.");
         }
-        What::Invite { invitation, place } => invitation.issue(&place.data, Guests::Site).await?,
+        What::Invite { tenant, invitation, place } => {
+            invitation.issue_on(&place.data, Guests::Site, &Terms { tenant, replaces: None }).await?;
+        }
+        What::Move(args) => args.run().await?,
+        What::Replace(args) => args.run().await?,
+        What::Remove(args) => args.run().await?,
+        What::Doctor(args) => args.print(Diagnosis::Doctor).await?,
+        What::Logs(args) => args.print(Diagnosis::Logs).await?,
+        What::Support { output, args } => args.save(output).await?,
         What::Connect { ticket, place } => connect(&place.data, &invitation::read(&ticket, true)?).await?,
         What::List(args) => return super::sites::run(args).await,
         What::Trust(args) => trust::trust(args)?,
@@ -121,5 +168,9 @@ pub async fn connect(data: &Path, ticket: &Token) -> anyhow::Result<()> {
         cloud.site,
         cloud.uplink.join(", ")
     );
+    if ticket.replaces.is_some() {
+        eprintln!("Like the box before it, it permits the cloud: {}.", cloud.permits().join(", "));
+        eprintln!("It shares all devices without masks; `millpond site trust` changes both.");
+    }
     Ok(())
 }

@@ -1,6 +1,10 @@
 //! `millpond site list`.
 
-use std::process::ExitCode;
+use std::{collections::BTreeSet, process::ExitCode};
+
+use millpond_api::instructions::SiteReport;
+use serde::Deserialize;
+use serde_json::Value;
 
 use crate::{
     commands::{
@@ -21,6 +25,8 @@ use crate::{
   STATE      progress of the site with the definition set that it should use
   RECORDS    number of known records: DELIVERED to the cloud, AT SITE (not delivered yet),
              or MISSING in both places, which indicates a fault
+  HEALTH     the worst of its nodes, as last reported; the reasons follow the table
+  VERSIONS   of its nodes
 
 Examples:
   millpond site list --data cloud-data
@@ -48,7 +54,37 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("MISSING", "missing"),
         Column("FIRING", "firing"),
         Column("HEARD", "heard_at@"),
+        Column("HEALTH", "health"),
+        Column("VERSIONS", "versions"),
     ];
-    table::answer(args.remote.json, &columns, items)?;
+    if args.remote.json {
+        return table::answer(true, &columns, items).map(|_| exit::OK);
+    }
+    let mut rows = items.to_vec();
+    let mut reasons = Vec::new();
+    for row in &mut rows {
+        let Ok(report) = SiteReport::deserialize(&row["report"]) else { continue };
+        let versions = BTreeSet::from_iter(report.nodes.values().map(|node| &*node.version).chain([&*report.version]));
+        row["versions"] = Vec::from_iter(versions).join(", ").into();
+        row["health"] = if row["connected"] == 0 { "unknown" } else { &report.health }.into();
+        reasons.extend(reasons_of(&row["site"], &report));
+    }
+    table::answer(false, &columns, &rows)?;
+    if !reasons.is_empty() {
+        crate::commands::out("\n")?;
+        table::print(&[Column("SITE", "site"), Column("NODE", "node"), Column("REASON", "reason")], &reasons)?;
+    }
     Ok(exit::OK)
+}
+
+fn reasons_of(site: &Value, report: &SiteReport) -> Vec<Value> {
+    let row = |node: &str, reason: &str| serde_json::json!({ "site": site, "node": node, "reason": reason });
+    let mut rows = Vec::new();
+    for (name, node) in &report.nodes {
+        rows.extend(node.reasons.iter().map(|(rule, text)| row(name, if text.is_empty() { rule } else { text })));
+    }
+    if let Some(devices) = report.unmet.filter(|devices| *devices > 0) {
+        rows.push(row("", &format!("it does not permit what the cloud wants for {devices} devices")));
+    }
+    rows
 }

@@ -13,7 +13,7 @@ use flate2::{Compression, write::GzEncoder};
 use millpond_node::admin;
 use serde_json::Value;
 
-use self::mask::Masked;
+pub use self::mask::Masked;
 use crate::{
     commands::{doctor, out, sim::words},
     exit,
@@ -53,6 +53,9 @@ pub struct Args {
     /// Log file of the node; may be repeated. Default: the systemd journal of the unit `millpond`
     #[arg(long, value_name = "FILE")]
     log: Vec<PathBuf>,
+    /// For the node itself: read its recent log from standard input, and write the file to standard output
+    #[arg(long, hide = true, conflicts_with = "output")]
+    piped: bool,
     #[command(flatten)]
     node: doctor::Args,
 }
@@ -62,24 +65,28 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let time = now.split('.').next().unwrap_or_default().replace(':', "-");
     let folder = format!("millpond-support-{}-{time}", os::host_name());
     let mut bundle = Bundle::default();
+    if args.piped {
+        bundle.add(
+            "recent-log.txt",
+            "the last lines of the running node's log",
+            std::io::read_to_string(std::io::stdin())?,
+        );
+    }
     bundle.add("versions.txt", "versions of the program and the system", versions());
     match doctor::examine(&args.node).await {
         Ok(report) => bundle.add("doctor.txt", "what `millpond doctor` found", report.text(false)),
         Err(error) => bundle.add("doctor.txt", "why `millpond doctor` failed", format!("{error:#}\n")),
     }
     let (config_file, data, remote) = doctor::places(&args.node);
+    bundle.masked = secrets(config_file.as_deref(), data.as_deref(), &args.node.set);
     if let Some(file) = &config_file {
-        let text = os::read(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
-        let (text, masked) = mask::configuration(&text);
-        bundle.masked = masked;
-        bundle.add("configuration.toml", "the configuration, with secrets masked", text);
+        bundle.add(
+            "configuration.toml",
+            "the configuration, with secrets masked",
+            mask::configuration(&text_of(file)).0,
+        );
     }
     if let Some(data) = &data {
-        for file in [admin::TOKEN_FILE, "session.key"] {
-            if let Ok(secret) = os::read(&data.join(file)) {
-                bundle.masked.add(String::from_utf8_lossy(&secret).trim());
-            }
-        }
         bundle.add("sizes.txt", "names and sizes of the files in the data directory", sizes(data));
     }
     for (route, name) in ROUTES {
@@ -114,6 +121,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     }
     let path = args.output.unwrap_or_else(|| format!("{folder}.tar.gz").into());
     let packed = bundle.pack(&folder)?;
+    if args.piped {
+        return out(packed).map(|()| exit::OK);
+    }
     os::write_secret(&path, &packed)?;
     eprintln!("{}, {}, contains:", path.display(), words::bytes(packed.len() as u64));
     for (name, about, _) in &bundle.files {
@@ -122,6 +132,25 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     eprintln!("Secrets are masked. Names of devices, users and hosts are not: look through it before you send it.");
     out(format!("{}\n", path.display()))?;
     Ok(exit::OK)
+}
+
+/// The secrets of a node's configuration, of its overrides and of its data directory.
+pub fn secrets(config_file: Option<&Path>, data: Option<&Path>, sets: &[String]) -> Masked {
+    let mut masked = config_file.map(|file| mask::configuration(&text_of(file)).1).unwrap_or_default();
+    for (key, value) in sets.iter().filter_map(|set| set.split_once('=')) {
+        for value in [value.to_owned(), toml::Value::from(value).to_string()] {
+            masked.extend(mask::configuration(&format!("{key} = {value}")).1);
+        }
+    }
+    for file in data.into_iter().flat_map(|data| [admin::TOKEN_FILE, "session.key"].map(|file| data.join(file))) {
+        masked.add(text_of(&file).trim());
+    }
+    masked
+}
+
+/// Empty if the file cannot be read.
+fn text_of(file: &Path) -> String {
+    os::read(file).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
 #[derive(Default)]

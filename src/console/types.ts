@@ -16,6 +16,7 @@ export type Action =
   | 'plant'
   | 'stops'
   | 'desired'
+  | 'diagnose'
   | 'firmware'
   | 'firmware_undo'
   | 'sources'
@@ -314,9 +315,19 @@ export interface Preview {
   warnings?: { message: string }[];
 }
 
+export interface SiteReport {
+  members: Record<string, string>;
+  version: string;
+  health: string;
+  /** Sites of version 0.3 have none. */
+  nodes?: Record<string, { version: string; health: string; reasons?: Record<string, string> }>;
+  permits: string[];
+  unmet?: number;
+}
+
 export interface CloudSite {
   firing: number;
-  report: { members: Record<string, string>; version: string; health: string; permits: string[] } | null;
+  report: SiteReport | null;
   site: string;
   tenant: string;
   region: string;

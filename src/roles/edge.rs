@@ -13,7 +13,7 @@ use millpond_store as store;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
-    commands::edge::Role,
+    commands::edge::{Role, Source},
     config::Config,
     console,
     exit::{Failure, UserError},
@@ -29,7 +29,7 @@ const STARTED_AFTER: Span = Span::from_secs(1);
 ///
 /// # Errors
 /// A [`UserError`] with code and hint. Nothing is left running.
-pub async fn open(config: &Config, role: Role, read_config: Option<ReadConfig>) -> anyhow::Result<Node> {
+pub async fn open(config: &Config, role: Role, source: Option<Source>) -> anyhow::Result<Node> {
     let (mut config, data) = (config.clone(), &config.node.data);
     config.http.pages = &console::PAGES;
     let env = World::new(data).map_err(|error| {
@@ -46,7 +46,10 @@ pub async fn open(config: &Config, role: Role, read_config: Option<ReadConfig>) 
         }
     };
     let (cores, crypto, models) = (os::cores(), identity::provider(), Some(Arc::new(Onnx) as _));
-    let options = Options { role, cores, crypto, rehearsal: RehearsalOptions::default(), models, read_config };
+    let examiner = source.clone().map(|source| Arc::new(super::examiner::Examiner { source, data: data.clone() }) as _);
+    let read_config = source.map(|source| Box::new(move || source.read()) as ReadConfig);
+    let options =
+        Options { role, cores, crypto, rehearsal: RehearsalOptions::default(), models, read_config, examiner };
     Node::open(env, config.clone(), options).await.map_err(|error| user_error(error, &config))
 }
 

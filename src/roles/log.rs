@@ -1,5 +1,7 @@
 //! The program's log, on stderr.
 
+mod recent;
+
 use std::{fmt, panic};
 
 use tracing::{Event, Subscriber};
@@ -11,6 +13,7 @@ use tracing_subscriber::{
     util::{SubscriberInitExt, TryInitError},
 };
 
+pub use self::recent::recent;
 use crate::{
     config::{LogFormat, LogSettings},
     priority::Priority,
@@ -67,7 +70,8 @@ pub fn start(settings: &LogSettings) -> anyhow::Result<()> {
         // The OPC UA library would repeat each failure that its source reports. Actors would enter a span for each message.
         None => EnvFilter::new(format!("{},opcua=off,ractor=error", settings.level.name())),
     };
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let subscriber =
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(recent::Stderr::new(os::stderr_is_journal()));
     // A line that cannot be written is lost. Reporting that on stderr would end the program.
     let subscriber = subscriber.log_internal_errors(false);
     let subscriber =

@@ -16,7 +16,7 @@ use std::{
         },
     },
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Output, Stdio},
 };
 
 use millpond_core::{clock::Synchronization, time::Span};
@@ -333,15 +333,28 @@ pub fn var(name: &str) -> Option<String> {
 
 /// Starts the program again in the same process, with its arguments and more. Returns only when that fails.
 pub fn start_again(more: &[String]) -> io::Error {
-    // This link works when an upgrade has replaced the file, too.
-    let link = Path::new("/proc/self/exe");
-    let program = if link.exists() { Ok(link.to_owned()) } else { std::env::current_exe() };
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
-    match program {
+    match this_program() {
         Ok(program) => Command::new(program).arg0(name).args(arguments).args(more).exec(),
         Err(error) => error,
     }
+}
+
+/// Runs this program in another process, with a variable in its environment and with `input`, which it must read first.
+pub fn run_again(arguments: &[String], (name, value): (&str, &str), input: &[u8]) -> io::Result<Output> {
+    let mut command = Command::new(this_program()?);
+    command.args(arguments).env(name, value).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn()?;
+    // One that has failed early says why in its output.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input));
+    child.wait_with_output()
+}
+
+fn this_program() -> io::Result<PathBuf> {
+    // This link works when an upgrade has replaced the file, too.
+    let link = Path::new("/proc/self/exe");
+    if link.exists() { Ok(link.to_owned()) } else { std::env::current_exe() }
 }
 
 /// Whether systemd's journal reads stderr. Programs with another stderr inherit the variable for this too, so it names

@@ -79,6 +79,8 @@ fuzz_target!(|data: &[u8]| {
             | Answer::Audit(_)
             | Answer::Corrections(_)
             | Answer::Shifts(_)
+            | Answer::Wishes(_)
+            | Answer::Taken
             | Answer::Instructions(_)
             | Answer::Unknown,
         )

@@ -15,8 +15,13 @@ use crate::{
     audit::Author,
     commands::{Command, CommandStatus, NewCommand},
     devices::Fields,
+    fleet::{FleetApi, NewDiagnostics},
+    overview::NodeHealth,
     twins::Twin,
 };
+
+/// The key in the outcome of a resolution by which a site says that it does not have the alert.
+pub const UNKNOWN_ALERT: &str = "unknown_alert";
 
 pub fn queue(site: &str) -> String {
     format!("$site:{site}")
@@ -32,7 +37,7 @@ pub fn is_reserved(device: &str) -> bool {
 }
 
 #[async_trait]
-pub trait InstructionApi: Send + Sync {
+pub trait InstructionApi: FleetApi + Send + Sync {
     /// The sites that have a device of this name.
     fn sites_of(&self, device: &str) -> Vec<String>;
 
@@ -46,13 +51,29 @@ pub trait InstructionApi: Send + Sync {
     async fn waiting(&self, site: &str) -> Result<Vec<(Command, Action)>, ApiError>;
 
     /// The state that the device has reported, beside the desired one as far as the cloud has set it.
-    fn twin(&self, site: &str, device: &str, desired: Value) -> Twin;
+    fn twin(&self, site: &str, device: &str) -> Twin;
+
+    fn wanted(&self, site: &str, device: &str) -> Wanted;
+
+    /// Leaves the desired state and the registry entry of a device to its site. A new box no longer gets them.
+    async fn withdraw(&self, site: &str, device: &str, by: &str) -> Result<(), ApiError>;
+}
+
+/// What a cloud keeps for a device of a site, and gives to whichever box the site has.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "WantedForDevice")]
+pub struct Wanted {
+    pub desired: Fields,
+    pub registry: Option<Fields>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Instruction {
     pub author: Author,
     pub action: Action,
+    /// The cloud also keeps the action as a wish with this stamp.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<i64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -90,6 +111,7 @@ pub enum Action {
         rule: Option<String>,
         device: Option<String>,
     },
+    Diagnose(NewDiagnostics),
 }
 
 impl Action {
@@ -100,6 +122,7 @@ impl Action {
             Action::Desire { .. } => "desired",
             Action::Register { .. } | Action::Quarantine { .. } => "registry",
             Action::Acknowledge { .. } | Action::Mute { .. } | Action::Unmute { .. } => "alerts",
+            Action::Diagnose(_) => "diagnostics",
         }
     }
 
@@ -111,7 +134,7 @@ impl Action {
             | Action::Register { device, .. }
             | Action::Quarantine { device, .. } => Some(device),
             Action::Mute { device, .. } | Action::Unmute { device, .. } => Some(device.as_deref().unwrap_or("*")),
-            Action::Acknowledge { .. } => None,
+            Action::Acknowledge { .. } | Action::Diagnose(_) => None,
         }
     }
 }
@@ -139,13 +162,27 @@ pub struct WithInstruction<T> {
 pub struct SiteReport {
     /// The state of each member, by name.
     pub members: BTreeMap<String, String>,
-    /// The version and the health of the member that reports.
+    /// The version of the member that reports.
     pub version: String,
+    /// The worst health of a member.
     pub health: String,
+    /// The members that respond, by name. Sites of version 0.3 report none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub nodes: BTreeMap<String, NodeHealth>,
+    /// The number of devices whose desired state or registry entry in the cloud the site does not permit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unmet: Option<usize>,
     /// What the cloud may do.
     pub permits: Vec<String>,
     /// The seconds that a limit on bandwidth puts between its messages.
     pub pause_s: u32,
+}
+
+impl SiteReport {
+    /// Whether its version compares what the cloud wants with what it has.
+    pub fn keeps_wishes(&self) -> bool {
+        self.unmet.is_some()
+    }
 }
 
 /// From a node of a site. The cloud responds when it has instructions, or after a while.
@@ -158,6 +195,9 @@ pub struct Poll {
     pub outcomes: BTreeMap<String, Value>,
     /// The commands that wait for their devices.
     pub running: Vec<String>,
+    /// The digests of the cloud's wishes with which the site has nothing to do. Version 0.3 keeps no wishes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub wishes: Vec<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -167,4 +207,6 @@ pub enum Polled {
     StandBy,
     /// Each with its id and the seconds until its deadline. A site may not know the kind of an instruction.
     Instructions(Vec<(String, f64, Value)>),
+    /// No instruction is due, but the cloud's wishes have another digest.
+    Wishes(u64),
 }

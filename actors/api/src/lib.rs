@@ -17,6 +17,7 @@ pub mod definitions;
 pub mod devices;
 pub mod duties;
 pub mod firmware;
+pub mod fleet;
 pub mod ingest;
 pub mod instructions;
 pub mod journal;

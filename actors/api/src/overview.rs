@@ -1,11 +1,14 @@
 //! The state of a node on one page.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
+use bytes::Bytes;
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::duties::Duty;
+use crate::{duties::Duty, fleet::NewDiagnostics};
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Overview {
@@ -78,13 +81,61 @@ pub struct Health {
     /// `ok`, `degraded` (works, but needs attention) or `failing`.
     pub status: &'static str,
     pub ready: bool,
-    pub reasons: Vec<String>,
+    pub reasons: Vec<Reason>,
+}
+
+/// It has a topic, so that no reason is without an alert. Clients get only its text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Reason {
+    #[serde(skip)]
+    pub topic: Topic,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topic {
+    Audit,
+    Backup,
+    Certificate,
+    Clock,
+    Configuration,
+    Disk,
+    Plant,
+    Site,
+    Unreadable,
+    Uplink,
+    Work,
+    /// The mesh raises the alert of this rule, once for the whole site.
+    OfMesh(&'static str),
+}
+
+/// The health of a node, as its cloud gets it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct NodeHealth {
+    pub version: String,
+    /// `ok`, `degraded` or `failing`.
+    pub health: String,
+    /// By the rule of their alert. A site that masks or withholds devices sends no texts.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub reasons: BTreeMap<String, String>,
 }
 
 /// The state of the node itself.
 #[async_trait]
 pub trait StatusApi: Send + Sync {
     async fn health(&self) -> Health;
+
+    /// By name: the other members that respond.
+    async fn health_of_peers(&self) -> Result<BTreeMap<String, NodeHealth>, ApiError> {
+        Ok(BTreeMap::new())
+    }
+
+    /// Returns the name of the node, and its diagnostics.
+    async fn diagnose(&self, _: NewDiagnostics) -> Result<(String, Bytes), ApiError> {
+        Err(ApiError::Invalid("this node has no diagnostics".to_owned()))
+    }
 
     /// The name of the node.
     fn name(&self) -> String;
@@ -102,11 +153,69 @@ pub trait StatusApi: Send + Sync {
 
 impl Health {
     /// Adds reasons. A node with any reason is not `ok`.
-    pub fn degraded_by(mut self, reasons: impl IntoIterator<Item = String>) -> Health {
-        self.reasons.extend(reasons);
+    #[must_use]
+    pub fn degraded_by(mut self, topic: Topic, texts: impl IntoIterator<Item = String>) -> Health {
+        self.reasons.extend(texts.into_iter().map(|text| topic.reason(text)));
         if self.status == "ok" && !self.reasons.is_empty() {
             self.status = "degraded";
         }
         self
+    }
+
+    /// The reasons of each topic as one text.
+    pub fn by_topic(&self) -> BTreeMap<Topic, String> {
+        let mut texts = BTreeMap::<Topic, String>::new();
+        for Reason { topic, text } in &self.reasons {
+            texts.entry(*topic).and_modify(|all| *all = format!("{all}; {text}")).or_insert_with(|| text.clone());
+        }
+        texts
+    }
+}
+
+impl Topic {
+    /// Those whose alerts each node raises about itself.
+    pub const OF_NODE: [Topic; 11] = [
+        Topic::Audit,
+        Topic::Backup,
+        Topic::Certificate,
+        Topic::Clock,
+        Topic::Configuration,
+        Topic::Disk,
+        Topic::Plant,
+        Topic::Site,
+        Topic::Unreadable,
+        Topic::Uplink,
+        Topic::Work,
+    ];
+
+    pub fn rule(self) -> &'static str {
+        match self {
+            Topic::Audit => "millpond-audit",
+            Topic::Backup => "millpond-backup",
+            Topic::Certificate => "millpond-listener-certificate",
+            Topic::Clock => "millpond-clock",
+            Topic::Configuration => "millpond-configuration",
+            Topic::Disk => "millpond-disk",
+            Topic::Plant => "millpond-plant",
+            Topic::Site => "millpond-site",
+            Topic::Unreadable => "millpond-data-unreadable",
+            Topic::Uplink => "millpond-uplink",
+            Topic::Work => "millpond-work-stopped",
+            Topic::OfMesh(rule) => rule,
+        }
+    }
+
+    pub fn reason(self, text: impl Into<String>) -> Reason {
+        Reason { topic: self, text: text.into() }
+    }
+}
+
+impl From<&Health> for NodeHealth {
+    fn from(health: &Health) -> NodeHealth {
+        NodeHealth {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            health: health.status.to_owned(),
+            reasons: health.by_topic().into_iter().map(|(topic, text)| (topic.rule().to_owned(), text)).collect(),
+        }
     }
 }

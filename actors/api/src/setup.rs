@@ -87,12 +87,18 @@ pub struct NewInvitation {
     /// On a cloud node: a ticket for a site. Default: an invitation for a node.
     #[serde(default)]
     pub for_site: bool,
+    /// The tenant to which the site of the ticket belongs.
+    pub tenant: Option<String>,
+    /// The name of a site: the ticket is for its new box. Unless the old one is connected, its alerts end.
+    pub replaces: Option<String>,
+    /// How long it is valid, such as `7d`. Default: 1h.
+    pub expires: Option<millpond_core::time::Span>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Invitation {
-    /// Admits one guest within an hour.
+    /// Admits one guest until it expires.
     pub token: String,
 }
 

@@ -56,7 +56,6 @@ pub struct Settings {
     pub shared_sources: BTreeSet<String>,
     pub shared_sinks: BTreeSet<String>,
     pub cloud_sinks: Vec<SinkSpec>,
-    pub cloud_sites: Vec<SiteOfCloud>,
     pub iceberg: IcebergSettings,
 }
 
@@ -92,6 +91,7 @@ struct Node {
     duties: Arc<DutyBoard>,
     progress: Arc<JournalProgress>,
     site_name: String,
+    tenants: Arc<millpond_actors::site::tenants::Tenants>,
     #[cfg(feature = "modbus")]
     buses: sources::modbus::bus::Buses,
     #[cfg(feature = "sparkplug")]
@@ -100,7 +100,7 @@ struct Node {
 
 impl Node {
     fn site(&self, name: &str) -> SiteOfCloud {
-        SiteOfCloud::find(&self.settings.cloud_sites, name)
+        self.tenants.site(name)
     }
 }
 
@@ -147,6 +147,7 @@ pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Resu
         duties: running.duties.clone(),
         progress: running.progress.clone(),
         site_name: site.clone(),
+        tenants: running.site.tenants.clone(),
         #[cfg(feature = "modbus")]
         buses: Default::default(),
         #[cfg(feature = "sparkplug")]

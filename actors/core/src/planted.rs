@@ -78,6 +78,10 @@ pub enum Bug {
     EverybodyIsCanary,
     /// A cloud hands out the waiting instructions in reverse.
     NewestInstructionFirst,
+    /// A cloud forgets its oldest rollouts, also those that are in force.
+    RolloutInForceForgotten,
+    /// A cloud sends desired states only as instructions.
+    WishesNotCompared,
     /// The cloud's replicas may delete archived records before a manifest contains them.
     ReleaseBeforeManifest,
     /// Measures the age of records by the wall clock.

@@ -16,6 +16,7 @@ mod definitions;
 mod devices;
 mod download;
 mod firmware;
+mod fleet;
 mod instructions;
 mod journal;
 mod members;
@@ -131,6 +132,7 @@ pub(super) fn routes() -> Vec<Route> {
         firmware::routes,
         cloud::routes,
         instructions::routes,
+        fleet::routes,
         rollouts::routes,
         notifications::routes,
         configuration::routes,

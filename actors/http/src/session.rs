@@ -27,7 +27,7 @@ use crate::{
 const COOKIE: &str = "millpond_session";
 
 /// What a page may offer, and the route that does it.
-const ABILITIES: [(&str, &str, &str); 21] = [
+const ABILITIES: [(&str, &str, &str); 22] = [
     ("acknowledge", "post", "/v1/alerts/{alert}/acknowledge"),
     ("audit", "get", "/v1/audit"),
     ("command", "post", "/v1/devices/{device}/commands"),
@@ -38,6 +38,7 @@ const ABILITIES: [(&str, &str, &str); 21] = [
     ("stops", "post", "/v1/devices/{device}/stops"),
     ("define", "put", "/v1/site/definitions/{kind}/{name}"),
     ("desired", "patch", "/v1/devices/{device}/twin/desired"),
+    ("diagnose", "post", "/v1/cloud/sites/{site}/diagnostics"),
     ("firmware", "post", "/v1/ota/rollout"),
     ("firmware_undo", "post", "/v1/ota/rollout/{id}/undo"),
     ("mute", "post", "/v1/mutes"),

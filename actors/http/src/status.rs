@@ -8,7 +8,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper::{StatusCode, header};
-use millpond_api::overview::Health;
 use serde_json::Value;
 
 use crate::Server;
@@ -19,14 +18,14 @@ pub(super) async fn metrics(State(server): State<Arc<Server>>) -> Response {
 
 /// Whether the process works, possibly degraded. 503 makes a supervisor restart it.
 pub(super) async fn healthz(State(server): State<Arc<Server>>) -> Response {
-    let health = health(&server).await;
+    let health = server.node.status.health().await;
     let status = if health.status == "failing" { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
     (status, Json(health)).into_response()
 }
 
 /// Whether the node accepts traffic. 503 keeps it away.
 pub(super) async fn readyz(State(server): State<Arc<Server>>) -> Response {
-    let health = health(&server).await;
+    let health = server.node.status.health().await;
     let status = if health.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(health)).into_response()
 }
@@ -44,7 +43,3 @@ pub(super) const WELCOME: &str = concat!(
     "GET  /v1/query        events out\nGET  /v1/tap          live events\nGET  /metrics         for Prometheus\n\n",
     "Guides and reference: the folder docs/ of the distribution.\n"
 );
-
-async fn health(server: &Server) -> Health {
-    server.node.status.health().await.degraded_by(server.auth.damage().map(str::to_owned))
-}

@@ -2,10 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use millpond_api::{
-    audit::{AuditPage, AuditQuery, AuditRecord},
-    tenants::SiteOfCloud,
-};
+use millpond_api::audit::{AuditPage, AuditQuery, AuditRecord};
 use millpond_core::time::Timestamp;
 use millpond_query::{
     ApiError,
@@ -69,8 +66,7 @@ impl Trail {
     fn searched(&self, asked: &AuditQuery, own_site: Option<&str>) -> Vec<Searched> {
         let of = |(stream, head): (&StreamId, &Head)| {
             let delivered = Some(stream.site.as_str()).filter(|site| !site.is_empty());
-            let (site, tenant) =
-                (delivered.or(own_site), delivered.map(|site| SiteOfCloud::find(&self.0.sites, site).tenant));
+            let (site, tenant) = (delivered.or(own_site), delivered.map(|site| self.0.tenants.site(site).tenant));
             let is_wanted = asked.site.as_deref().is_none_or(|wanted| site == Some(wanted))
                 && (asked.tenant.is_none() || tenant.is_none() || asked.tenant == tenant);
             is_wanted.then(|| Searched {

@@ -19,7 +19,7 @@ async fn start(memory: &Memory) -> (DataPlane, Trail) {
     let mut settings = settings(1);
     settings.retention.audit.max_bytes = 64 << 10;
     let node = open_plane(testing::env(memory), settings).await.unwrap();
-    let trail = Trail::open(&node, Vec::new()).unwrap();
+    let trail = Trail::open(&node).unwrap();
     (node, trail)
 }
 

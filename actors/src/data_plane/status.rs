@@ -1,7 +1,7 @@
 //! The state of the data plane.
 
 use async_trait::async_trait;
-use millpond_api::overview::{Activity, Health, StatusApi};
+use millpond_api::overview::{Activity, Health, StatusApi, Topic};
 use millpond_core::{age::EARLIEST, time::Span};
 use millpond_query::ApiError;
 use prometheus::TextEncoder;
@@ -25,22 +25,23 @@ impl StatusApi for DataPlaneHandle {
     }
 
     async fn health(&self) -> Health {
-        let (mut health, wall) = (self.health.health(self.env.now()), self.env.wall());
+        let wall = self.env.wall();
+        let mut of_clock = Vec::new();
         if wall < EARLIEST {
-            health.reasons.push(format!("the clock shows {wall}: events without a time get this one"));
+            of_clock.push(format!("the clock shows {wall}: events without a time get this one"));
         }
         if let Some(clock) = self.env.clock.synchronization().filter(|clock| clock.ignored != Span::ZERO) {
             let by = Span::from_millis(clock.ignored.as_millis());
-            health
-                .reasons
-                .push(format!("the system's clock was set by {by} without a time server: the node ignores that"));
+            of_clock.push(format!("the system's clock was set by {by} without a time server: the node ignores that"));
         }
-        for (kind, count) in self.reader.unreadable_rows() {
-            let kind = kind.name();
-            health.reasons.push(format!("{count} stored rows of the kind `{kind}` cannot be read (MP0402)"));
-        }
-        health.reasons.extend(self.env.state_file_problems().await);
-        health.degraded_by(None)
+        let rows = self.reader.unreadable_rows().into_iter();
+        let rows = rows
+            .map(|(kind, count)| format!("{count} stored rows of the kind `{}` cannot be read (MP0402)", kind.name()));
+        self.health
+            .health(self.env.now())
+            .degraded_by(Topic::Clock, of_clock)
+            .degraded_by(Topic::Unreadable, rows)
+            .degraded_by(Topic::Unreadable, self.env.state_file_problems().await)
     }
 
     fn metrics(&self) -> String {

@@ -228,7 +228,7 @@ async fn a_row_that_cannot_be_read_shows_in_health() {
     let node = start(&memory, 1).await;
     let health = node.health().await;
     assert_eq!(health.status, "degraded");
-    assert!(health.reasons.iter().any(|reason| reason.contains("cannot be read")), "{:?}", health.reasons);
+    assert!(health.reasons.iter().any(|reason| reason.text.contains("cannot be read")), "{:?}", health.reasons);
     node.stop().await;
 }
 
@@ -405,7 +405,11 @@ async fn a_schema_may_only_change_in_ways_that_its_devices_survive() {
     let node = start(with(2, "text")).await.expect("it starts");
     let health = node.health().await;
     assert_eq!(health.status, "degraded");
-    assert!(health.reasons.iter().any(|reason| reason.contains("schemas[0].metrics.v.type")), "{:?}", health.reasons);
+    assert!(
+        health.reasons.iter().any(|reason| reason.text.contains("schemas[0].metrics.v.type")),
+        "{:?}",
+        health.reasons
+    );
     assert_eq!(node.settings.now().schemas[0].version, 1);
     node.stop().await;
     start(with(1, "f64")).await.expect("the old version still runs").stop().await;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use millpond_api::overview::Health;
+use millpond_api::overview::{Health, Reason, Topic};
 use millpond_core::{
     planted::{self, Bug},
     problem::SpecProblem,
@@ -40,7 +40,7 @@ struct State {
     ended: Option<String>,
     loss: Option<String>,
     schema_problems: Vec<String>,
-    site_problems: Vec<String>,
+    site_problems: Vec<Reason>,
     /// The site keeps the node from acknowledging.
     is_held_up: bool,
 }
@@ -90,7 +90,7 @@ impl HealthState {
     }
 
     /// Reports what is wrong in the site. None of it makes the node fail, because a restart would not help.
-    pub fn set_site_problems(&self, problems: Vec<String>, is_held_up: bool) {
+    pub fn set_site_problems(&self, problems: Vec<Reason>, is_held_up: bool) {
         self.with(|beats| (beats.site_problems, beats.is_held_up) = (problems, is_held_up));
     }
 
@@ -124,29 +124,28 @@ impl HealthState {
         self.with(|beats| {
             let mut reasons = Vec::new();
             let stalled = now.since(beats.beat) > STALLED_AFTER;
-            reasons.extend(beats.ended.clone());
-            reasons.extend(beats.failure.clone());
-            reasons.extend(beats.loss.clone());
+            reasons.extend(beats.ended.iter().chain(&beats.failure).map(|why| Topic::Work.reason(why)));
+            reasons.extend(beats.loss.iter().map(|loss| Topic::Unreadable.reason(loss)));
             if stalled {
-                reasons.push(format!(
-                    "the journal has made no progress for {}",
-                    Span::from_secs(now.since(beats.beat).0 / 1_000_000_000)
-                ));
+                let idle = Span::from_secs(now.since(beats.beat).0 / 1_000_000_000);
+                reasons.push(Topic::Work.reason(format!("the journal has made no progress for {idle}")));
             }
             if self.has_lost_its_site() {
-                reasons.push(LOST_SITE.into());
+                reasons.push(Topic::Site.reason(LOST_SITE));
             }
             if beats.rebuilding.is_some() {
-                reasons.push("the data plane is being rebuilt from the journal".into());
+                reasons.push(Topic::Work.reason("the data plane is being rebuilt from the journal"));
             }
-            match beats.room {
-                Room::Enough => {}
-                Room::Tight => reasons.push("the disk is nearly full: the oldest events are deleted (MP0401)".into()),
-                Room::Refusing { .. } => reasons.push("the disk is full: new events are refused (MP0401)".into()),
-                Room::Failing { .. } => reasons.push("the disk reports errors: new events are refused (MP0405)".into()),
-            }
-            reasons.extend(beats.schema_problems.iter().chain(&beats.site_problems).cloned());
-            reasons.extend(self.outages.lock().reasons(now));
+            let of_disk = match beats.room {
+                Room::Enough => None,
+                Room::Tight => Some("the disk is nearly full: the oldest events are deleted (MP0401)"),
+                Room::Refusing { .. } => Some("the disk is full: new events are refused (MP0401)"),
+                Room::Failing { .. } => Some("the disk reports errors: new events are refused (MP0405)"),
+            };
+            reasons.extend(of_disk.map(|text| Topic::Disk.reason(text)));
+            reasons.extend(beats.schema_problems.iter().map(|problem| Topic::Configuration.reason(problem)));
+            reasons.extend(beats.site_problems.iter().cloned());
+            reasons.extend(self.outages.lock().reasons(now).map(|outage| Topic::Work.reason(outage)));
             let disk_fails = matches!(beats.room, Room::Failing { .. });
             let failing = stalled || disk_fails || beats.ended.is_some() || beats.failure.is_some();
             let status = match (failing, reasons.is_empty()) {
@@ -189,7 +188,7 @@ mod tests {
         health.beat(Mono(1));
         let health = health.health(Mono(1));
         assert_eq!((health.status, health.ready), ("degraded", true));
-        assert!(health.reasons[0].contains("last 4 commits"), "{:?}", health.reasons);
+        assert!(health.reasons[0].text.contains("last 4 commits"), "{:?}", health.reasons);
     }
 
     #[test]
@@ -199,6 +198,6 @@ mod tests {
         health.set_room(Room::Failing { probe_at: Mono(0) });
         let health = health.health(Mono(0));
         assert_eq!((health.status, health.ready), ("failing", false));
-        assert_eq!(health.reasons, ["the disk reports errors: new events are refused (MP0405)"]);
+        assert_eq!(health.reasons, [Topic::Disk.reason("the disk reports errors: new events are refused (MP0405)")]);
     }
 }

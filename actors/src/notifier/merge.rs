@@ -18,6 +18,7 @@ use crate::site::names;
 use crate::site::{
     logbook::NOTES,
     rows::{CORRECTIONS, PLANT, news, put_plant, stored_key},
+    wishes::WISHES,
 };
 
 /// The rows of one peer, in the order of their kinds.
@@ -82,6 +83,14 @@ impl<'a> Merge<'a> {
                     return Ok(());
                 }
                 self.puts.extend(names::put_if_new(self.reader, theirs.0)?);
+            }
+            Kind::Wish => {
+                let Some(theirs) = self.decode::<millpond_proto::uplink::wishes::Row>(value) else { return Ok(()) };
+                if theirs.key() != key {
+                    self.malformed += 1;
+                    return Ok(());
+                }
+                self.puts.extend(news(&WISHES, self.reader, key, theirs)?.map(|row| WISHES.put(key, &row)));
             }
             Kind::Receiver => {
                 let Some(theirs) = self.decode(value) else { return Ok(()) };

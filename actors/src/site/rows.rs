@@ -15,14 +15,20 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_payload::names::Names;
-use millpond_proto::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
+use millpond_proto::{
+    joined::{Births, Change, Join, Key, Kind, LinkId, Table},
+    uplink::wishes,
+};
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use rand::RngExt;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{Notify, futures::Notified};
 
-use super::names::RESERVATIONS;
+use super::{
+    names::RESERVATIONS,
+    wishes::{WISHES, join_puts},
+};
 
 /// How long a change waits for the peers that it does not need, so that the next request finds it at any node.
 const COURTESY: Span = Span::from_millis(250);
@@ -38,6 +44,7 @@ pub struct SharedRows {
     /// Every query needs them, so they are in memory.
     corrections: RwLock<Books>,
     ledger: RwLock<Ledger>,
+    wishes: RwLock<wishes::Book>,
     pub names: Arc<Names>,
     /// What clouds do not take, and why. By the name of the cloud and the kind of rows.
     refusals: Mutex<BTreeMap<(String, Kind), String>>,
@@ -69,6 +76,11 @@ impl SharedRows {
             ledger.add(row);
             ControlFlow::Continue(())
         })?;
+        let mut wishes = wishes::Book::default();
+        WISHES.range(reader, b"", |_, row| {
+            wishes.add(&row);
+            ControlFlow::Continue(())
+        })?;
         let names = Arc::new(Names::of_site());
         RESERVATIONS.range(reader, b"", |_, row| {
             names.add(row.0);
@@ -80,6 +92,7 @@ impl SharedRows {
             table: Mutex::new(table),
             corrections: RwLock::new(corrections),
             ledger: RwLock::new(ledger),
+            wishes: RwLock::new(wishes),
             refusals: Mutex::default(),
             changed: Notify::new(),
             confirmed: Notify::new(),
@@ -94,6 +107,11 @@ impl SharedRows {
     /// The rows of the plant that are on disk.
     pub fn ledger(&self) -> RwLockReadGuard<'_, Ledger> {
         self.ledger.read()
+    }
+
+    /// The wishes that are on disk.
+    pub fn wishes(&self) -> RwLockReadGuard<'_, wishes::Book> {
+        self.wishes.read()
     }
 
     pub fn set_refusal(&self, cloud: &str, kind: Kind, problem: Option<String>) {
@@ -120,6 +138,7 @@ impl SharedRows {
 
     /// Adds what the table needs to the rows of a commit. Pass the result to [`committed`](Self::committed).
     pub(crate) fn stage(&self, puts: &mut Vec<Put>) -> Vec<Change> {
+        join_puts(&self.wishes, puts);
         let mut changes = Vec::from_iter(puts.iter().filter_map(change_of));
         if !changes.is_empty() {
             let more = self.table().stage(&changes);
@@ -146,6 +165,11 @@ impl SharedRows {
                     && let Ok(reservation) = record::decode(value)
                 {
                     self.names.add(reservation);
+                }
+                if let Change::Row(Key { kind: Kind::Wish, .. }, Some(value)) = change
+                    && let Ok(row) = record::decode(value)
+                {
+                    self.wishes.write().add(&row);
                 }
             }
             self.table().committed(changes);
@@ -204,6 +228,7 @@ fn stored_as(kind: Kind) -> RowKind {
         Kind::Correction => RowKind::Correction,
         Kind::Plant => RowKind::Plant,
         Kind::Reservation => RowKind::Reservation,
+        Kind::Wish => RowKind::Wish,
     }
 }
 

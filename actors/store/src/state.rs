@@ -74,6 +74,8 @@ pub enum RowKind {
     SinkCursors,
     /// What earlier versions wrote instead of a mark.
     Untold,
+    /// What a cloud wants for a device of a site.
+    Wish,
 }
 
 impl RowKind {
@@ -119,6 +121,7 @@ impl RowKind {
             RowKind::Settled => (Table::Meta, b"settled"),
             RowKind::SinkCursors => (Table::Meta, b"forwarded"),
             RowKind::Untold => (Table::Meta, b"untold/"),
+            RowKind::Wish => (Table::Meta, b"wish/"),
         }
     }
 

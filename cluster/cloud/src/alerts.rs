@@ -1,6 +1,6 @@
 //! One list with the alerts of the cloud and those of its sites.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{borrow::Cow, cmp::Reverse, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_api::{
@@ -18,7 +18,8 @@ struct AllAlerts {
 }
 
 impl Cloud {
-    /// Adds the alerts of the sites to those of the cloud's own nodes. Only their sites can change them.
+    /// Adds the alerts of the sites to those of the cloud's own nodes. Their sites change them, or the cloud ends those of
+    /// a lost box.
     pub fn alerts(&self, own: Arc<dyn AlertApi>) -> Arc<dyn AlertApi> {
         Arc::new(AllAlerts { cloud: self.clone(), own })
     }
@@ -26,19 +27,23 @@ impl Cloud {
 
 impl AllAlerts {
     fn of_sites(&self, asked: &AlertQuery) -> Alerts {
-        let (table, is_wanted, mut found) = (self.cloud.inner.facts.0.lock(), asked.filter(), Vec::new());
+        let table = self.cloud.inner.facts.0.lock();
+        let book = self.cloud.inner.plane.site.rows.wishes();
+        let is_wanted = asked.filter();
+        let mut found = Vec::new();
         for (site, known) in table.sites.iter().filter(|(site, _)| self.cloud.is_of(asked.tenant.as_deref(), site)) {
             let is_named =
                 |id: &str| asked.id.as_ref().is_none_or(|asked| asked.split_once(OF_SITE) == Some((site, id)));
-            found.extend(
-                known
-                    .alerts
-                    .values()
-                    .map(|of| (Some(site.as_str()), of))
-                    .filter(|(_, of)| is_named(&of.id) && is_wanted(site, of)),
-            );
+            let ends = book.ends(site);
+            for alert in known.alerts.values().filter(|alert| is_named(&alert.id)) {
+                let end = ends.and_then(|ends| ends.get(&alert.id));
+                let alert = end.map_or(Cow::Borrowed(alert), |end| Cow::Owned(end.of(alert)));
+                if is_wanted(site, &alert) {
+                    found.push((site.as_str(), alert));
+                }
+            }
         }
-        Alerts::first_of(found, asked.order, asked.limit)
+        Alerts::first_of(found.iter().map(|(site, alert)| (Some(*site), &**alert)).collect(), asked.order, asked.limit)
     }
 
     /// These belong to the tenant of the silent site.

@@ -7,7 +7,7 @@ use millpond_api::{
     cloud::{self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery},
     peers::Answers,
 };
-use millpond_core::{alert::AlertState, correction::Added};
+use millpond_core::correction::Added;
 use millpond_lake::{File, Manifest, Tier};
 use millpond_proto::uplink::account::Balance;
 use millpond_query::{ApiError, DEFAULT_TENANT, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
@@ -29,7 +29,7 @@ impl CloudApi for Cloud {
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         let (all, warnings) = self.ledgers(None).await?;
-        let all = all.into_iter().filter(|(site, _)| self.is_of(tenant, site));
+        let all = all.into_iter().filter(|(site, _)| self.is_of(tenant, site) && !self.is_removed(site));
         Ok(Sites { sites: all.map(|(site, rows)| self.site_row(site, &rows)).collect(), warnings })
     }
 
@@ -83,6 +83,7 @@ impl CloudApi for Cloud {
             return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
         }
         let (tenant, blocking) = (tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()), self.inner.env.blocking.clone());
+        self.check_not_moving(&tenant)?;
         let answer = self.inner.env.timeout(LONGEST, async {
             let _turn = self.inner.sql.acquire().await;
             let crate::query::Tiers { journals, archived } = self.read_tiers(&tenant, None, Ok).await?;
@@ -114,7 +115,7 @@ impl CloudApi for Cloud {
 
 impl Cloud {
     pub(crate) fn is_of(&self, tenant: Option<&str>, site: &str) -> bool {
-        tenant.is_none_or(|tenant| self.inner.settings.site(site).tenant == tenant)
+        tenant.is_none_or(|tenant| self.inner.settings.tenants.belongs_to(site, tenant))
     }
 
     /// Returns the number of rows in files that the next sweep deletes.
@@ -162,14 +163,7 @@ impl Cloud {
 
     fn site_row(&self, site: String, lines: &[JournalLedger]) -> SiteOfCloud {
         let sum = |part: fn(&JournalLedger) -> u64| lines.iter().map(part).sum::<u64>();
-        let firing = self
-            .inner
-            .facts
-            .0
-            .lock()
-            .sites
-            .get(&site)
-            .map_or(0, |of| of.alerts.values().filter(|alert| alert.state == AlertState::Firing).count());
+        let firing = self.firing(&site).len();
         let (env, presence) = (&self.inner.env, self.inner.presence.lock());
         let is_silent = presence.is_silent(&site, env.now()) == Some(true);
         let known = self.inner.settings.site(&site);

@@ -19,11 +19,11 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, catalog::Register};
-use millpond_lake::{Lake, LakeError, Lifecycle, Manifest, Piece, Remains, Source, Taken};
+use millpond_lake::{Lake, LakeError, Lifecycle, Manifest, Misplaced, Piece, Remains, Source, Taken};
 use millpond_proto::{RangeSet, replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
 use prometheus::{IntCounter, IntGauge, Registry};
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Cloud, Consumer, Settings, site::SiteMsg};
@@ -58,6 +58,9 @@ pub struct Archive {
     metrics: Metrics,
     /// Only one change of the lake at a time.
     writing: Mutex<()>,
+    /// For the number of a manifest, and a digest of the tenants.
+    misplaced: parking_lot::Mutex<((u64, u64), Arc<Misplaced>)>,
+    has_moves: Notify,
     ended: CancellationToken,
 }
 
@@ -99,7 +102,17 @@ impl Archive {
     ) -> Result<Archive, prometheus::Error> {
         let metrics = Metrics::new(registry)?;
         let (writing, ended) = (Mutex::new(()), CancellationToken::new());
-        Ok(Archive { env, ages, settings, lake, metrics, writing, ended })
+        Ok(Archive {
+            env,
+            ages,
+            settings,
+            lake,
+            metrics,
+            writing,
+            misplaced: Default::default(),
+            has_moves: Notify::new(),
+            ended,
+        })
     }
 
     pub fn lake(&self) -> &Lake {
@@ -122,6 +135,12 @@ impl Archive {
                 biased;
                 () = self.ended.cancelled() => return,
                 () = self.env.sleep(self.settings.archive_every) => {}
+                () = self.has_moves.notified() => {}
+            }
+            match self.rehome(&cloud).await {
+                Ok(true) => self.has_moves.notify_one(),
+                Ok(false) => {}
+                Err(why) => self.failed("events could not be moved to their tenant", &why),
             }
             if let Err(why) = self.move_all(&cloud, Some(&mut seen).filter(|_| !cloud.inner.progress.is_alone())).await
             {
@@ -136,6 +155,39 @@ impl Archive {
                 }
             }
         }
+    }
+
+    /// The files with events of sites that belong to another tenant now.
+    pub(super) fn misplaced(&self) -> Arc<Misplaced> {
+        let manifest = self.lake.manifest();
+        let of = (manifest.number, self.settings.tenants.digest());
+        let mut known = self.misplaced.lock();
+        if known.0 != of {
+            *known = (of, Arc::new(manifest.misplaced(&|site| self.tenant_of(site))));
+        }
+        known.1.clone()
+    }
+
+    /// The tenants have changed.
+    pub(super) fn look_for_moves(&self) {
+        if !self.misplaced().files.is_empty() {
+            self.has_moves.notify_one();
+        }
+    }
+
+    fn tenant_of(&self, site: &str) -> Arc<str> {
+        self.settings.site(site).tenant.into()
+    }
+
+    /// Replaces some of the misplaced files. Returns whether there may be more.
+    async fn rehome(&self, cloud: &Cloud) -> Result<bool, String> {
+        if self.misplaced().files.is_empty() || !cloud.may_move() {
+            return Ok(false);
+        }
+        let _writing = self.writing.lock().await;
+        self.lake.refresh().await.map_err(|error| error.to_string())?;
+        let now_ms = self.ages.calendar().as_millis();
+        self.lake.rehome(&|site| self.tenant_of(site), now_ms).await.map_err(|error| error.to_string())
     }
 
     /// Reads the manifest if that failed when the node started.
@@ -219,7 +271,7 @@ impl Archive {
         if wanted.is_empty() {
             return Ok(load);
         }
-        let tenant: Arc<str> = self.settings.site(site).tenant.into();
+        let tenant = self.tenant_of(site);
         let read = self.env.unblock(move || {
             read_life(&reader, journal_id, &source.site, &tenant, &wanted, &mut load)?;
             Ok::<_, ReadError>(load)
@@ -254,6 +306,7 @@ impl Archive {
     /// A description, when the object store could not be read or written.
     pub async fn now(&self, cloud: &Cloud) -> Result<Arc<Manifest>, String> {
         self.move_all(cloud, None).await?;
+        while self.rehome(cloud).await? {}
         self.keep_in_order().await?;
         Ok(self.lake.manifest())
     }
@@ -271,6 +324,9 @@ impl Archive {
             self.failed("events could not be archived", &why);
             "the newest events could not be archived: see the log of the cloud"
         })?;
+        if let Some(warning) = cloud.warning_of_move(tenant) {
+            return Err(format!("repeat this later: {}", warning.message));
+        }
         for (site, _) in cloud.inner.replicas.all() {
             if self.settings.site(&site).tenant != tenant {
                 continue;

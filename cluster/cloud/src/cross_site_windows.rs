@@ -1,7 +1,7 @@
 //! Windows over all sites of a tenant. When the cloud defines a window with the same name as the sites, the panes of
 //! the sites are merged into one pane. It is journaled, published and evaluated by rules like any other.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_actors::{
@@ -30,6 +30,8 @@ const KEEP: Span = Span::from_secs(7 * 86_400);
 struct Defined {
     of: Arc<Definitions>,
     merged: Merged,
+    /// The tenant under which the panes of each site are merged, and the digest of all tenants when that was last right.
+    tenants: (BTreeMap<String, String>, u64),
 }
 
 /// Merges the panes of the sites as they are applied.
@@ -49,8 +51,7 @@ impl Windows {
         running: &DataPlaneHandle,
         replicas: &Arc<SiteReplicas>,
     ) -> Result<Windows, ReadError> {
-        let of = running.settings.now();
-        let merged = Mutex::new(Defined { merged: begin(env, settings, &of, replicas, &running.reader)?, of });
+        let merged = Mutex::new(begin(env, settings, running.settings.now(), replicas, &running.reader)?);
         Ok(Windows {
             env: env.clone(),
             settings: settings.clone(),
@@ -60,22 +61,26 @@ impl Windows {
         })
     }
 
-    /// Rebuilds the merged panes when the cloud's windows or rules have changed. This reads the replicas of all sites.
+    /// Rebuilds the merged panes when the cloud's windows or rules have changed, or a site has moved to another tenant. This
+    /// reads the replicas of all sites.
     fn follow(&self) {
         let now = self.node.settings.now();
+        let tenants = &self.settings.tenants;
+        let digest = tenants.digest();
         let mut defined = self.merged.lock();
-        if Arc::ptr_eq(&defined.of, &now) {
+        if Arc::ptr_eq(&defined.of, &now) && defined.tenants.1 == digest {
             return;
         }
-        if (&defined.of.windows, &defined.of.rules) != (&now.windows, &now.rules) {
-            match begin(&self.env, &self.settings, &now, &self.replicas, &self.node.reader) {
-                Ok(merged) => defined.merged = merged,
-                Err(error) => {
-                    return tracing::warn!(%error, "the replicas could not be read; keeping the earlier windows");
-                }
-            }
+        let has_moved = defined.tenants.0.iter().any(|(site, tenant)| !tenants.belongs_to(site, tenant));
+        if !has_moved && (&defined.of.windows, &defined.of.rules) == (&now.windows, &now.rules) {
+            defined.of = now;
+            defined.tenants.1 = digest;
+            return;
         }
-        defined.of = now;
+        match begin(&self.env, &self.settings, now, &self.replicas, &self.node.reader) {
+            Ok(rebuilt) => *defined = rebuilt,
+            Err(error) => tracing::warn!(%error, "the replicas could not be read; keeping the earlier windows"),
+        }
     }
 
     /// Publishes merged panes that have changed.
@@ -90,16 +95,16 @@ impl Windows {
 #[async_trait]
 impl Consumer for Windows {
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
-        let tenant = self.settings.site(site).tenant;
         let of = (journal_id.origin, journal_id.incarnation);
         self.follow();
         {
-            let merged = &mut self.merged.lock().merged;
+            let Defined { merged, tenants, .. } = &mut *self.merged.lock();
+            let tenant = tenants.0.entry(site.to_owned()).or_insert_with(|| self.settings.site(site).tenant);
             merged.clock(self.env.wall());
             for record in records.iter().filter(|record| is_of_windows(record.kind)) {
                 let twice = planted::is(Bug::CountRevisionTwice).then(|| format!("{site}/{}", record.seq.0));
                 let from = twice.as_deref().unwrap_or(site);
-                merged.learn(&tenant, from, of, record.seq, record.kind, &record.payload);
+                merged.learn(tenant, from, of, record.seq, record.kind, &record.payload);
             }
         }
         self.say().await;
@@ -110,10 +115,11 @@ impl Consumer for Windows {
 fn begin(
     env: &Env,
     settings: &Settings,
-    now: &Definitions,
+    now: Arc<Definitions>,
     replicas: &SiteReplicas,
     reader: &Reader,
-) -> Result<Merged, ReadError> {
+) -> Result<Defined, ReadError> {
+    let mut tenants = (BTreeMap::new(), settings.tenants.digest());
     let mut merged = Merged::new(&now.windows, &now.rules, KEEP);
     merged.clock(env.wall());
     let since = env.wall().saturating_sub(KEEP);
@@ -123,8 +129,9 @@ fn begin(
         for (journal_id, open) in journal_ids {
             learn(&mut merged, &tenant, &site, journal_id, &open.reader)?;
         }
+        tenants.0.insert(site, tenant);
     }
-    Ok(merged)
+    Ok(Defined { of: now, merged, tenants })
 }
 
 fn is_of_windows(kind: RecordKind) -> bool {

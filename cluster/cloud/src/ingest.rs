@@ -129,6 +129,16 @@ pub(super) async fn answer(
                 replies.finish();
             }
         }
+        Question::Wishes(request) => {
+            if replies.send(wire::encode(&cloud.compare_wishes(site, &request).await)).await.is_ok() {
+                replies.finish();
+            }
+        }
+        Question::Diagnostics(piece) => {
+            if replies.send(wire::encode(&cloud.take_diagnostics(site, &piece).await)).await.is_ok() {
+                replies.finish();
+            }
+        }
         Question::Obey { .. } => cloud.inner.control.clone().tell(site, from, more, replies).await,
         Question::Offers { .. } | Question::Range { .. } | Question::Firmware(_) | Question::Audit(_) => {
             if replies.send(wire::encode(&Answer::Unknown)).await.is_ok() {

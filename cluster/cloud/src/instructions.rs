@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
-    commands::{Command, CommandApi, CommandStatus, NewCommand},
-    instructions::{Action, Instructed, Instruction, InstructionApi, Poll, Polled, queue},
+    commands::{Command, CommandApi, CommandStatus, NewCommand, Status},
+    instructions::{Action, Instructed, Instruction, InstructionApi, Poll, Polled, UNKNOWN_ALERT, Wanted, queue},
     twins::Twin,
 };
 use millpond_core::{
@@ -13,17 +13,20 @@ use millpond_core::{
     record,
     time::Span,
 };
-use millpond_proto::{commands::OPEN_MAX, sites::Answer, twins::delta};
+use millpond_proto::{commands::OPEN_MAX, sites::Answer, twins::delta, uplink::wishes::Row};
 use millpond_query::{ApiError, Json};
 use serde_json::json;
 
 use crate::{
     Cloud,
     peers::{AWAIT, NewInstruction},
+    wishes::is_wish,
 };
 
 /// How long instructions without a deadline of their own wait for their site.
 const WAIT_S: f64 = 30.0 * 86_400.0;
+/// Diagnostics show the time at which they are collected, and someone waits for them.
+const DIAGNOSTICS_WAIT_S: f64 = 3600.0;
 /// A poll is held so many times for so long. In between, the queue may have got what a peer could not announce.
 const HOLD: (u32, Span) = (12, Span::from_secs(10));
 const AT_ONCE: usize = 8;
@@ -34,16 +37,35 @@ const SECOND_ID_CHARS_KEPT: usize = 43;
 #[async_trait]
 impl InstructionApi for Cloud {
     fn sites_of(&self, device: &str) -> Vec<String> {
-        let table = self.inner.facts.0.lock();
-        table
-            .sites
-            .iter()
-            .filter(|(_, known)| known.devices.contains_key(device))
-            .map(|(site, _)| site.clone())
-            .collect()
+        let mut sites: Vec<String> = {
+            let table = self.inner.facts.0.lock();
+            table
+                .sites
+                .iter()
+                .filter(|(_, known)| known.devices.contains_key(device))
+                .map(|(site, _)| site.clone())
+                .collect()
+        };
+        sites.retain(|site| !self.is_removed(site));
+        sites
     }
 
-    async fn instruct(&self, site: &str, instruction: Instruction) -> Result<Instructed, ApiError> {
+    async fn instruct(&self, site: &str, mut instruction: Instruction) -> Result<Instructed, ApiError> {
+        let by = instruction.author.login.clone();
+        let resolved = match &instruction.action {
+            Action::Acknowledge { alert, resolves: true, .. } => Some(alert.clone()),
+            _ => None,
+        };
+        if let Some(alert) = resolved.as_ref().filter(|_| !self.inner.links.trusts(site)) {
+            self.end_alerts(site, Some(alert), &by).await?;
+            let status = CommandStatus { id: String::new(), status: Status::Delivered { answer: json!({}) } };
+            return Ok(Instructed { site: site.to_owned(), status });
+        }
+        if self.is_removed(site) {
+            return Err(ApiError::Invalid(format!(
+                "the site {site} was removed; `millpond site replace {site}` prints a ticket that brings it back"
+            )));
+        }
         let (permit, report) = (instruction.action.permit(), self.inner.presence.lock().reports.get(site).cloned());
         let unknown =
             || ApiError::Invalid(format!("the site {site} has never connected, or its version takes no instructions"));
@@ -58,14 +80,24 @@ impl InstructionApi for Cloud {
         let (id, name, deadline_s) = match &instruction.action {
             Action::Command { command, .. } => (command.id.clone(), command.name.clone(), command.deadline_s),
             Action::Mute { seconds, .. } => (None, permit.to_owned(), Some(*seconds)),
+            Action::Diagnose(_) => (None, permit.to_owned(), Some(DIAGNOSTICS_WAIT_S)),
             _ => (None, permit.to_owned(), Some(WAIT_S)),
         };
+        let wish = self.wish_of(site, &mut instruction)?;
         let new = NewCommand { id: id.clone(), name, body: json!(instruction), deadline_s };
         let status = match (&instruction.action, id) {
             (Action::Command { device, .. }, Some(id)) => self.queue_command(site, device, &id, new).await?,
             _ => self.inner.mesh.send_command(&queue(site), new).await?,
         };
+        // If the node fails here, the site brings the wish back once it has carried out the instruction.
+        if let Some(wish) = wish {
+            self.keep(&[wish]).await?;
+        }
         self.wake(site);
+        let is_silent = self.inner.presence.lock().is_silent(site, self.inner.env.now()) == Some(true);
+        if let Some(alert) = resolved.filter(|_| is_silent) {
+            self.end_alerts(site, Some(&alert), &by).await?;
+        }
         // The others get its row when they are back.
         let _ = self.peers().ask(AWAIT, &NewInstruction { site: site.to_owned(), id: status.id.clone() }).await;
         Ok(Instructed { site: site.to_owned(), status })
@@ -82,13 +114,12 @@ impl InstructionApi for Cloud {
     }
 
     async fn waiting(&self, site: &str) -> Result<Vec<(Command, Action)>, ApiError> {
-        let read = |entry: Command| {
-            serde_json::from_value(entry.body.clone()).ok().map(|Instruction { action, .. }| (entry, action))
-        };
+        let read = |entry: Command| action_of(&entry).map(|action| (entry, action));
         Ok(self.inner.mesh.commands(&queue(site), OPEN_MAX).await?.commands.into_iter().filter_map(read).collect())
     }
 
-    fn twin(&self, site: &str, device: &str, desired: Json) -> Twin {
+    fn twin(&self, site: &str, device: &str) -> Twin {
+        let desired = Json::from(self.wishes(site, device).desired());
         let known = self
             .inner
             .facts
@@ -108,6 +139,19 @@ impl InstructionApi for Cloud {
             reported_at,
             conflicts: Vec::new(),
         }
+    }
+
+    fn wanted(&self, site: &str, device: &str) -> Wanted {
+        let wishes = self.wishes(site, device);
+        Wanted { desired: wishes.desired(), registry: wishes.registry() }
+    }
+
+    async fn withdraw(&self, site: &str, device: &str, by: &str) -> Result<(), ApiError> {
+        let wishes = self.wishes(site, device).withdrawn(self.next_rank(site, device), by);
+        if wishes.is_empty() {
+            return Ok(());
+        }
+        self.keep(&[Row::Wishes { site: site.to_owned(), device: device.to_owned(), wishes }]).await
     }
 }
 
@@ -151,6 +195,17 @@ impl Cloud {
         self.inner.polls.lock().get(site).inspect(|polls| polls.notify_waiters());
     }
 
+    /// The site does not have the alert that this instruction has resolved.
+    async fn end_unknown_alert(&self, site: &str, id: &str) -> Result<(), ApiError> {
+        let stored = self.inner.mesh.stored_command(&queue(site), id).await?;
+        if let Some(Ok(Instruction { author, action: Action::Acknowledge { alert, resolves: true, .. }, .. })) =
+            stored.map(|stored| serde_json::from_value(stored.body))
+        {
+            self.end_alerts(site, Some(&alert), &author.login).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn answer_poll(&self, site: &str, from: Origin, body: Bytes) -> Answer {
         let Ok(poll) = record::decode(&body) else { return Answer::Unknown };
         match self.inner.stop.run_until_cancelled(self.poll(site, from, poll)).await {
@@ -163,10 +218,13 @@ impl Cloud {
         &self,
         site: &str,
         from: Origin,
-        Poll { report, outcomes, running }: Poll,
+        Poll { report, outcomes, running, wishes }: Poll,
     ) -> Result<Polled, ApiError> {
         let (env, queue, has_news) = (&self.inner.env, queue(site), report.is_some() || !outcomes.is_empty());
         for (id, outcome) in outcomes.into_iter().take(OPEN_MAX) {
+            if outcome[UNKNOWN_ALERT] == true {
+                self.end_unknown_alert(site, &id).await?;
+            }
             match self.inner.mesh.answer_command(&queue, &id, outcome).await {
                 Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => {}
                 Err(error) => return Err(error),
@@ -187,11 +245,17 @@ impl Cloud {
                 waiting.reverse();
             }
             let now_ms = env.wall().as_millis();
+            let digest = self.inner.plane.site.rows.wishes().digest(site);
+            let differs = !wishes.is_empty() && !wishes.contains(&digest) && !planted::is(Bug::WishesNotCompared);
+            let must_compare = differs && !waiting.iter().filter_map(action_of).any(|action| is_wish(&action));
             let due = waiting
                 .into_iter()
                 .filter(|entry| entry.deadline > now_ms && !running.contains(&entry.id))
                 .take(AT_ONCE);
             let due = Vec::from_iter(due.map(|entry| (entry.id, (entry.deadline - now_ms) as f64 / 1e3, entry.body)));
+            if must_compare && due.is_empty() {
+                return Ok(Polled::Wishes(digest));
+            }
             if has_news || !due.is_empty() {
                 return Ok(Polled::Instructions(due));
             }
@@ -199,6 +263,10 @@ impl Cloud {
         }
         Ok(Polled::Instructions(Vec::new()))
     }
+}
+
+fn action_of(entry: &Command) -> Option<Action> {
+    serde_json::from_value(entry.body.clone()).ok().map(|Instruction { action, .. }| action)
 }
 
 fn second_id(device: &str, id: &str) -> String {

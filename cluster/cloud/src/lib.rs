@@ -24,7 +24,9 @@ mod copies;
 mod corrections;
 mod cross_site_windows;
 mod devices;
+mod diagnostics;
 mod facts;
+mod fleet;
 mod ingest;
 mod instructions;
 mod metrics;
@@ -38,6 +40,7 @@ mod sinks;
 mod site;
 mod site_windows;
 mod summaries;
+mod wishes;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -46,6 +49,7 @@ use millpond_actors::{
     DataPlaneHandle,
     journal::{ages::Ages, feed::Forgotten},
     monitoring::traces::Tracer,
+    site::tenants::Tenants,
 };
 use millpond_api::tenants::SiteOfCloud;
 use millpond_cluster::{
@@ -110,7 +114,7 @@ pub struct Settings {
     pub hot: Span,
     pub warm: Span,
     pub cold: Span,
-    pub sites: Vec<SiteOfCloud>,
+    pub tenants: Arc<Tenants>,
     /// Their names.
     pub sinks: Vec<String>,
 }
@@ -123,8 +127,7 @@ impl Settings {
     }
 
     fn site(&self, name: &str) -> SiteOfCloud {
-        let at = self.sites.partition_point(|entry| *entry.site < *name);
-        SiteOfCloud::find(self.sites.get(at..=at).unwrap_or_default(), name)
+        self.tenants.site(name)
     }
 }
 
@@ -167,7 +170,12 @@ pub(crate) struct Inner {
     presence: Mutex<Presence>,
     /// By site: wakes the polls that wait for instructions.
     polls: Mutex<BTreeMap<String, Arc<tokio::sync::Notify>>>,
+    /// The stamp of the last wish that was made at this node.
+    last_stamp: Mutex<i64>,
+    diagnostics: Mutex<diagnostics::Received>,
     cursors: Mutex<peers::Cursors>,
+    /// The digest of the tenants, if all peers that respond have the same.
+    agreed_tenants: Mutex<Option<u64>>,
     /// Differs from one start to the next.
     run: i64,
     site_windows: Mutex<site_windows::Announcements>,
@@ -243,7 +251,7 @@ impl Cloud {
     /// # Errors
     /// See [`CloudError`].
     pub fn start<'a>(
-        mut settings: Settings,
+        settings: Settings,
         replicas: Arc<SiteReplicas>,
         running: &'a DataPlaneHandle,
         mesh: &MeshHandle,
@@ -255,7 +263,6 @@ impl Cloud {
         Box::pin(async move {
             let env = running.env.clone();
             let registry = &running.registry;
-            settings.sites.sort_by(|a, b| a.site.cmp(&b.site));
             let metrics = Metrics::new(registry)?;
             let Parts { store, mut consumers } = parts;
             let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
@@ -310,7 +317,10 @@ impl Cloud {
                 readers: tokio::sync::Semaphore::new(THREADS),
                 facts,
                 polls: Mutex::default(),
+                last_stamp: Mutex::default(),
+                diagnostics: Mutex::default(),
                 cursors: Mutex::default(),
+                agreed_tenants: Mutex::default(),
                 site_windows: site_windows.into(),
                 storing_windows: Default::default(),
                 mesh,
@@ -332,6 +342,7 @@ impl Cloud {
             if let Some(archive) = &cloud.inner.archive {
                 cloud.inner.env.spawn(archive.clone().run(cloud.clone()));
             }
+            cloud.spawn(cloud.clone().adopt_earlier_wishes());
             cloud.join_peers(cloud.alerts(Arc::new(running.clone())));
             Ok(cloud)
         })
@@ -372,7 +383,9 @@ impl Intake for Cloud {
         if !self.inner.known_sites()?.contains(site) {
             return Ok(None);
         }
-        self.search(&self.inner.settings.site(site).tenant, Some(site), query).await.map(Some)
+        let tenant = self.inner.settings.site(site).tenant;
+        self.check_not_moving(&tenant)?;
+        self.search(&tenant, Some(site), query).await.map(Some)
     }
 
     fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {

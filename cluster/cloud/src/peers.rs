@@ -14,6 +14,7 @@ use millpond_api::{
 };
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile};
+use millpond_proto::uplink::buckets::Buckets;
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,7 @@ use crate::{
     Cloud,
     api::Ledgers,
     copies::{self, Follower},
+    diagnostics,
     presence::{self, Reports, SILENT_RULE},
     rollouts::peers::{Has, Shared},
     sinks, site_windows,
@@ -46,6 +48,8 @@ pub(crate) const FORGET: Call<Forget, ()> = Call::json(CLOUD).variant("forget").
 struct Known {
     cursors: Cursors,
     reports: i64,
+    #[serde(default, skip_serializing_if = "Buckets::is_empty")]
+    report_buckets: Buckets,
     rollouts: Has,
 }
 
@@ -66,6 +70,9 @@ struct News {
     run: i64,
     presence: presence::Shared,
     rollouts: Shared,
+    /// The digest of the tenants. Version 0.3 has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenants: Option<u64>,
 }
 
 pub(crate) fn reports_file(env: &Env) -> StateFile<Reports> {
@@ -80,6 +87,7 @@ fn handlers() -> Handlers<Cloud> {
         .on(LEDGERS, async |cloud, _, site| Ok(cloud.ledgers_here(site.as_deref()).await))
         .on(FORGET, async |cloud, _, forget| cloud.forget_here(&forget.tenant, &forget.device).await.map(drop))
         .and(copies::handlers())
+        .and(diagnostics::handlers())
         .and(site_windows::handlers())
 }
 
@@ -89,7 +97,7 @@ impl Cloud {
         self.spawn(self.clone().watch(alerts));
     }
 
-    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let stop = self.inner.stop.clone();
         self.inner.env.spawn(async move { _ = stop.run_until_cancelled(work).await });
     }
@@ -101,8 +109,9 @@ impl Cloud {
     fn news(&self, known: &Known) -> News {
         let inner = &self.inner;
         let is_new_run = known.cursors.get(&inner.me.to_string()) != Some(&inner.run);
-        let presence = inner.presence.lock().share(known.reports, inner.env.now());
-        News { run: inner.run, presence, rollouts: inner.control.share(&known.rollouts, is_new_run) }
+        let presence = inner.presence.lock().share(known.reports, &known.report_buckets, inner.env.now());
+        let rollouts = inner.control.share(&known.rollouts, is_new_run);
+        News { run: inner.run, presence, rollouts, tenants: Some(inner.settings.tenants.digest()) }
     }
 
     /// Returns whether this node leads those that respond.
@@ -110,12 +119,20 @@ impl Cloud {
         let inner = &self.inner;
         let cursors = inner.cursors.lock().clone();
         let reports = inner.presence.lock().digest();
-        let known = Known { cursors, reports, rollouts: inner.control.has() };
+        let report_buckets = inner.presence.lock().buckets();
+        let known = Known { cursors, reports, report_buckets, rollouts: inner.control.has() };
         let given = self.peers().ask(NEWS, &known).await?.given;
+        let tenants = Some(inner.settings.tenants.digest());
+        let agreed = tenants.filter(|_| given.iter().all(|(_, news)| news.tenants == tenants));
+        if std::mem::replace(&mut *inner.agreed_tenants.lock(), agreed) != agreed
+            && let Some(archive) = &inner.archive
+        {
+            archive.look_for_moves();
+        }
         let leads = given.iter().all(|(peer, news)| peer.origin > inner.me || !news.rollouts.can_lead);
         inner.presence.lock().peers = given.iter().map(|(peer, _)| peer.origin).collect();
         let mut all = Vec::new();
-        for (peer, News { run, presence, rollouts }) in given {
+        for (peer, News { run, presence, rollouts, .. }) in given {
             inner.cursors.lock().insert(peer.origin.to_string(), run);
             inner.presence.lock().merge(peer.origin, presence, inner.env.now());
             all.push(rollouts);
@@ -145,6 +162,8 @@ impl Cloud {
                     Err(error) => tracing::warn!(%error, "the reports of the sites could not be saved"),
                 }
             }
+            self.follow_tenants();
+            inner.diagnostics.lock().forget_old(inner.env.now());
             let _ = self.tell_of_silence(leads, &mut raised, &*alerts).await;
             inner.env.sleep(EVERY[usize::from(inner.progress.is_alone())]).await;
         }
@@ -195,6 +214,7 @@ mod tests {
         golden.check(FORGET);
         golden.check(copies::CHANGES);
         golden.check(copies::READ);
+        golden.check(diagnostics::DIAGNOSTICS);
         golden.check(site_windows::WINDOWS);
         assert_eq!(golden.problems(&handlers().names()), [""; 0]);
     }

@@ -7,6 +7,7 @@ use millpond_core::{
     ids::Origin,
     time::{Mono, Span},
 };
+use millpond_proto::uplink::buckets::Buckets;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const SILENT_RULE: &str = "millpond-site-silent";
@@ -83,6 +84,11 @@ impl Presence {
             .is_some_and(|at| *at > Mono(0) && now.since(*at) < self.patience(site, SPEAKER_SILENCE))
     }
 
+    /// A site with a limit on bandwidth gets more time.
+    pub fn is_heard_within(&self, site: &str, least: Span, now: Mono) -> bool {
+        self.silence(site, now).is_some_and(|silence| silence < self.patience(site, least))
+    }
+
     pub fn silence(&self, site: &str, now: Mono) -> Option<Span> {
         self.heard.get(site).map(|(at, _)| now.since(*at))
     }
@@ -100,12 +106,20 @@ impl Presence {
         self.reports.values().fold(0, |sum, (at, _)| sum.wrapping_mul(31).wrapping_add(*at))
     }
 
-    pub fn share(&self, digest: i64, now: Mono) -> Shared {
-        let heard = self.heard.iter().filter(|(_, (_, by))| by.is_none());
-        Shared {
-            heard: heard.map(|(site, (at, _))| (site.clone(), now.since(*at).as_millis())).collect(),
-            reports: if digest == self.digest() { Reports::new() } else { self.reports.clone() },
+    pub fn buckets(&self) -> Buckets {
+        Buckets::of(self.reports.iter().map(|(site, (at, _))| (site, *at as u64)))
+    }
+
+    /// For a peer whose reports have this digest and these buckets.
+    pub fn share(&self, digest: i64, buckets: &Buckets, now: Mono) -> Shared {
+        let mut reports = Reports::new();
+        if digest != self.digest() {
+            let is_sent = self.buckets().to_send(buckets);
+            let sent = self.reports.iter().filter(|(site, _)| is_sent(site));
+            reports.extend(sent.map(|(site, report)| (site.clone(), report.clone())));
         }
+        let heard = self.heard.iter().filter(|(_, (_, by))| by.is_none());
+        Shared { heard: heard.map(|(site, (at, _))| (site.clone(), now.since(*at).as_millis())).collect(), reports }
     }
 
     pub fn merge(&mut self, peer: Origin, Shared { heard, reports }: Shared, now: Mono) {

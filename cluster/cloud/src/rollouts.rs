@@ -66,6 +66,8 @@ struct State {
     kept: u64,
     /// Tasks to wake when `kept` increases.
     listeners: Vec<Weak<Notify>>,
+    /// What peers compare, with the number of the change after which it was computed.
+    marks: Option<(u64, peers::Marks)>,
 }
 
 impl Control {
@@ -80,9 +82,9 @@ impl Control {
         };
         let heads = heads::load_all(&env, &keys).await?;
         rollouts.wake(env.wall().as_millis());
-        for site in &settings.sites {
-            rollouts.site(&site.site, &site.tenant);
-            metrics.begin_at_zero(&site.site);
+        for site in settings.tenants.of_file() {
+            rollouts.site(&site, &settings.site(&site).tenant);
+            metrics.begin_at_zero(&site);
         }
         let control = Arc::new(Control {
             env,
@@ -96,6 +98,7 @@ impl Control {
                 changed: 0,
                 kept: 0,
                 listeners: Vec::new(),
+                marks: None,
             }),
             wake: Notify::new(),
             ended: CancellationToken::new(),
@@ -213,7 +216,7 @@ impl Control {
     pub fn applied(&self, site: &str) -> AppliedDefinitions {
         let state = self.state.lock();
         let (number, head) = state.rollouts.wanted(site);
-        let runs = state.rollouts.sites().find(|(name, _)| *name == site).and_then(|(_, site)| site.newest());
+        let runs = state.rollouts.newest(site);
         AppliedDefinitions {
             head: runs.map(|node| node.runs.clone()).filter(|head| !head.is_empty()),
             head_since: runs.filter(|node| !node.runs.is_empty()).map(|node| node.runs_since_ms),
@@ -221,6 +224,18 @@ impl Control {
             rollout: Some(number).filter(|number| *number > 0),
             state: state_of(&state.rollouts, site),
         }
+    }
+
+    /// Gives each site its present tenant.
+    pub fn assign(&self, tenant_of: impl Fn(&str) -> String) {
+        self.change(|rollouts, _, out| {
+            let present = rollouts.sites().map(|(name, site)| (name, tenant_of(name), site));
+            let moved = present.filter(|(_, tenant, site)| *tenant != site.tenant);
+            for (site, tenant) in Vec::from_iter(moved.map(|(name, tenant, _)| (name.to_owned(), tenant))) {
+                rollouts.site(&site, &tenant);
+                out.push(Effect::Keep);
+            }
+        });
     }
 
     /// Sites that have requested their definitions.

@@ -8,7 +8,6 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_api::tenants::SiteOfCloud;
 use millpond_cluster::{
     identity::Trusted,
     sites::{FirmwareLinks, Responder},
@@ -134,12 +133,9 @@ impl Responder for Service {
         {
             let mut state = self.state.lock();
             (page.entries, page.cursor.change) = match site {
-                Some(site) => state.catalog.exchange(
-                    self.env.now(),
-                    (site, &SiteOfCloud::find(&self.sites, site).tenant),
-                    after,
-                    devices,
-                ),
+                Some(site) => {
+                    state.catalog.exchange(self.env.now(), (site, &self.tenants.site(site).tenant), after, devices)
+                }
                 None => {
                     (page.clouds, page.wanted) =
                         (state.site.clouds.keys().cloned().collect(), state.site.wanted.clone());

@@ -33,7 +33,6 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     Publisher,
     firmware::{FirmwareApi, signature},
-    tenants::SiteOfCloud,
 };
 use millpond_cluster::mesh::MeshHandle;
 use millpond_query::ApiError;
@@ -50,8 +49,6 @@ pub use self::{
 pub struct Parts<'a> {
     pub publisher: Arc<dyn Publisher>,
     pub mesh: &'a MeshHandle,
-    /// On a cloud node: the tenants of the sites.
-    pub sites: Vec<SiteOfCloud>,
 }
 
 /// Runs until the guard is dropped.

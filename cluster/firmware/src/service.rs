@@ -17,7 +17,6 @@ use millpond_api::{
         NewFirmwareRollout, NewImage, Offered, Piece,
     },
     notifications::NewAlert,
-    tenants::SiteOfCloud,
 };
 use millpond_cluster::sites::FirmwareLinks;
 use millpond_core::{
@@ -53,7 +52,7 @@ const STATE_BYTES_MAX: usize = 1024;
 
 pub struct Service {
     pub env: Env,
-    pub sites: Vec<SiteOfCloud>,
+    pub tenants: Arc<millpond_actors::site::tenants::Tenants>,
     pub pieces: Pieces,
     pub stop: CancellationToken,
     /// Differs with each start, and so do the numbers of changes.
@@ -78,10 +77,7 @@ pub struct State {
 }
 
 impl Service {
-    pub async fn open(
-        running: &DataPlaneHandle,
-        Parts { publisher, mesh, sites }: Parts<'_>,
-    ) -> Result<Service, ApiError> {
+    pub async fn open(running: &DataPlaneHandle, Parts { publisher, mesh }: Parts<'_>) -> Result<Service, ApiError> {
         let (env, settings) = (&running.env, running.settings.now());
         let site = settings.site().unwrap_or_default();
         let (reader, mut catalog) = (running.reader.clone(), Catalog::new(running.opened.origin, site));
@@ -96,7 +92,7 @@ impl Service {
             State { catalog, site: Site::default(), fetched: 0, written: saved, saved, subscribers: BTreeMap::new() };
         let service = Service {
             env: env.clone(),
-            sites,
+            tenants: running.site.tenants.clone(),
             pieces: Pieces::open(env, settings.store.min_free_bytes).await?,
             stop: CancellationToken::new(),
             epoch: device_hash(&hex::encode(env.entropy.seed("firmware epoch"))),

@@ -43,6 +43,9 @@ pub struct Manifest {
     pub shapes: BTreeMap<String, Vec<MetricOf>>,
     /// The devices by tenant. An entry is empty if its device was removed.
     pub devices: BTreeMap<String, Vec<Arc<str>>>,
+    /// The sites that [`File::sites`] refers to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<Arc<str>>,
     pub ledger: Ledger,
     pub forgotten: Vec<Tombstone>,
     pub dropped: Vec<Dropped>,
@@ -115,6 +118,9 @@ pub struct File {
     pub devices: Option<Vec<(u64, u64)>>,
     /// `None` if there are more than [`SPANS_MAX`].
     pub spans: Option<Vec<SpanOf>>,
+    /// Instead of the spans: indexes into [`Manifest::sites`], as ranges. Versions up to 0.3 list neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<Vec<(u64, u64)>>,
     #[serde(flatten)]
     pub more: BTreeMap<String, Value>,
 }

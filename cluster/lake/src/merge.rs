@@ -16,6 +16,8 @@ use crate::{
 /// The merge of some files of one tenant, day and shape.
 pub(crate) struct Plan<'a> {
     pub sources: Vec<&'a File>,
+    /// The tenant of the result.
+    pub tenant: Arc<str>,
     pub tier: Tier,
     pub zstd: i32,
     /// The number of the manifest for which the files are written.
@@ -37,15 +39,7 @@ impl Lake {
         }
         let Some(first) = plan.sources.first() else { return Ok(Vec::new()) };
         let finer = cursors.iter().any(Cursor::may_be_finer);
-        let mut output = Output {
-            lake: self,
-            plan,
-            finer,
-            tenant: first.tenant.clone(),
-            day: first.day,
-            files: Vec::new(),
-            open: None,
-        };
+        let mut output = Output { lake: self, plan, finer, day: first.day, files: Vec::new(), open: None };
         let done = run(&mut cursors, &mut output, keep).await;
         match done {
             Ok(()) => output.end().await?,
@@ -95,7 +89,6 @@ struct Output<'a> {
     plan: &'a Plan<'a>,
     /// Whether a time can have remaining nanoseconds.
     finer: bool,
-    tenant: Arc<str>,
     day: i32,
     files: Vec<NewFile>,
     open: Option<Open>,
@@ -135,7 +128,7 @@ impl Output<'_> {
         let made_of = format!("{sources:?} {:?} {} {part} {} {written_by:?}", plan.tier, plan.zstd, plan.salt);
         let columns = cursor.columns().clone();
         let id = hash_of(made_of.as_bytes());
-        let path = names::data_path(top, &self.tenant, self.day, &columns.id, plan.number, &id);
+        let path = names::data_path(top, &plan.tenant, self.day, &columns.id, plan.number, &id);
         let writer = FileWriter::new(columns, self.finer, plan.zstd, options.cut).map_err(unwritable(&path))?;
         let upload = Upload::new(self.lake.store_of(plan.tier).clone(), path.clone(), options.cut.part);
         Ok(Open { writer, upload, path, device: String::new() })
@@ -154,7 +147,7 @@ impl Output<'_> {
         let (finished, rest) = open.writer.finish().map_err(unwritable(&open.path))?;
         open.upload.push(rest).await?;
         open.upload.finish().await?;
-        self.files.push(finished.into_file(open.path, self.plan.tier, self.tenant.clone(), self.day));
+        self.files.push(finished.into_file(open.path, self.plan.tier, self.plan.tenant.clone(), self.day));
         Ok(())
     }
 

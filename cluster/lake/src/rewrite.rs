@@ -187,7 +187,14 @@ impl Lake {
     ) -> Result<Option<Vec<NewFile>>> {
         let options = &self.inner().options;
         let zstd = if file.tier == crate::Tier::Cold { options.zstd_cold } else { options.zstd_warm };
-        let plan = Plan { sources: vec![file], tier: file.tier, zstd, number, salt: salt.to_owned() };
+        let plan = Plan {
+            sources: vec![file],
+            tenant: file.tenant.clone(),
+            tier: file.tier,
+            zstd,
+            number,
+            salt: salt.to_owned(),
+        };
         let mut cursor = crate::cursor::Cursor::open(self, file).await?;
         let mut some = false;
         while let Some(head) = cursor.head() {

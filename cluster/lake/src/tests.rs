@@ -23,6 +23,7 @@ mod golden;
 mod leftovers;
 mod queries;
 mod races;
+mod rehome;
 #[cfg(feature = "s3")]
 mod s3;
 mod upkeep;

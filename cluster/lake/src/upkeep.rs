@@ -179,17 +179,22 @@ impl Lake {
     async fn replace(&self, sources: Vec<&File>, tier: Tier, now_ms: i64) -> Result<()> {
         let options = &self.inner().options;
         let zstd = if tier == Tier::Cold { options.zstd_cold } else { options.zstd_warm };
-        let mut number = self.manifest().number + 1;
+        let number = self.manifest().number + 1;
         let remove: BTreeSet<String> = sources.iter().map(|file| file.path.clone()).collect();
-        let plan = Plan { sources, tier, zstd, number, salt: "all".to_owned() };
+        let Some(tenant) = sources.first().map(|file| file.tenant.clone()) else { return Ok(()) };
+        let plan = Plan { sources, tenant, tier, zstd, number, salt: "all".to_owned() };
         let add = self.merge(&plan, &|_| true).await?;
-        let edit = Edit { remove, add, ..Edit::default() };
-        // Other writers can commit in the meantime, as long as they do not change these files.
-        while number < plan.number + KEPT {
+        self.commit_while_there(&Edit { remove, add, ..Edit::default() }, number, now_ms).await
+    }
+
+    /// Commits files that were written for the manifest `first`. Other writers can commit in the meantime, as long as they
+    /// do not change the files that are replaced.
+    pub(crate) async fn commit_while_there(&self, edit: &Edit, first: u64, now_ms: i64) -> Result<()> {
+        let mut number = first;
+        while number < first + KEPT {
             let base = self.known();
             let there: BTreeSet<&String> = base.manifest.files.iter().map(|file| &file.path).collect();
-            if !edit.remove.iter().all(|path| there.contains(path))
-                || self.commit(&base, &edit, now_ms).await?.is_some()
+            if !edit.remove.iter().all(|path| there.contains(path)) || self.commit(&base, edit, now_ms).await?.is_some()
             {
                 return Ok(());
             }

@@ -1,6 +1,6 @@
 //! The site's address at this node: offers the duty, and carries out what the [`Keeper`] decides.
 
-mod certificates;
+pub(crate) mod certificates;
 
 use std::{convert::Infallible, io, net::Ipv4Addr, sync::Arc};
 

@@ -37,6 +37,11 @@ pub(super) fn user(token: &str) -> UserSettings {
     UserSettings::with_token(NAME, token, Role::Admin)
 }
 
+/// The login with which `doctor` and `support` read this node for a cloud. Its token is new with each start, and on no disk.
+pub(super) fn examiner(token: &str) -> UserSettings {
+    UserSettings::with_token("millpond-diagnostics", token, Role::Viewer)
+}
+
 #[cfg(test)]
 mod tests {
     use millpond_env::testing::{self, Memory};

@@ -15,6 +15,9 @@ use millpond_actors::{
         CheckpointSettings, MailSettings, Receiver, RetentionSettings, Settings, StoreSettings, WebhookSettings,
     },
 };
+use std::sync::Arc;
+
+use millpond_actors::site::tenants::Tenants;
 use millpond_api::tenants::SiteOfCloud;
 use millpond_cluster::settings::SiteSettings;
 use millpond_connectors::{
@@ -160,7 +163,7 @@ impl Config {
 
     pub fn connectors(&self) -> millpond_connectors::Settings {
         let Config { node, sources, sinks, models, cloud, .. } = self.clone();
-        let CloudSettings { sinks: cloud_sinks, sites: cloud_sites, iceberg, .. } = cloud;
+        let CloudSettings { sinks: cloud_sinks, iceberg, .. } = cloud;
         millpond_connectors::Settings {
             node: node.name,
             data: node.data,
@@ -168,7 +171,6 @@ impl Config {
             sinks,
             models,
             cloud_sinks,
-            cloud_sites,
             iceberg,
             ..Default::default()
         }
@@ -293,7 +295,8 @@ pub struct CloudSettings {
     pub warm: Span,
     /// Age at which archived files are deleted; must be longer than `warm`. Default: 2555d (7 years).
     pub cold: Span,
-    /// Tenant and region of each site. A site without an entry belongs to the tenant `default`.
+    /// Tenant and region of each site. A site without an entry belongs to the tenant `default`. A tenant from a
+    /// ticket or from `millpond site move` counts instead.
     pub sites: Vec<SiteOfCloud>,
     /// Destinations for records from the sites. Each record is delivered at least once, with a key that identifies
     /// duplicates.
@@ -320,10 +323,10 @@ impl Default for CloudSettings {
 }
 
 impl CloudSettings {
-    pub(crate) fn settings(&self) -> millpond_cloud::Settings {
-        let CloudSettings { region, archive_every, hot, warm, cold, sites, sinks, .. } = self.clone();
+    pub(crate) fn settings(&self, tenants: Arc<Tenants>) -> millpond_cloud::Settings {
+        let CloudSettings { region, archive_every, hot, warm, cold, sinks, .. } = self.clone();
         let sinks = sinks.into_iter().map(|sink| sink.name).collect();
-        millpond_cloud::Settings { region, archive_every, hot, warm, cold, sites, sinks }
+        millpond_cloud::Settings { region, archive_every, hot, warm, cold, tenants, sinks }
     }
 
     /// The entry of a site, or the defaults.

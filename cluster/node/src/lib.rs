@@ -22,6 +22,7 @@ mod plant;
 mod services;
 mod setup;
 mod standing;
+mod status;
 #[cfg(test)]
 mod testing;
 mod unheard;
@@ -61,14 +62,15 @@ use rustls::crypto::CryptoProvider;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-pub use self::listeners::Addresses;
 use self::{
     address::SiteAddress,
     configuration::{Configuration, Merged},
-    listeners::OpenListeners,
-    services::{Combined, Status},
+    listeners::{OpenListeners, Renewal},
+    services::Combined,
     standing::{Found, Standing},
+    status::{Examination, Status},
 };
+pub use self::{listeners::Addresses, status::Examiner};
 use crate::{backup::Backups, broker_store::BrokerStore, config::Config};
 
 /// What a node is for.
@@ -91,6 +93,8 @@ pub struct Options {
     /// Runs models. Without it they do not run.
     pub models: Option<Arc<dyn Runtime>>,
     pub read_config: Option<ReadConfig>,
+    /// Without it, a cloud gets no diagnostics of the node.
+    pub examiner: Option<Arc<dyn Examiner>>,
 }
 
 /// Reads the configuration again.
@@ -282,14 +286,21 @@ impl Parts {
         options: Options,
         Standing { identity, known, is_saved, merged, carried, .. }: Standing,
         broker: Arc<Broker>,
-        users: Vec<UserSettings>,
+        mut users: Vec<UserSettings>,
     ) -> Result<(Arc<Services>, Addresses), OpenError> {
-        let (env, Options { role, crypto, rehearsal, models, read_config, .. }) = (&plane.env, options);
+        let (env, Options { role, crypto, rehearsal, models, read_config, examiner, .. }) = (&plane.env, options);
         let config = &file;
         self.broker = Some(broker.clone());
-        let trail = Trail::open(plane, config.cloud.sites.clone());
+        let trail = Trail::open(plane);
         let trail = trail.map_err(|error| StartError::Tree(format!("the audit trail cannot be read: {error}")))?;
         self.trail = Some(trail.clone());
+        let examination = examiner.map(|examiner| Examination {
+            examiner,
+            token: millpond_gateway::auth::new_token(env),
+            http: Default::default(),
+            turn: Default::default(),
+        });
+        users.extend(examination.as_ref().map(|examination| admin::examiner(&examination.token)));
         let auth = Auth::new(env, &merged.config.auth, users).map_err(OpenError::Users)?;
         let replicas = open_replicas(plane, config, matches!(role, Role::Cloud { .. })).await?;
         let keys = Keyring { own: identity.sealing_key(), others: known.sealing_keys.clone() };
@@ -308,7 +319,8 @@ impl Parts {
         let mesh = self.mesh.insert(MeshHandle::start(plane, &merged.config.site, parts).await?);
         let mut of_cloud = None;
         if let Role::Cloud { parts, location } = role {
-            let cloud = Cloud::start(config.cloud.settings(), replicas.clone(), plane, mesh, keys, parts).await?;
+            let settings = config.cloud.settings(plane.site.tenants.clone());
+            let cloud = Cloud::start(settings, replicas.clone(), plane, mesh, keys, parts).await?;
             of_cloud = cloud.lake().map(|lake| millpond_connectors::Cloud {
                 sites: Arc::new(cloud.clone()),
                 lake,
@@ -319,7 +331,7 @@ impl Parts {
         }
         let cloud = self.cloud.clone();
         let site = mesh.open_to_sites(cloud.clone().map(|cloud| Arc::new(cloud) as _));
-        let parts = millpond_firmware::Parts { publisher: broker.clone(), mesh, sites: config.cloud.sites.clone() };
+        let parts = millpond_firmware::Parts { publisher: broker.clone(), mesh };
         let started = millpond_firmware::start(plane, parts).await;
         let (firmware, guard) = started.map_err(|error| OpenError::Other(error.to_string()))?;
         self.firmware = Some(guard);
@@ -346,7 +358,7 @@ impl Parts {
             problems: Default::default(),
             models: Default::default(),
         });
-        let certificates = configuration.address.certificates.clone();
+        let renewal = Arc::new(Renewal::new(plane.ages.clone(), configuration.address.certificates.clone()));
         let (config, of_connectors) = configuration.start(&tasks).await;
 
         configuration.models.lock().clone_from(&config.models);
@@ -373,15 +385,27 @@ impl Parts {
             configuration: configuration.clone(),
             problems: Default::default(),
         });
-        let watching = tasks.run_until_cancelled_owned(unheard.clone().watch());
+        let watching = tasks.clone().run_until_cancelled_owned(unheard.clone().watch());
         env.spawn(async { _ = watching.await });
-        let (data, is_cloud) = (config.node.data.clone(), cloud.is_some());
+        let status = Arc::new(Status {
+            plane: plane.clone(),
+            backups: backups.clone(),
+            floor: floor.clone(),
+            unheard,
+            trail,
+            configuration: configuration.clone(),
+            renewal: renewal.clone(),
+            examination,
+        });
+        site.serve(status::handlers().with(status.clone()));
+        let alerting = tasks.run_until_cancelled_owned(status.clone().raise_alerts());
+        env.spawn(async { _ = alerting.await });
         let setup = Arc::new(setup::Setup {
             plane: plane.clone(),
             configuration: configuration.clone(),
             crypto,
-            data,
-            is_cloud,
+            data: config.node.data.clone(),
+            cloud: cloud.clone(),
         });
         let sources = Arc::new(millpond_connectors::sources::Board::default());
         let sinks = Arc::new(millpond_connectors::sinks::Board::default());
@@ -395,14 +419,7 @@ impl Parts {
             notifications: own.clone(),
             dead_letters: own.clone(),
             journal: own,
-            status: Arc::new(Status {
-                plane: plane.clone(),
-                backups: backups.clone(),
-                floor: floor.clone(),
-                unheard,
-                trail,
-                configuration: configuration.clone(),
-            }),
+            status: status.clone(),
             configuration,
             backups: Arc::new(backups.api()),
             definitions: site.clone(),
@@ -420,8 +437,10 @@ impl Parts {
         });
 
         mesh.start_uplinks(services.clone());
-        let (listeners, addresses) =
-            OpenListeners::open(plane, &config, &services, &broker, &auth, certificates).await?;
+        let (listeners, addresses) = OpenListeners::open(plane, &config, &services, &broker, &auth, renewal).await?;
+        if let Some(examination) = &status.examination {
+            examination.http.get_or_init(|| addresses.http);
+        }
         env.spawn(backups.run(self.listeners.insert(listeners).stop_token.clone()));
         let parts = millpond_connectors::Parts {
             services: services.clone(),

@@ -1,5 +1,7 @@
 //! The listeners for devices and users.
 
+mod renewal;
+
 use std::{net::SocketAddr, sync::Arc};
 
 use millpond_actors::DataPlaneHandle;
@@ -15,6 +17,7 @@ use millpond_http as http;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use self::renewal::Renewal;
 use crate::{OpenError, config::Config, own};
 
 /// Where a node listens.

@@ -9,11 +9,9 @@ mod windows;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use millpond_actors::{DataPlaneHandle, audit::Trail};
+use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     calls::{Call, Handlers},
-    overview::{Activity, Health, StatusApi},
     peers::PeerApi,
     rules::Preview,
 };
@@ -21,9 +19,9 @@ use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::time::Span;
 use millpond_proto::replication::JournalId;
-use millpond_query::{ApiError, DEFAULT_TENANT};
+use millpond_query::DEFAULT_TENANT;
 
-use crate::{backup::Backups, configuration::Configuration};
+use crate::configuration::Configuration;
 
 pub struct Combined {
     pub plane: DataPlaneHandle,
@@ -53,50 +51,6 @@ impl Combined {
 
     fn peers(&self) -> &(dyn PeerApi + 'static) {
         &*self.site
-    }
-}
-
-pub struct Status {
-    pub plane: DataPlaneHandle,
-    pub backups: Arc<Backups>,
-    pub trail: Trail,
-    pub floor: Arc<crate::plant::Floor>,
-    pub unheard: Arc<crate::unheard::Unheard>,
-    pub configuration: Arc<Configuration>,
-}
-
-#[async_trait]
-impl StatusApi for Status {
-    async fn health(&self) -> Health {
-        let entries = self.configuration.problems.lock().clone().into_iter();
-        let entries = entries.map(|problem| format!("an entry of the configuration is not in effect: {problem}"));
-        self.plane.health().await.degraded_by(
-            [self.backups.problem(), self.trail.problem()]
-                .into_iter()
-                .flatten()
-                .chain(entries)
-                .chain(self.configuration.address.problems())
-                .chain(self.configuration.opcua.problem())
-                .chain(self.floor.problems())
-                .chain(self.plane.site.rows.refusals())
-                .chain(self.unheard.problems.lock().clone()),
-        )
-    }
-
-    fn name(&self) -> String {
-        self.plane.name()
-    }
-
-    fn site_address(&self) -> Option<std::net::Ipv4Addr> {
-        self.configuration.address.address()
-    }
-
-    async fn activity(&self) -> Result<Activity, ApiError> {
-        self.plane.activity().await
-    }
-
-    fn metrics(&self) -> String {
-        self.plane.metrics()
     }
 }
 

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::setup::{Browsing, Certificates, Invitation, Joined, NewInvitation, Offered, RegisterList, SetupApi};
-use millpond_cluster::identity::{self, Guests, IdentityError, Newcomer, NodeIdentity, Token, files};
+use millpond_cluster::identity::{self, Guests, IdentityError, Newcomer, NodeIdentity, Terms, Token, files};
 use millpond_connectors::sources::{browse::Browse, modbus::list};
 use millpond_core::{ids::Incarnation, time::Span};
 use millpond_env::Env;
@@ -33,7 +33,7 @@ pub struct Setup {
     pub configuration: Arc<Configuration>,
     pub crypto: Arc<CryptoProvider>,
     pub data: PathBuf,
-    pub is_cloud: bool,
+    pub cloud: Option<millpond_cloud::Cloud>,
 }
 
 fn invalid(error: impl Display) -> ApiError {
@@ -146,20 +146,28 @@ impl SetupApi for Setup {
         })
     }
 
-    async fn invite(&self, NewInvitation { address, for_site }: NewInvitation) -> Result<Invitation, ApiError> {
+    async fn invite(&self, wanted: NewInvitation) -> Result<Invitation, ApiError> {
+        let NewInvitation { address, for_site, tenant, replaces, expires } = wanted;
+        let terms = Terms { tenant, replaces };
+        let for_site = for_site || terms != Terms::default();
+        terms.problem().map_or(Ok(()), |problem| Err(invalid(problem)))?;
         let (env, me) = (&self.plane.env, self.identity().await?);
         if !me.has_authority {
             return Err(invalid(
                 "this node does not have the key of the site's authority: use one of the site's first three nodes",
             ));
-        } else if for_site && !self.is_cloud {
+        } else if for_site && self.cloud.is_none() {
             return Err(invalid("only a cloud has tickets for sites"));
         }
-        let (guests, until) =
-            (if for_site { Guests::Site } else { Guests::Nodes(1) }, env.wall().saturating_add(INVITATION_LASTS));
-        let mut token = self
-            .files(move |env| identity::invite(env, &mut env.rng("invitation"), &me, Vec::new(), until, guests))
-            .await?;
+        let predecessor = self.cloud.as_ref().zip(terms.replaces.as_ref());
+        let predecessor = predecessor.map(|(cloud, site)| cloud.predecessor(site)).transpose()?;
+        let guests = if for_site { Guests::Site } else { Guests::Nodes(1) };
+        let until = env.wall().saturating_add(expires.unwrap_or(INVITATION_LASTS));
+        let invited = self.files(move |env| {
+            let token = identity::invite(env, &mut env.rng("invitation"), &me, Vec::new(), until, guests)?;
+            terms.save(env.disk.as_ref(), &token).map(|()| token)
+        });
+        let mut token = Token { replaces: predecessor, ..invited.await? };
         // The saved invitation makes the node open its port.
         let deadline = env.now().after(PORT_OPENS_WITHIN);
         while self.plane.progress.is_alone() && env.now() < deadline {
@@ -177,6 +185,9 @@ impl SetupApi for Setup {
         token.add_address(
             &address.ok_or_else(|| invalid("name the IP address or host name at which others reach this node"))?,
         );
+        if let Some((cloud, predecessor)) = self.cloud.as_ref().zip(token.replaces.as_ref()) {
+            cloud.end_alerts_if_away(&predecessor.site).await?;
+        }
         Ok(Invitation { token: token.to_string() })
     }
 

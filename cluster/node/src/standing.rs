@@ -63,6 +63,8 @@ impl Standing {
                 "the documents of the node's earlier site could not be deleted: is its disk full?".into(),
             ));
         }
+        journal.site().tenants.set_file(&config.cloud.sites);
+        journal.site().tenants.set_entries(&stored.entries);
         let merged = Merged::for_node(config, live(&stored.entries), None);
         Ok(Standing {
             identity,

@@ -27,7 +27,8 @@ pub use self::{
     known::{AUTHORITIES, Known},
     revocation::{REVOKED_MAX, Revocations},
     token::{
-        ADDRESSES_MAX, BadToken, Token, USES_MAX, hash_for_site, hash_secret, hashes_for_nodes, is_reachable_address,
+        ADDRESSES_MAX, BadToken, Predecessor, Token, USES_MAX, hash_for_site, hash_secret, hashes_for_nodes,
+        is_reachable_address,
     },
     trusted::{BadTrust, Trusted, all_permits, draw_secret, is_address, is_file_name},
 };

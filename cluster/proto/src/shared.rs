@@ -30,6 +30,8 @@ pub const BLOCKED: &str = "blocked";
 pub const TRUST: &str = "trust";
 pub const TRUSTED_SERVERS: &str = "trusted_servers";
 pub const QUARANTINE: &str = "quarantine";
+/// The tenants of a cloud's sites.
+pub const CLOUD_SITES: &str = "cloud_sites";
 
 /// Texts by kind and name. `None` stands for an entry that was removed.
 pub type Entries = BTreeMap<(String, String), Option<String>>;

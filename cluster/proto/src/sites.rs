@@ -99,6 +99,10 @@ pub enum Question {
     Corrections(Bytes),
     /// A [`Request`](crate::uplink::shifts::Request). The response is [`Answer::Shifts`].
     Shifts(Bytes),
+    /// A [`Request`](crate::uplink::wishes::Request). The response is [`Answer::Wishes`].
+    Wishes(Bytes),
+    /// A piece of the diagnostics that the cloud has asked for. The response is [`Answer::Taken`].
+    Diagnostics(Bytes),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -121,6 +125,8 @@ pub enum Answer {
     Nodes(CloudNodes),
     Corrections(crate::uplink::corrections::Response),
     Shifts(crate::uplink::shifts::Response),
+    Wishes(crate::uplink::wishes::Response),
+    Taken,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -22,6 +22,7 @@
 pub mod account;
 pub mod bandwidth;
 pub mod beat;
+pub mod buckets;
 pub mod budget;
 pub mod causal_order;
 pub mod cloud_definitions;
@@ -39,6 +40,7 @@ pub mod shifts;
 pub mod takeover;
 #[cfg(test)]
 mod tests;
+pub mod wishes;
 
 use bytes::Bytes;
 use millpond_core::{

@@ -18,10 +18,11 @@ use rustls::{
 };
 
 use super::{
-    Answer, Ask, Authority, Enrolment, Key, Member, NodeIdentity, Order, Refusal, Subject, Token, ask_renewal,
+    Answer, Ask, Authority, Effect, Enrolment, Guest, Key, Member, NodeIdentity, Order, Refusal, Subject, Terms, Token,
+    all_permits, ask_renewal,
     files::{self, IdentityError, Membership},
-    fingerprint,
-    trusted::trust_guest,
+    fingerprint, pem, save_trusted,
+    trusted::{trust_guest, was_trusted},
 };
 use crate::{
     quic::Peers,
@@ -44,28 +45,69 @@ impl EnrollmentServer {
         EnrollmentServer { env, valid, busy: tokio::sync::Mutex::new(()) }
     }
 
-    /// Responds to a request. Everything that the response promises is on disk.
-    pub async fn answer(&self, frame: Bytes) -> Bytes {
+    /// Responds to a request. Everything that the response promises is on disk. `admit` comes before the trust in another
+    /// site, and may refuse it.
+    pub async fn answer<Admitted>(&self, frame: Bytes, admit: impl FnOnce(Guest) -> Admitted) -> Bytes
+    where
+        Admitted: Future<Output = Result<(), String>>,
+    {
         let _busy = self.busy.lock().await;
-        let (disk, now, valid) = (self.env.disk.clone(), self.env.wall(), self.valid);
-        let answer = self.env.unblock(move || answer(disk.as_ref(), now, valid, &frame)).await;
-        let failed = || Answer::Refused(Refusal::Failed { why: "the node is shutting down".to_owned() });
-        record::encode(&answer.unwrap_or_else(failed)).into()
+        let answer = self.decide_and_apply(frame, admit).await;
+        record::encode(&answer.unwrap_or_else(|why| Answer::Refused(Refusal::Failed { why }))).into()
+    }
+
+    async fn decide_and_apply<Admitted>(
+        &self,
+        frame: Bytes,
+        admit: impl FnOnce(Guest) -> Admitted,
+    ) -> Result<Answer, String>
+    where
+        Admitted: Future<Output = Result<(), String>>,
+    {
+        const STOPPING: &str = "the node is shutting down";
+        let env = self.env.clone();
+        let valid = self.valid;
+        let decided = self.env.unblock(move || decide(env.disk.as_ref(), env.wall(), valid, &frame));
+        let decided = decided.await.ok_or(STOPPING)?.map_err(|error| error.to_string())?;
+        let Decided { enrolment, answer, effects, guest } =
+            decided.ok_or("it does not have the key of the authority")?;
+        let may_replace = guest.as_ref().is_some_and(|guest| guest.terms.replaces.is_some());
+        if let Some(guest) = guest {
+            admit(guest).await?;
+        }
+        let disk = self.env.disk.clone();
+        let applied = self.env.unblock(move || files::apply(disk.as_ref(), &enrolment, &effects, may_replace));
+        match applied.await.ok_or(STOPPING)? {
+            Ok(()) => Ok(answer),
+            Err(IdentityError::NameTaken { site }) => Err(format!(
+                "another site with the name {site} is already trusted; choose another name, or if this box replaces that \
+                 site's, get a ticket from `millpond site replace {site}` in the cloud"
+            )),
+            Err(error) => Err(error.to_string()),
+        }
     }
 }
 
-fn answer(disk: &dyn Disk, now: Timestamp, valid: Span, frame: &[u8]) -> Answer {
-    let failed = |why: String| Answer::Refused(Refusal::Failed { why });
-    let mut enrolment = match files::load_enrolment(disk) {
-        Ok(Some(enrolment)) => Enrolment { authority: enrolment.authority.with_validity(valid), ..enrolment },
-        Ok(None) => return failed("it does not have the key of the authority".to_owned()),
-        Err(error) => return failed(error.to_string()),
-    };
+/// A response, and what must be on disk before it.
+struct Decided {
+    enrolment: Enrolment,
+    answer: Answer,
+    effects: Vec<Effect>,
+    guest: Option<Guest>,
+}
+
+/// `None` without the key of the authority.
+fn decide(disk: &dyn Disk, now: Timestamp, valid: Span, frame: &[u8]) -> Result<Option<Decided>, IdentityError> {
+    let Some(enrolment) = files::load_enrolment(disk)? else { return Ok(None) };
+    let mut enrolment = Enrolment { authority: enrolment.authority.with_validity(valid), ..enrolment };
     let (answer, effects) = enrolment.handle(now, frame);
-    match files::apply(disk, &enrolment, &effects) {
-        Ok(()) => answer,
-        Err(error) => failed(error.to_string()),
+    let mut guest = None;
+    if let [Effect::Trust(authority), Effect::RemoveInvitation(ticket), ..] = &effects[..]
+        && let Ok(Trusted { site, .. }) = Trusted::with_defaults(&pem::encode(pem::CERTIFICATE, authority), Vec::new())
+    {
+        guest = Some(Guest { terms: Terms::load(disk, ticket)?, was_trusted: was_trusted(disk, &site)?, site });
     }
+    Ok(Some(Decided { enrolment, answer, effects, guest }))
 }
 
 /// Why a node could not enroll or renew its certificate.
@@ -189,11 +231,12 @@ pub fn invite(
         secret,
         expires_ms: expires.as_millis(),
         is_for_site: guests == Guests::Site,
+        replaces: None,
     })
 }
 
 /// Connects this node's site to the cloud of an invitation: each trusts the other, and the site delivers to the addresses
-/// in the invitation.
+/// in the invitation. A new box permits what the one before it did.
 ///
 /// # Errors
 /// When the cloud cannot be reached or refuses, or the files cannot be written.
@@ -212,7 +255,17 @@ pub async fn connect(
         Ok(Answer::Refused(refusal)) => return Err(EnrolError::Refused(refusal)),
         _ => return Err(EnrolError::Answer("it is malformed")),
     };
-    blocking(env, move |env| trust_guest(env.disk.as_ref(), &authority, uplink)).await
+    let mut permits = token.replaces.as_ref().and_then(|predecessor| predecessor.permits.clone());
+    permits.iter_mut().for_each(|permits| permits.retain(|permit| all_permits().contains(&permit.as_str())));
+    blocking(env, move |env| {
+        let mut cloud = trust_guest(env.disk.as_ref(), &authority, uplink, false)?;
+        if cloud.permit.is_none() && permits.is_some() {
+            cloud.permit = permits;
+            save_trusted(env.disk.as_ref(), &cloud)?;
+        }
+        Ok(cloud)
+    })
+    .await
 }
 
 /// Enrolls this node in the site of an invitation. The node's key is saved before the request is sent, so that after a

@@ -22,6 +22,7 @@
 //! authority.key   on some nodes: the key of the authority (PEM, PKCS #8)
 //! invites/HASH    on those: one use of an invitation, by a hash of its secret; contains when it expires, in
 //!                 milliseconds since 1970
+//! invites/HASH.terms  the tenant that a ticket names, or the site that it replaces (JSON)
 //! ```
 //!
 //! The operator's commands write `invites/`, `revoked` and `trusted/NAME.toml`, also while the node is running. The node
@@ -57,7 +58,7 @@ const SEEDS: &str = "identity/seeds";
 const ADDRESS: &str = "identity/address";
 const AUTHORITY_KEY: &str = "identity/authority.key";
 const MEMBERS: &str = "identity/members";
-const INVITES: &str = "identity/invites";
+pub(super) const INVITES: &str = "identity/invites";
 const JOINING: &str = "identity/joining";
 const ALONE: &str = "identity/alone";
 const ACK_AUTO: &str = "identity/ack_auto";
@@ -289,12 +290,22 @@ pub fn load_enrolment(disk: &dyn Disk) -> Result<Option<Enrolment>, IdentityErro
 ///
 /// # Errors
 /// When the files cannot be written. The response must not be sent then.
-pub(super) fn apply(disk: &dyn Disk, enrolment: &Enrolment, effects: &[Effect]) -> Result<(), IdentityError> {
+pub(super) fn apply(
+    disk: &dyn Disk,
+    enrolment: &Enrolment,
+    effects: &[Effect],
+    may_replace: bool,
+) -> Result<(), IdentityError> {
     for effect in effects {
         match effect {
-            Effect::RemoveInvitation(hash) => disk.remove(&invitation(hash)).map_err(failed(INVITES))?,
+            Effect::RemoveInvitation(hash) => {
+                disk.remove(&invitation(hash)).map_err(failed(INVITES))?;
+                if disk.read(&terms_of(hash)).map_err(failed(INVITES))?.is_some() {
+                    disk.remove(&terms_of(hash)).map_err(failed(INVITES))?;
+                }
+            }
             Effect::SaveMembers => save_members(disk, &enrolment.members)?,
-            Effect::Trust(authority) => trust_guest(disk, authority, Vec::new()).map(drop)?,
+            Effect::Trust(authority) => trust_guest(disk, authority, Vec::new(), may_replace).map(drop)?,
         }
     }
     Ok(())
@@ -322,6 +333,10 @@ fn load_invitations(disk: &dyn Disk) -> Result<BTreeMap<[u8; 32], Timestamp>, Id
 
 fn invitation(hash: &[u8; 32]) -> String {
     format!("{INVITES}/{}", hex::encode(hash))
+}
+
+pub(super) fn terms_of(hash: &[u8; 32]) -> String {
+    invitation(hash) + ".terms"
 }
 
 fn load_members(disk: &dyn Disk) -> Result<BTreeMap<Origin, Member>, IdentityError> {

@@ -89,20 +89,43 @@ pub fn covers(certificate: &[u8], address: IpAddr) -> bool {
 /// # Errors
 /// When the authority has not issued it.
 pub fn with_address(authority: &Certified, listener: &Certified, address: IpAddr) -> Result<String, IssueError> {
-    let of_authority = pem::certificate(authority.certificate.as_bytes()).ok_or(IssueError::BadAuthority)?;
-    let (_, issuer) = x509_parser::parse_x509_certificate(&of_authority).map_err(|_| IssueError::BadAuthority)?;
-    let der = pem::certificate(listener.certificate.as_bytes()).ok_or(IssueError::OtherAuthority)?;
-    let (_, old) = x509_parser::parse_x509_certificate(&der).map_err(|_| IssueError::OtherAuthority)?;
-    if !is_issued_by(&old, &issuer) {
-        return Err(IssueError::OtherAuthority);
+    let mut old = Issued::read(authority, listener)?;
+    old.names.push(address.to_string());
+    Ok(sign(authority, Holder::Listener(&old.names), &old.key, old.at, old.valid)?.certificate)
+}
+
+/// Issues the certificate of a listener again, from now on for as long as before. Its key and its names stay. Returns it in
+/// PEM format.
+///
+/// # Errors
+/// When the authority has not issued it.
+pub fn renewed(authority: &Certified, listener: &Certified, now: Timestamp) -> Result<String, IssueError> {
+    let old = Issued::read(authority, listener)?;
+    Ok(sign(authority, Holder::Listener(&old.names), &old.key, now, old.valid)?.certificate)
+}
+
+/// The certificate of a listener, as it was ordered.
+struct Issued {
+    names: Vec<String>,
+    key: KeyPair,
+    at: Timestamp,
+    valid: Span,
+}
+
+impl Issued {
+    fn read(authority: &Certified, listener: &Certified) -> Result<Issued, IssueError> {
+        let of_authority = pem::certificate(authority.certificate.as_bytes()).ok_or(IssueError::BadAuthority)?;
+        let (_, issuer) = x509_parser::parse_x509_certificate(&of_authority).map_err(|_| IssueError::BadAuthority)?;
+        let der = pem::certificate(listener.certificate.as_bytes()).ok_or(IssueError::OtherAuthority)?;
+        let (_, old) = x509_parser::parse_x509_certificate(&der).map_err(|_| IssueError::OtherAuthority)?;
+        if !is_issued_by(&old, &issuer) {
+            return Err(IssueError::OtherAuthority);
+        }
+        let key = pem::private_key(listener.key.as_bytes()).ok_or(IssueError::OtherAuthority)?;
+        let (begins, expires) = validity_of(&old);
+        let at = begins.saturating_add(BACKDATED);
+        Ok(Issued { names: names_of(&old), key: KeyPair::try_from(&key)?, at, valid: expires.since(at) })
     }
-    let key = pem::private_key(listener.key.as_bytes()).ok_or(IssueError::OtherAuthority)?;
-    let mut names = names_of(&old);
-    names.push(address.to_string());
-    let validity = old.validity();
-    let issued = Timestamp::from_millis(validity.not_before.timestamp().saturating_mul(1000)).saturating_add(BACKDATED);
-    let valid = Timestamp::from_millis(validity.not_after.timestamp().saturating_mul(1000)).since(issued);
-    Ok(sign(authority, Holder::Listener(&names), &KeyPair::try_from(&key)?, issued, valid)?.certificate)
 }
 
 /// All authorities have the same name, so only the identifiers of their keys tell them apart.
@@ -182,9 +205,18 @@ fn params(name: &str, now: Timestamp, valid: Span) -> CertificateParams {
 
 /// When the first certificate of a file in PEM format expires. `None` when there is none.
 pub fn expires(pem: &[u8]) -> Option<Timestamp> {
+    validity(pem).map(|(_, expires)| expires)
+}
+
+/// From when until when the first certificate of a file in PEM format is valid.
+pub fn validity(pem: &[u8]) -> Option<(Timestamp, Timestamp)> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem).ok()?;
-    let certificate = pem.parse_x509().ok()?;
-    Some(Timestamp::from_millis(certificate.validity().not_after.timestamp().saturating_mul(1000)))
+    Some(validity_of(&pem.parse_x509().ok()?))
+}
+
+fn validity_of(certificate: &X509Certificate<'_>) -> (Timestamp, Timestamp) {
+    let time = |time: x509_parser::time::ASN1Time| Timestamp::from_millis(time.timestamp().saturating_mul(1000));
+    (time(certificate.validity().not_before), time(certificate.validity().not_after))
 }
 
 fn certified(certificate: &[u8], key: &KeyPair) -> Certified {
@@ -212,6 +244,16 @@ mod tests {
         }
         assert_eq!(expires(new.as_bytes()), expires(old.certificate.as_bytes()));
         assert_eq!(with_address(&found(NOW).expect("another one"), &old, address), Err(IssueError::OtherAuthority));
+    }
+
+    #[test]
+    fn a_renewed_certificate_has_the_same_names_and_lasts_as_long() {
+        let authority = found(NOW).expect("an authority");
+        let old = issue(&authority, Holder::Listener(&["10.0.0.5".to_owned()]), NOW, YEAR).expect("a certificate");
+        let later = NOW.saturating_add(YEAR);
+        let new = renewed(&authority, &old, later).expect("the same authority");
+        assert!(covers(new.as_bytes(), IpAddr::from([10, 0, 0, 5])));
+        assert_eq!(expires(new.as_bytes()), Some(later.saturating_add(YEAR)));
     }
 
     #[test]

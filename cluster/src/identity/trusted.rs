@@ -80,15 +80,31 @@ fn invalid(error: BadTrust) -> IdentityError {
     damaged(TRUSTED, error.to_string())
 }
 
+/// Whether a site of this name is trusted, or has been. Blocks.
+pub(super) fn was_trusted(disk: &dyn Disk, site: &str) -> Result<bool, IdentityError> {
+    let exists = |path: String| disk.read(&path).map(|found| found.is_some()).map_err(failed(TRUSTED));
+    Ok(exists(path_of(site))? || exists(path_of_mark(site))?)
+}
+
 /// Trusts the other side of an invitation for a site. One that is trusted already keeps its settings, and gets the
 /// `uplink` in addition. Blocks.
-pub(super) fn trust_guest(disk: &dyn Disk, authority: &[u8], uplink: Vec<String>) -> Result<Trusted, IdentityError> {
+pub(super) fn trust_guest(
+    disk: &dyn Disk,
+    authority: &[u8],
+    uplink: Vec<String>,
+    may_replace: bool,
+) -> Result<Trusted, IdentityError> {
     let new = Trusted::with_defaults(&pem::encode(pem::CERTIFICATE, authority), uplink).map_err(invalid)?;
-    let trusted = match load_trusted(disk)?.into_iter().find(|known| known.site == new.site) {
-        Some(known) if known.authority != new.authority => return Err(IdentityError::NameTaken { site: new.site }),
+    let known = disk.read(&path_of(&new.site)).map_err(failed(TRUSTED))?;
+    let known =
+        known.map(|bytes| Trusted::parse(&format!("{}.toml", new.site), &bytes)).transpose().map_err(invalid)?;
+    let trusted = match known {
+        Some(known) if known.authority != new.authority && !may_replace => {
+            return Err(IdentityError::NameTaken { site: new.site });
+        }
         Some(known) => {
             let more = new.uplink.into_iter().filter(|address| !known.uplink.contains(address));
-            Trusted { uplink: known.uplink.iter().cloned().chain(more).collect(), ..known }
+            Trusted { uplink: known.uplink.iter().cloned().chain(more).collect(), authority: new.authority, ..known }
         }
         None => new,
     };

@@ -7,9 +7,9 @@ use std::{
 };
 
 use async_trait::async_trait;
-use millpond_actors::OpenJournal;
+use millpond_actors::{OpenJournal, site::tenants::Assignment};
 use millpond_api::configuration::NoteApi;
-use millpond_core::{definitions::DefinitionSet, ids::Origin, record::Class};
+use millpond_core::{definitions::DefinitionSet, ids::Origin, record::Class, time::Span};
 use millpond_proto::{
     definitions::{self, Texts},
     documents::{Documents, Kind},
@@ -27,6 +27,9 @@ use crate::identity::NodeIdentity;
 
 /// The authority of the site to which the documents belong.
 const SITE: Rows<[u8; 32]> = Rows::new(RowKind::DocumentsOf);
+
+/// How long an entry that is on disk may take to be in effect.
+const IN_EFFECT_WITHIN: Span = Span::from_secs(10);
 
 /// The entries, for readers outside the actor.
 #[derive(Default)]
@@ -129,6 +132,7 @@ impl Mesh {
             self.credentials.trust.entries = trust;
             self.credentials.look_soon();
         }
+        self.context.node.site.tenants.set_entries(&entries);
         *self.published.entries.write() = entries;
         self.published.changed.notify_one();
     }
@@ -216,6 +220,26 @@ impl MeshApi {
             ));
         }
         self.call(|mesh, reply| mesh.share(entries, definitions, reply)).await
+    }
+
+    /// Writes the entry of a cloud's site. Returns when it is in effect at this node.
+    pub async fn assign(&self, site: &str, assignment: Assignment) -> Result<(), ApiError> {
+        let is_in_effect = || self.node.site.tenants.assignment(site) == assignment;
+        if is_in_effect() {
+            return Ok(());
+        }
+        self.share(assignment.entry(site), DefinitionEdits::new()).await?;
+        let in_effect = async {
+            while !is_in_effect() {
+                self.env.sleep(Span::from_millis(10)).await;
+            }
+        };
+        self.env.timeout(IN_EFFECT_WITHIN, in_effect).await.map_err(|_| ApiError::Unavailable)
+    }
+
+    /// Ends the trust in another site. Each node applies that within seconds.
+    pub async fn distrust(&self, site: &str) -> Result<(), ApiError> {
+        self.share([((TRUST.to_owned(), site.to_owned()), None)].into(), DefinitionEdits::new()).await
     }
 
     /// Continues with other definitions in the node's configuration. Returns when they are in effect.

@@ -80,8 +80,13 @@ impl Mesh {
     pub(super) fn enroll(&mut self, from: SocketAddr, frame: Bytes, mut replies: Replies) {
         tracing::info!(%from, "certificate requested");
         let (server, actor) = (self.credentials.enrollment_server(), self.context.actor.clone());
+        let api = self.context.api.clone();
+        let admit = move |guest: crate::identity::Guest| async move {
+            let assignment = guest.assignment(&api.node.site.tenants)?;
+            api.assign(&guest.site, assignment).await.map_err(|error| error.to_string())
+        };
         self.context.env.spawn(async move {
-            let answer = server.answer(frame).await;
+            let answer = server.answer(frame, admit).await;
             let _ = actor.cast(MeshMsg::Call(Box::new(|mesh| mesh.credentials.look_soon())));
             let _ = replies.send(answer).await;
             replies.finish();

@@ -217,7 +217,12 @@ impl Mesh {
     pub(super) fn warnings(&self, gaps: &[Gap], missing: Missing, start: Timestamp) -> Warnings {
         let is_wanted = |gap: &&Gap| missing == Missing::Events || !matches!(gap.cause, Cause::Deleted { .. });
         let gaps = gaps.iter().filter(is_wanted).filter(|gap| self.reaches(gap, start));
-        gaps.map(|gap| warning(self.core.name_of(gap.store.origin), missing, gap.cause)).collect()
+        // A node that has joined after another one was removed has its name only from the authority's list.
+        let name_of = |origin: Origin| match self.credentials.authority.known.members.get(&origin) {
+            Some(member) if self.core.name_of(origin) == origin.short() => member.node.clone(),
+            _ => self.core.name_of(origin),
+        };
+        gaps.map(|gap| warning(name_of(gap.store.origin), missing, gap.cause)).collect()
     }
 }
 

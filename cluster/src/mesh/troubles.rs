@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use millpond_api::{alerts::AlertApi, built_in_alerts};
+use millpond_api::{alerts::AlertApi, built_in_alerts, overview::Topic};
 use millpond_core::{
     site::SiteView,
     time::{Mono, Span},
@@ -55,7 +55,10 @@ impl Mesh {
         let shown = || condition.troubles.iter().filter(|trouble| trouble.level >= Level::Health);
         let is_held_up = shown().any(|trouble| trouble.kind.stops_acknowledgements());
         let of_node = [self.reports.port.clone(), self.context.sites.problem()].into_iter().flatten();
-        node.health.set_site_problems(shown().map(|trouble| trouble.text.clone()).chain(of_node).collect(), is_held_up);
+        let topic = |trouble: &Trouble| trouble.kind.alert().map_or(Topic::Site, |(rule, _)| Topic::OfMesh(rule));
+        let reasons = shown().map(|trouble| topic(trouble).reason(&trouble.text));
+        node.health
+            .set_site_problems(reasons.chain(of_node.map(|text| Topic::Site.reason(text))).collect(), is_held_up);
         self.update_alerts(time.now, condition.troubles);
     }
 

@@ -89,6 +89,23 @@ impl api::TwinApi for MeshApi {
     }
 }
 
+impl MeshApi {
+    /// The desired state and the registry entry of each device that has one, but has never sent to this site.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn devices_without_home(&self) -> Result<Vec<(String, Json, Option<Json>)>, ApiError> {
+        self.read(|Mesh { core, .. }| {
+            let mut names = core.documents().devices();
+            names.extend(core.documents().with_desired());
+            let documents = core.documents();
+            let homeless = names.into_iter().filter(|name| core.devices().home(name).is_none());
+            homeless.map(|name| (name.clone(), documents.desired(&name), documents.device(&name))).collect()
+        })
+        .await
+    }
+}
+
 impl Mesh {
     fn report_state(&mut self, login: &Arc<str>, device: String, patch: &Json, reply: Reply<api::Reported>) {
         let reported = self.report(login, &device, patch);

@@ -15,6 +15,7 @@ use millpond_core::{
     time::Timestamp,
     window::{Pane, WindowSpec},
 };
+use millpond_proto::uplink::wishes::End;
 use millpond_query::{self as query, ApiError, Json, PartialResult, Query, warnings::Warnings};
 use millpond_store::Reader;
 use serde_json::json;
@@ -23,11 +24,16 @@ use serde_json::json;
 pub(crate) const NEWEST_FIRST: &str = "newest_first";
 
 /// Returns the result from these replicas, in the form that the same request to the own site has. `windows` are the
-/// other site's definitions.
+/// other site's definitions, and `ends` those of its alerts that a cloud has ended.
 ///
 /// # Errors
 /// When the request contradicts itself or a replica cannot be read.
-pub fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -> Result<Json, ApiError> {
+pub fn answer(
+    copies: &[Replica],
+    windows: &[WindowSpec],
+    ends: &BTreeMap<String, End>,
+    question: &Question,
+) -> Result<Json, ApiError> {
     match question {
         Question::Query { query } => {
             let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
@@ -45,7 +51,7 @@ pub fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -
             Ok(json!(Panes { panes, warnings: Warnings::default(), window: window.clone() }))
         }
         Question::Alerts { state, rule, limit } => {
-            let alerts = alerts(copies, state.as_deref(), rule.as_deref(), *limit)?;
+            let alerts = alerts(copies, ends, state.as_deref(), rule.as_deref(), *limit)?;
             Ok(json!(Alerts { alerts: alerts.iter().map(api::alerts::Alert::from).collect(), ..Alerts::default() }))
         }
     }
@@ -86,7 +92,13 @@ fn panes(
 }
 
 /// The newest state of each alert, newest first.
-fn alerts(copies: &[Replica], state: Option<&str>, rule: Option<&str>, limit: usize) -> Result<Vec<Alert>, ApiError> {
+fn alerts(
+    copies: &[Replica],
+    ends: &BTreeMap<String, End>,
+    state: Option<&str>,
+    rule: Option<&str>,
+    limit: usize,
+) -> Result<Vec<Alert>, ApiError> {
     let unknown = || ApiError::Invalid("`state` must be pending, firing or resolved".into());
     let state = state.map(|name| AlertState::from_name(name).ok_or_else(unknown)).transpose()?;
     let wanted =
@@ -103,6 +115,11 @@ fn alerts(copies: &[Replica], state: Option<&str>, rule: Option<&str>, limit: us
     let mut records = limit.max(1).saturating_mul(4);
     loop {
         let mut found = alerts_since(copies, times.get(records).copied().unwrap_or(Timestamp::MIN))?;
+        for alert in &mut found {
+            if let Some(end) = ends.get(&alert.id) {
+                *alert = end.of(alert);
+            }
+        }
         found.retain(wanted);
         if found.len() >= limit || records >= times.len() {
             found.sort_by_key(|alert| Reverse(alert.since));

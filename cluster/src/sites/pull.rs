@@ -185,6 +185,8 @@ impl Taker {
                     | Answer::Audit(_)
                     | Answer::Corrections(_)
                     | Answer::Shifts(_)
+                    | Answer::Wishes(_)
+                    | Answer::Taken
                     | Answer::Instructions(_)
                     | Answer::Nodes(_),
                 )

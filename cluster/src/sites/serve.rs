@@ -107,6 +107,8 @@ impl Inner {
             | Question::Audit(_)
             | Question::Corrections(_)
             | Question::Shifts(_)
+            | Question::Wishes(_)
+            | Question::Diagnostics(_)
             | Question::Instructions(_) => self.refused(trusted),
         };
         drop(permit);

@@ -3,6 +3,10 @@
 //! Each is noted before and after it is carried out, so one that the cloud sends again only returns its outcome. A crash
 //! in between repeats it. A command is its own note.
 
+mod diagnostics;
+mod report;
+mod wishes;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::{
@@ -10,17 +14,19 @@ use millpond_api::{
     alerts::{AlertAction, AlertQuery},
     audit::{AuditOutcome, AuditRecord, Author},
     commands::{NewCommand, Status},
-    instructions::{Action, Instruction, Poll, Polled, SiteReport, is_reserved, ledger},
+    instructions::{Action, Instruction, Poll, Polled, UNKNOWN_ALERT, is_reserved, ledger},
     notifications::NewMute,
 };
 use millpond_core::{ids::device_hash, record, schema::Pattern, time::Span};
 use millpond_proto::{
     sites::{Answer, QUESTION_BYTES_MAX, Question},
+    uplink::budget::Lane,
     wire,
 };
 use millpond_query::{ApiError, Json};
 use serde_json::json;
 
+use self::{diagnostics::Examinations, report::Reporter, wishes::Keeper};
 use super::bandwidth;
 use crate::{identity::Trusted, sites::Inner, transport::SiteLink};
 
@@ -28,32 +34,78 @@ use crate::{identity::Trusted, sites::Inner, transport::SiteLink};
 const LOOK_EVERY: [Span; 2] = [Span::from_millis(500), Span::from_secs(10)];
 const STAND_BY: Span = Span::from_secs(10);
 const RETRY: Span = Span::from_secs(1);
+const TIMEOUT: Span = Span::from_secs(120);
 const OUTCOME_BYTES_MAX: usize = QUESTION_BYTES_MAX / 4;
 /// With the prefix, a longer id would exceed the limit.
 const ID_BYTES_MAX: usize = 60;
 
-pub(super) struct Follower {
+/// The connection to a cloud, and the node that acts for it.
+#[derive(Clone)]
+struct Uplink {
     sites: Arc<Inner>,
-    services: Arc<Services>,
+    node: Arc<Services>,
     trusted: Arc<Trusted>,
     link: Arc<SiteLink>,
-    /// What the cloud has confirmed, and what is true.
-    told: Option<SiteReport>,
-    report: Option<SiteReport>,
+}
+
+pub(super) struct Follower {
+    uplink: Uplink,
+    reporter: Reporter,
+    keeper: Keeper,
+    examinations: Examinations,
     outcomes: BTreeMap<String, Json>,
     /// The devices of the commands that have no outcome yet.
     running: BTreeMap<String, String>,
 }
 
+impl Uplink {
+    /// Keeps to the limits on bandwidth.
+    async fn ask(&self, question: &Question) -> Result<Answer, ApiError> {
+        let question = wire::encode(question);
+        self.sites.afford(&self.trusted, Lane::State, question.len()).await;
+        let answer = async { wire::decode(&self.link.ask(question).await.ok()?.next().await.ok()??).ok() };
+        self.sites.env.timeout(TIMEOUT, answer).await.ok().flatten().ok_or(ApiError::Unavailable)
+    }
+
+    fn shares(&self, device: &str) -> bool {
+        !is_reserved(device) && self.trusted.terms.devices.iter().any(|of| Pattern::new(of).matches(device))
+    }
+
+    /// A user of the cloud, as this site names it.
+    fn author(&self, author: Author) -> Author {
+        Author {
+            login: format!("{}@{}", author.login, self.trusted.site),
+            via: "cloud".to_owned(),
+            tenant: None,
+            ..author
+        }
+    }
+
+    /// The cloud acts only on the devices that the site shares with it.
+    async fn check(&self, action: &Action) -> Result<(), ApiError> {
+        let is_shared = match action {
+            Action::Acknowledge { alert, .. } => {
+                let asked = AlertQuery { id: Some(alert.clone()), limit: 1, ..AlertQuery::default() };
+                self.node.alerts.alerts(asked).await?.pop().is_none_or(|alert| self.shares(&alert.key))
+            }
+            _ => action.device().is_none_or(|device| self.shares(device)),
+        };
+        match self.trusted.may(action.permit()) {
+            true if is_shared => Ok(()),
+            true => Err(ApiError::Invalid("the site does not share this device with the cloud".to_owned())),
+            false => Err(ApiError::Invalid(format!("the site does not permit `{}`", action.permit()))),
+        }
+    }
+}
+
 impl Follower {
-    pub fn new(sites: Arc<Inner>, services: Arc<Services>, trusted: Arc<Trusted>, link: Arc<SiteLink>) -> Follower {
+    pub fn new(sites: Arc<Inner>, node: Arc<Services>, trusted: Arc<Trusted>, link: Arc<SiteLink>) -> Follower {
+        let uplink = Uplink { sites, node, trusted, link };
         Follower {
-            sites,
-            services,
-            trusted,
-            link,
-            told: None,
-            report: None,
+            reporter: Reporter::default(),
+            keeper: Keeper::new(uplink.clone()),
+            examinations: Examinations::default(),
+            uplink,
             outcomes: BTreeMap::new(),
             running: BTreeMap::new(),
         }
@@ -61,7 +113,7 @@ impl Follower {
 
     /// Returns when the cloud's version has no instructions, or the connection has ended.
     pub async fn run(mut self) -> Option<()> {
-        let (env, link) = (self.sites.env.clone(), self.link.clone());
+        let Uplink { sites, link, trusted, .. } = self.uplink.clone();
         let _ = self.look().await;
         loop {
             let poll = self.poll();
@@ -71,14 +123,14 @@ impl Follower {
             let frame = tokio::select! {
                 biased;
                 frame = async { link.ask(question).await.ok()?.next().await.ok()? } => frame?,
-                () = self.news(), if !has_news => continue,
+                () = self.news(&poll), if !has_news => continue,
             };
             let pause = match wire::decode(&frame).ok()? {
                 Answer::Instructions(body) => self.take(poll, record::decode(&body).ok()?).await,
                 Answer::Busy { .. } => RETRY,
                 _ => return None,
             };
-            env.sleep(bandwidth::unhurried(&self.trusted, pause)).await;
+            sites.env.sleep(bandwidth::unhurried(&trusted, pause)).await;
         }
     }
 
@@ -88,17 +140,32 @@ impl Follower {
             bytes += record::encode(outcome).len();
             bytes <= 2 * OUTCOME_BYTES_MAX
         }));
-        let running = self.running.keys().chain(self.outcomes.keys().skip(outcomes.len())).cloned().collect();
-        Poll { report: self.report.clone().filter(|_| self.report != self.told), outcomes, running }
+        let waiting = self.outcomes.keys().skip(outcomes.len());
+        let running = self.running.keys().chain(self.examinations.ids()).chain(waiting).cloned().collect();
+        Poll { report: self.reporter.news(), outcomes, running, wishes: self.keeper.digests() }
     }
 
     /// Returns the pause before the next poll.
     async fn take(&mut self, poll: Poll, polled: Polled) -> Span {
         self.outcomes.retain(|id, _| !poll.outcomes.contains_key(id));
-        self.told = poll.report.or(self.told.take());
-        let Polled::Instructions(all) = polled else {
-            (self.told, self.report, self.running) = Default::default();
-            return STAND_BY;
+        if let Some(report) = poll.report {
+            self.reporter.told(report, self.uplink.sites.env.now());
+        }
+        let mut pause = Span::ZERO;
+        let all = match polled {
+            Polled::StandBy => {
+                self.reporter = Reporter::default();
+                self.running.clear();
+                return STAND_BY;
+            }
+            Polled::Wishes(digest) => {
+                if let Err(error) = self.keeper.compare(digest).await {
+                    tracing::debug!(cloud = self.uplink.trusted.site, %error, "the wishes of the cloud wait");
+                    pause = RETRY;
+                }
+                Vec::new()
+            }
+            Polled::Instructions(all) => all,
         };
         for (id, seconds, instruction) in all {
             match self.follow(&id, seconds, instruction).await {
@@ -106,46 +173,42 @@ impl Follower {
                 Err(error) if is_final(&error) => self.finished(&id, Status::Failed { error: error.to_string() }),
                 // Later ones must not overtake it.
                 Err(error) => {
-                    tracing::warn!(cloud = self.trusted.site, id, %error, "an instruction of the cloud waits");
+                    tracing::warn!(cloud = self.uplink.trusted.site, id, %error, "an instruction of the cloud waits");
                     return RETRY;
                 }
             }
         }
         let _ = self.look().await;
-        Span::ZERO
+        pause
     }
 
-    async fn news(&mut self) {
-        while self.outcomes.is_empty() && self.report == self.told {
-            self.sites
-                .env
-                .sleep(bandwidth::unhurried(&self.trusted, LOOK_EVERY[usize::from(self.running.is_empty())]))
-                .await;
+    /// Returns when there is something to say that the poll does not have.
+    async fn news(&mut self, poll: &Poll) {
+        while self.outcomes.is_empty() && self.reporter.news().is_none() && self.keeper.digests() == poll.wishes {
+            let is_idle = self.running.is_empty() && self.examinations.ids().next().is_none();
+            let pause = bandwidth::unhurried(&self.uplink.trusted, LOOK_EVERY[usize::from(is_idle)]);
+            self.uplink.sites.env.sleep(pause).await;
             let _ = self.look().await;
         }
     }
 
     async fn look(&mut self) -> Result<(), ApiError> {
-        let node = self.services.clone();
+        let node = self.uplink.node.clone();
+        for (id, status) in self.examinations.finished() {
+            self.finished(&id, status);
+        }
         for (id, device) in self.running.clone() {
             match node.site.command_status(&device, &self.own_id(&id)).await {
                 Err(ApiError::NotFound(error)) => self.finished(&id, Status::Failed { error }),
                 found => self.finished(&id, found?.status),
             }
         }
-        let members = node.site.members().await?.members.into_iter();
-        self.report = Some(SiteReport {
-            members: members.map(|of| (of.name, json!(of.state).as_str().unwrap_or_default().to_owned())).collect(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            health: node.status.health().await.status.to_owned(),
-            permits: self.trusted.permits(),
-            pause_s: bandwidth::unhurried(&self.trusted, Span::ZERO).as_secs_f64() as u32,
-        });
-        Ok(())
+        self.reporter.look(&self.uplink, self.keeper.unmet()).await?;
+        self.keeper.amend().await
     }
 
     fn own_id(&self, id: &str) -> String {
-        let cloud = &self.trusted.site;
+        let cloud = &self.uplink.trusted.site;
         if id.len() <= ID_BYTES_MAX { format!("{cloud}.{id}") } else { format!("{cloud}.{:x}", device_hash(id)) }
     }
 
@@ -164,10 +227,16 @@ impl Follower {
 
     async fn follow(&mut self, id: &str, seconds: f64, instruction: Json) -> Result<(), ApiError> {
         let unknown = |_| ApiError::Invalid("the site's version does not know this instruction".to_owned());
-        let (node, Instruction { author, action }) =
-            (self.services.clone(), serde_json::from_value(instruction).map_err(unknown)?);
-        let (own_id, cloud, is_command) =
-            (self.own_id(id), &self.trusted.site, matches!(action, Action::Command { .. }));
+        let Instruction { author: asker, action, stamp } = serde_json::from_value(instruction).map_err(unknown)?;
+        let author = self.uplink.author(asker.clone());
+        if let Action::Diagnose(asked) = action {
+            self.examinations.begin(&self.uplink, id, author, asked);
+            return Ok(());
+        }
+        let node = self.uplink.node.clone();
+        let cloud = &self.uplink.trusted.site;
+        let own_id = self.own_id(id);
+        let is_command = matches!(action, Action::Command { .. });
         let (device, name, body) = match &action {
             Action::Command { device, command } => (device.clone(), command.name.clone(), command.body.clone()),
             _ => (ledger(cloud), action.permit().to_owned(), Json::Null),
@@ -176,20 +245,22 @@ impl Follower {
             Ok(known) if is_command || !matches!(known.status, Status::Queued | Status::Sent) => known.status,
             Err(error) if !is_final(&error) => return Err(error),
             _ => {
-                let author = Author {
-                    login: format!("{}@{cloud}", author.login),
-                    via: "cloud".to_owned(),
-                    tenant: None,
-                    ..author
-                };
                 let note = NewCommand { id: Some(own_id.clone()), name, body, deadline_s: Some(seconds) };
                 let work = async {
-                    self.check(&node, &action).await?;
+                    self.uplink.check(&action).await?;
                     let noted = node.site.send_command(&device, note).await?;
                     if is_command {
                         return Ok(noted.status);
                     }
-                    let outcome = match carry_out(&node, action.clone(), &author.login, seconds).await {
+                    let done = match stamp {
+                        Some(stamp) => self.keeper.follow(&action, stamp, &asker.login).await,
+                        None => carry_out(&node, action.clone(), &author.login, seconds).await,
+                    };
+                    let outcome = match done {
+                        // Another box may have raised it. Then only the cloud can end it.
+                        Err(ApiError::NotFound(_)) if matches!(action, Action::Acknowledge { resolves: true, .. }) => {
+                            json!({ UNKNOWN_ALERT: true })
+                        }
                         Err(error) if is_final(&error) => json!({ "error": error.to_string() }),
                         done => done.map(|()| json!({}))?,
                     };
@@ -201,24 +272,6 @@ impl Follower {
         self.running.insert(id.to_owned(), device);
         self.finished(id, status);
         Ok(())
-    }
-
-    /// The cloud acts only on the devices that the site shares with it.
-    async fn check(&self, node: &Services, action: &Action) -> Result<(), ApiError> {
-        let device = match action {
-            Action::Acknowledge { alert, .. } => {
-                let asked = AlertQuery { id: Some(alert.clone()), limit: 1, ..AlertQuery::default() };
-                node.alerts.alerts(asked).await?.pop().map(|alert| alert.key).unwrap_or_default()
-            }
-            _ => action.device().unwrap_or_default().to_owned(),
-        };
-        let is_shared =
-            !is_reserved(&device) && self.trusted.terms.devices.iter().any(|of| Pattern::new(of).matches(&device));
-        match self.trusted.may(action.permit()) {
-            true if is_shared => Ok(()),
-            true => Err(ApiError::Invalid("the site does not share this device with the cloud".to_owned())),
-            false => Err(ApiError::Invalid(format!("the site does not permit `{}`", action.permit()))),
-        }
     }
 }
 
@@ -234,6 +287,7 @@ async fn audited(
 ) -> Result<Status, ApiError> {
     let object = match action {
         Action::Acknowledge { alert, .. } => format!("alerts/{alert}"),
+        Action::Diagnose(_) => "diagnostics".to_owned(),
         _ => format!("devices/{}", action.device().unwrap_or_default()),
     };
     let mut record = AuditRecord { request: json!(action), ..AuditRecord::new(author, "instruction", object) };
@@ -249,7 +303,7 @@ async fn audited(
 
 async fn carry_out(node: &Services, action: Action, by: &str, seconds: f64) -> Result<(), ApiError> {
     match action {
-        Action::Command { .. } => Ok(()),
+        Action::Command { .. } | Action::Diagnose(_) => Ok(()),
         Action::Desire { device, patch } => node.site.set_desired(&by.into(), &device, patch.into()).await.map(drop),
         Action::Register { device, fields } => node.site.register_device(&device, fields).await.map(drop),
         Action::Quarantine { device, is_on } => node.devices.quarantine(&device, is_on).await.map(drop),

@@ -7,6 +7,7 @@
 mod agree;
 mod budget;
 mod canary;
+mod follow;
 mod instructions;
 mod lake;
 mod ledger;
@@ -63,6 +64,9 @@ pub fn check(evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verd
         BTreeSet::from_iter(evidence.scenario.nodes.iter().filter(|spec| spec.cloud).flat_map(|spec| &spec.site));
     for cloud in clouds.into_iter().filter(|_| evidence.scenario.checks(Promise::InstructionsArrive)) {
         instructions::check(cloud, evidence).finish(verdicts);
+    }
+    for office in evidence.witness.offices.values().filter(|_| evidence.scenario.checks(Promise::SitesFollow)) {
+        follow::check(office, evidence).finish(verdicts);
     }
     for spec in evidence.scenario.nodes.iter().filter(|spec| spec.cloud) {
         let (Some(cloud), Some(own)) = (evidence.node(&spec.name), &spec.site) else { continue };

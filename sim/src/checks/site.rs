@@ -111,6 +111,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             | Promise::OnceInTheLake
             | Promise::InstructionsArrive
             | Promise::CanaryFirst
+            | Promise::SitesFollow
             | Promise::MessagesArrive
             | Promise::CriticalInTime
             | Promise::PollsContinue

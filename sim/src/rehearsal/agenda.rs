@@ -19,6 +19,8 @@ pub(super) enum Todo {
     Heal,
     /// Checks whether everything works again.
     Recover,
+    /// Sites that are steered lose their clouds until after the leap.
+    GoAway,
     /// The time leaps.
     Leap,
     /// Nodes begin a clean shutdown.

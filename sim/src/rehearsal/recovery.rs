@@ -13,6 +13,8 @@ use crate::{
 
 /// How long the run continues after the recovery. The checkers assume that a node has caught up after a minute.
 pub(super) const OBSERVED: Span = Span::from_secs(65);
+/// For so long before a leap, operators change things for sites that do not hear of it.
+pub(super) const AWAY_BEFORE_LEAP: Span = Span::from_secs(5);
 const CHECK_EVERY_NS: u64 = 1_000_000_000;
 
 impl Rehearsal {
@@ -33,13 +35,49 @@ impl Rehearsal {
         recovery.compared += self.recovery.as_ref().map_or(0, |before_leap| before_leap.compared);
         let end = now.after(OBSERVED.0 as u64);
         if recovery.pending.is_empty() && self.plan.scenario.leap.is_some() && self.leap.is_none() {
-            self.agenda.add(end, Todo::Leap);
+            self.agenda.add(end, if self.steered_links().is_empty() { Todo::Leap } else { Todo::GoAway });
         } else {
             self.plan.scenario.settle = Span((end.0 - self.measured_until.0) as i64);
             self.floor.end_at(end, self.plan.scenario.settle);
             self.agenda.add(end, Todo::Stop);
         }
         self.recovery = Some(recovery);
+    }
+
+    /// Each node of a site that is steered, with each node of a cloud.
+    fn steered_links(&self) -> Vec<(&Node, &Node)> {
+        let operators = self.plan.scenario.operators.iter().filter(|operator| operator.steers);
+        let steered = Vec::from_iter(operators.flat_map(|operator| &operator.nodes));
+        let of_sites = self.nodes.iter().filter(|node| steered.contains(&&node.name));
+        of_sites
+            .flat_map(|node| self.nodes.iter().filter(|cloud| cloud.cloud).map(move |cloud| (node, cloud)))
+            .collect()
+    }
+
+    pub(super) fn go_away(&mut self) {
+        for (node, cloud) in self.steered_links() {
+            self.world.network().cut(node.host, cloud.host);
+            self.world.network().cut(cloud.host, node.host);
+        }
+        self.floor.site_goes_away();
+        self.agenda.add(self.world.now().after(AWAY_BEFORE_LEAP.0 as u64), Todo::Leap);
+    }
+
+    /// The same for the checkers.
+    pub(super) fn partitions_of_leap(&self) -> Vec<Injection> {
+        let Some((from, to)) = self.leap else { return Vec::new() };
+        let lasts = Span((to.0 - from.0) as i64) + AWAY_BEFORE_LEAP;
+        let partition = |(node, cloud): (&Node, &Node)| Injection {
+            at_ns: from.0 - AWAY_BEFORE_LEAP.0 as u64,
+            operations: None,
+            fault: Fault::Partition {
+                node: node.name.clone(),
+                whom: Some(cloud.name.clone()),
+                only: None,
+                lasts: Range(lasts, lasts),
+            },
+        };
+        self.steered_links().into_iter().map(partition).collect()
     }
 
     pub(super) fn leap(&mut self) {
@@ -52,6 +90,10 @@ impl Rehearsal {
         }
         self.world.core().note(self.floor_host, "leap", &[]);
         self.world.core().skip_to(to);
+        for (node, cloud) in self.steered_links() {
+            self.world.network().heal(node.host, cloud.host);
+            self.world.network().heal(cloud.host, node.host);
+        }
         self.leap = Some((from, to));
         self.agenda.add(to.after(CHECK_EVERY_NS), Todo::Recover);
     }

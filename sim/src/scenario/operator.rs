@@ -27,6 +27,13 @@ pub struct OperatorSpec {
     /// It also replaces the tokens of users, edits and removes these, and tries all tokens at all its nodes. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub withdraws: bool,
+    /// It also sets desired states and registry entries at the nodes of the site's cloud, overrules some at the site, and
+    /// rolls out rules. Before a `leap`, the site loses its cloud until after it. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub steers: bool,
+    /// With `steers`: so many rollouts for other sites follow its first one. Default: 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_rollouts: Option<u32>,
     /// A press of the plant's model, for which it gives reasons, chooses products, enters scrap and edits the cycle. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,

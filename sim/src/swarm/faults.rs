@@ -41,6 +41,9 @@ impl Plant<'_> {
         }
         if self.chance(0.35) {
             self.draw_change_of_nodes();
+        } else if self.has_office && self.nodes.len() == 1 && self.chance(0.5) {
+            // The only box of the site is replaced.
+            self.once("wipe", toml! { node = (self.nodes[0]) });
         }
     }
 

@@ -140,6 +140,20 @@ impl Plant<'_> {
             };
             self.add("operator", keeper);
         }
+        self.has_office = !self.clouds.is_empty() && self.of_office.random_bool(0.7);
+        if self.has_office {
+            let mut office = toml! {
+                name = "office"
+                nodes = (self.nodes.clone())
+                changes = []
+                steers = true
+                every = (range(1000, 6000))
+            };
+            if self.of_office.random_bool(0.2) {
+                office.insert("other_rollouts".into(), 300.into());
+            }
+            self.add("operator", office);
+        }
     }
 
     /// A node, and the other ones in the order in which its clients try them.

@@ -211,6 +211,40 @@ fn instructions_out_of_order_are_found() {
     hunt(Bug::NewestInstructionFirst, Promise::InstructionsArrive, text);
 }
 
+/// A head office steers a site of one box.
+const OFFICE: &str = r#"
+    name = "office"
+    about = "A head office steers a site."
+    duration = "60s"
+    recovers_within = "2m"
+    node = [
+        { name = "above", site = "cloud", cloud = true, trusts = [{ site = "mill", classes = [] }] },
+        { name = "north", site = "mill", trusts = [{ site = "cloud", classes = ["alert", "state", "pane", "raw"], uplink = true }] },
+    ]
+    fleet = [{ name = "presses", node = "north", devices = 1, every = "2s" }]
+    operator = [{ name = "office", nodes = ["north"], changes = [], steers = true }]
+"#;
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn a_new_box_without_its_set_points_is_found() {
+    let text = format!("{OFFICE}fault = [{{ at = '50s', kind = 'wipe', node = 'north' }}]");
+    hunt(Bug::WishesNotCompared, Promise::SitesFollow, &text);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn set_points_that_expire_during_an_absence_are_found() {
+    hunt(Bug::WishesNotCompared, Promise::SitesFollow, &format!("{OFFICE}leap = '45d'"));
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn a_forgotten_rollout_is_found() {
+    let text = OFFICE.replace("steers = true", "steers = true, other_rollouts = 300, every = ['8s', '12s']");
+    hunt(Bug::RolloutInForceForgotten, Promise::SitesFollow, &text);
+}
+
 /// The cloud archives final events at once.
 fn archiving(text: &str, config: &str) -> String {
     let cloud = "cloud = true\nconfig = { cloud = { archive_every = \"3s\" CONFIG } }\n";

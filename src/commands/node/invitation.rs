@@ -8,7 +8,7 @@ use std::{
 
 use millpond_actors::{STORE_FILE, stopped_journal};
 use millpond_cluster::identity::{
-    self, ADDRESSES_MAX, BadToken, Guests, Token, files, is_address, is_reachable_address,
+    self, ADDRESSES_MAX, BadToken, Guests, Terms, Token, files, is_address, is_reachable_address,
 };
 use millpond_core::time::Span;
 use millpond_env::Env;
@@ -45,6 +45,14 @@ impl Default for Invitation {
 impl Invitation {
     /// Saves the invitation, and prints it.
     pub async fn issue(self, data: &Path, guests: Guests) -> anyhow::Result<()> {
+        self.issue_on(data, guests, &Terms::default()).await
+    }
+
+    /// The same for a ticket with terms.
+    pub async fn issue_on(self, data: &Path, guests: Guests, terms: &Terms) -> anyhow::Result<()> {
+        if let Some(problem) = terms.problem() {
+            return Err(UserError::new(problem).into());
+        }
         let (env, me) = member(data)?;
         if !me.has_authority {
             let told = UserError::new(format!("this node does not have the key of the authority of site {}", me.site));
@@ -65,6 +73,7 @@ impl Invitation {
         let until = env.wall().saturating_add(expires);
         let invited = identity::invite(&env, &mut env.rng("invitation"), &me, Vec::new(), until, guests);
         let mut token = invited.map_err(identity_told)?;
+        terms.save(env.disk.as_ref(), &token).map_err(identity_told)?;
         if will_open {
             // The saved invitation is what makes the node open its port.
             wait_for_port(&env).await?;
@@ -81,7 +90,11 @@ impl Invitation {
                 eprintln!("  millpond setup --join INVITATION --start");
             }
             Guests::Site => {
-                eprintln!("This ticket connects one site to {} until {until}. Run on one of its nodes:", me.site);
+                let whose = terms.tenant.as_ref().map(|tenant| format!(" of the tenant {tenant}")).unwrap_or_default();
+                eprintln!(
+                    "This ticket connects one site{whose} to {} until {until}. Run on one of its nodes:",
+                    me.site
+                );
                 eprintln!("  millpond setup --site NAME --cloud TICKET --start    for a new site");
                 eprintln!("  millpond site connect TICKET                         for an existing one");
             }
@@ -127,11 +140,11 @@ async fn wait_for_port(env: &Env) -> anyhow::Result<()> {
     })?
 }
 
-fn address(text: &str) -> Result<String, &'static str> {
+pub fn address(text: &str) -> Result<String, &'static str> {
     if is_address(text) { Ok(text.to_owned()) } else { Err("a host and a port are required, such as 10.0.0.5:7800") }
 }
 
-fn own_addresses(env: &Env) -> anyhow::Result<Vec<String>> {
+pub fn own_addresses(env: &Env) -> anyhow::Result<Vec<String>> {
     let address = files::address(env.disk.as_ref()).map_err(identity_told)?.ok_or_else(|| {
         let told = UserError::new("the address at which other nodes reach this one is unknown");
         told.failure(Failure::BadInput).hint("start the node first, or give the address with --address HOST:PORT")

@@ -57,7 +57,8 @@ pub struct Trust {
     spread: bool,
     /// What the cloud may do at this site; `none` permits nothing
     ///
-    /// `alerts` are acknowledgements and mutes, and `desired` are set points. `sources` and the like let rollouts have such entries.
+    /// `alerts` are acknowledgements and mutes, and `desired` are set points. `diagnostics` are `doctor`, logs and the support
+    /// file, which can name any device. `sources` and the like let rollouts have such entries.
     /// Default: rollouts,alerts,registry.
     #[arg(long, value_name = "WHAT,…", value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(all_permits().into_iter().chain(["none"])))]
     permit: Vec<String>,

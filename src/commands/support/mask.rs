@@ -49,6 +49,10 @@ impl Masked {
         }
     }
 
+    pub fn extend(&mut self, more: Masked) {
+        self.0.extend(more.0);
+    }
+
     pub fn clean(&self, text: &str) -> String {
         // Longer ones first, because they can contain others.
         let mut secrets: Vec<&String> = self.0.iter().collect();

@@ -6,6 +6,7 @@ import { useLoaded } from '../loaded';
 import { t } from '../texts';
 import type { CloudSite, JournalLedger } from '../types';
 import { Badge, Card, Empty, Loading, Name, Problem, type Tone } from './basics';
+import { SiteNodes } from './site-nodes';
 
 /** A longer list gets a search field. */
 const UNFILTERED_MAX = 8;
@@ -36,15 +37,18 @@ export function Sites() {
   );
 }
 
+function stateOf(site: CloudSite): [Tone, string] {
+  if (site.missing > 0) return ['critical', t.cloud.incomplete];
+  if (site.connected === 0) return ['off', t.cloud.away];
+  if (site.report?.health === 'failing') return ['critical', t.cloud.failing];
+  if (site.report?.health === 'degraded') return ['warning', t.cloud.unwell];
+  return ['ok', t.cloud.connected];
+}
+
 function Site({ site }: { site: CloudSite }) {
   const [isOpen, setOpen] = useState(false);
   const part = site.records > 0 ? site.delivered / site.records : 1;
-  const [tone, word]: [Tone, string] =
-    site.missing > 0
-      ? ['critical', t.cloud.incomplete]
-      : site.connected > 0
-        ? ['ok', t.cloud.connected]
-        : ['off', t.cloud.away];
+  const [tone, word] = stateOf(site);
   return (
     <details onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary class="site">
@@ -58,15 +62,7 @@ function Site({ site }: { site: CloudSite }) {
         <Records label={t.cloud.waiting} value={site.at_site} />
         <Records label={t.cloud.missing} value={site.missing} />
       </summary>
-      {isOpen && site.report && (
-        <p>
-          {t.cloud.version} {site.report.version}, {site.report.health} ·{' '}
-          {Object.entries(site.report.members)
-            .map((member) => member.join(' '))
-            .join(', ')}{' '}
-          · {t.cloud.permits} {site.report.permits.join(', ') || '–'}
-        </p>
-      )}
+      {isOpen && site.report && <SiteNodes site={site.site} report={site.report} />}
       {isOpen && <Ledger site={site.site} />}
     </details>
   );

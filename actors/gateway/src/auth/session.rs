@@ -183,7 +183,7 @@ impl Auth {
     }
 
     fn own_admin(&self) -> Option<&str> {
-        self.extra.first()?.token_hash.as_deref()
+        self.extra.iter().find(|user| user.role == super::Role::Admin.name())?.token_hash.as_deref()
     }
 
     /// The hashes of the tokens of the peers' own administrators.

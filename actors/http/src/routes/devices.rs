@@ -81,6 +81,9 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Deletes a device, and revokes its token and certificates. On a node without peers, one that was never registered returns when it sends again.",
             |call| async move {
+                for target in Target::all(&call, call.path("device"))? {
+                    target.cloud.withdraw(&target.site, call.path("device"), &call.who.login.name).await?;
+                }
                 let deleted = delete(call.node(), call.path("device")).await?;
                 call.auth().revoke_certificates(&deleted.device_id, Vec::new()).await?;
                 Ok(deleted)

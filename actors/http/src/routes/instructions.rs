@@ -47,7 +47,7 @@ impl<'c> Target<'c> {
     }
 
     pub async fn instruct(&self, action: Action) -> Result<Instructed, ApiError> {
-        self.cloud.instruct(&self.site, Instruction { author: self.call.author(), action }).await
+        self.cloud.instruct(&self.site, Instruction { author: self.call.author(), action, stamp: None }).await
     }
 }
 

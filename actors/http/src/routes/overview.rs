@@ -41,7 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
             };
             Ok(Overview {
                 status: health.status,
-                reasons: health.reasons,
+                reasons: health.reasons.into_iter().map(|reason| reason.text).collect(),
                 name: node.status.name(),
                 version: env!("CARGO_PKG_VERSION"),
                 events: activity.events,

@@ -6,6 +6,7 @@ use millpond_api::{
     twins::Twin,
 };
 use millpond_query::ApiError;
+use serde_json::Value;
 
 use super::instructions::{AT_SITE, Target};
 use crate::{
@@ -15,24 +16,31 @@ use crate::{
 
 async fn twin(call: Call) -> Result<Twin, Problem> {
     may_speak_for(&call, true)?;
-    let (device, own) = (call.path("device"), call.site().twin(call.path("device")).await);
+    let device = call.path("device");
     // A device that logs in at the cloud is not the one of the same name at a site.
     let target = if call.who.may(Viewer) { Target::of(&call, device)? } else { None };
-    Ok(match (target, own) {
-        (Some(target), Err(ApiError::NotFound(_))) => target.cloud.twin(&target.site, device, Fields::new().into()),
-        (Some(target), own) => target.cloud.twin(&target.site, device, own?.desired),
-        (None, own) => own?,
-    })
+    match target {
+        Some(target) => Ok(target.cloud.twin(&target.site, device)),
+        None => Ok(call.site().twin(device).await?),
+    }
+}
+
+/// For the audit trail.
+async fn desired(call: Call, _: Value) -> Result<Value, ApiError> {
+    match Target::of(&call, call.path("device")) {
+        Ok(Some(target)) => Ok(target.cloud.wanted(&target.site, call.path("device")).desired.into()),
+        _ => Ok(call.site().twin(call.path("device")).await?.desired),
+    }
 }
 
 async fn desire(call: Call, JsonBody(patch): JsonBody<Fields>) -> Result<WithInstruction<Twin>, Problem> {
     let device = call.path("device");
-    let here = call.site().set_desired(call.who.login.id(), device, patch.clone().into());
     let Some(target) = Target::of(&call, device)? else {
-        return Ok(WithInstruction { response: here.await?, instruction: None });
+        let response = call.site().set_desired(call.who.login.id(), device, patch.into()).await?;
+        return Ok(WithInstruction { response, instruction: None });
     };
     let instruction = Some(target.instruct(Action::Desire { device: device.to_owned(), patch }).await?);
-    Ok(WithInstruction { response: target.cloud.twin(&target.site, device, here.await?.desired), instruction })
+    Ok(WithInstruction { response: target.cloud.twin(&target.site, device), instruction })
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -53,7 +61,7 @@ pub(super) fn routes() -> Vec<Route> {
             desire,
         )
         .params(const { &[AT_SITE] })
-        .state(|call, _| async move { Ok(call.site().twin(call.path("device")).await?.desired) })
+        .state(desired)
         .after(|twin| twin["desired"].clone()),
         endpoint_with_body(
             "patch",

@@ -54,6 +54,10 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::Correction => check(correction()),
             Kind::Plant => check(day()),
             Kind::Reservation => check(reservation()),
+            Kind::Wish => {
+                check(wishes());
+                check(end());
+            }
         }
     }
     check(births());
@@ -216,4 +220,23 @@ fn day() -> impl Strategy<Value = ledger::Row> {
 fn reservation() -> impl Strategy<Value = crate::site::names::Row> {
     let row = |stage| serde_json::from_value(json!({ "key": { "name": 1, "sender": 2 }, "stage": stage })).unwrap();
     select(&["apart", "proposed", "withdrawn", "owner"][..]).prop_map(row)
+}
+
+fn wishes() -> impl Strategy<Value = wishes::Row> {
+    let value =
+        select(vec![json!(1), json!(null), json!({}), json!({ "anna": 2 }), json!({ "ben": { "anna": null } })]);
+    vec((0..3i64, 0..2i64, word(), value, any::<bool>()), 0..4).prop_map(|all| {
+        let mut joined = wishes::Wishes::default();
+        for (stamp, revision, name, value, is_entry) in all {
+            let wish = if is_entry { wishes::Wishes::of_entry } else { wishes::Wishes::of_patch };
+            let fields = [(name, value)].into_iter().collect();
+            joined = joined.join(&wish(&fields, wishes::Rank { stamp, revision }, "anna"));
+        }
+        wishes::Row::Wishes { site: "mill".into(), device: "press".into(), wishes: joined }
+    })
+}
+
+fn end() -> impl Strategy<Value = wishes::Row> {
+    let row = |(at, by)| wishes::Row::End { site: "mill".into(), alert: "a".into(), end: wishes::End { at, by } };
+    (time(), word()).prop_map(row)
 }

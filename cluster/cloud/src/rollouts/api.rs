@@ -1,6 +1,6 @@
 //! The API of definition sets and rollouts for operators.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_api::{
@@ -13,7 +13,7 @@ use millpond_api::{
 use millpond_core::time::Span;
 use millpond_proto::uplink::{
     cloud_definitions::{Shadow, State, Text, definition_set, head_of},
-    rollout::{Begun, Canary, Plan, Rollout, Rollouts, Step, UndoError},
+    rollout::{Begun, Canary, Plan, ROLLOUTS_MAX, Rollout, Rollouts, Step, UndoError},
 };
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
@@ -80,13 +80,12 @@ impl Control {
     fn heads(&self, tenant: Option<&str>) -> DefinitionSets {
         let state = self.state.lock();
         let mut heads: Vec<DefinitionSet> = Vec::new();
-        let mut seen: Vec<(&str, &[String])> = Vec::new();
+        let mut seen = BTreeSet::new();
         for one in state.rollouts.all().rev().filter(|one| !is_over(one)) {
             let scope = (one.plan.tenant.as_str(), one.plan.sites.as_slice());
-            if tenant.is_some_and(|tenant| tenant != one.plan.tenant) || seen.contains(&scope) {
+            if tenant.is_some_and(|tenant| tenant != one.plan.tenant) || !seen.insert(scope) {
                 continue;
             }
-            seen.push(scope);
             heads.push(DefinitionSet {
                 tenant: one.plan.tenant.clone(),
                 sites: one.plan.sites.clone(),
@@ -109,6 +108,11 @@ impl Control {
         }
         if watch < Span::ZERO || patience < Span::from_secs(1) {
             return Err(ApiError::Invalid("`watch` cannot be negative, and `patience` must be at least 1s".into()));
+        }
+        if self.state.lock().rollouts.all().count() >= ROLLOUTS_MAX {
+            return Err(ApiError::TooLarge(format!(
+                "the cloud has {ROLLOUTS_MAX} rollouts in force, which is the maximum; roll back those that no site needs"
+            )));
         }
         let canary = canary_of(canary.as_deref())?;
         let (base, before) = {

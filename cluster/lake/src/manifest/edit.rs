@@ -41,13 +41,19 @@ pub(crate) struct Edit {
     pub add: Vec<NewFile>,
     pub take: Vec<(Source, u64, u64)>,
     pub forget: Vec<Tombstone>,
+    /// The sites that were found in files which list none, by path.
+    pub found: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// Whether the files of `remove` are deleted because of their age.
     pub drop: bool,
 }
 
 impl Edit {
     pub fn is_empty(&self) -> bool {
-        self.remove.is_empty() && self.add.is_empty() && self.take.is_empty() && self.forget.is_empty()
+        self.remove.is_empty()
+            && self.add.is_empty()
+            && self.take.is_empty()
+            && self.forget.is_empty()
+            && self.found.is_empty()
     }
 
     /// Creates the manifest after `base`, whose bytes have the hash `hash`. `None` if the changes cannot be applied to
@@ -71,6 +77,11 @@ impl Edit {
         self.take_out(&mut next);
         self.take.iter().for_each(|(source, first, last)| next.ledger.take(source, *first, *last));
         self.add.iter().for_each(|file| add(&mut next, file));
+        for file in &mut next.files {
+            if let Some(sites) = self.found.get(&file.path) {
+                file.sites = places(&mut next.sites, sites);
+            }
+        }
         next.files.sort_by(|a, b| (&a.tenant, a.day, &a.path).cmp(&(&b.tenant, b.day, &b.path)));
         for stone in &self.forget {
             next.forgotten.retain(|old| (&old.tenant, &old.device) != (&stone.tenant, &stone.device));
@@ -123,6 +134,9 @@ fn add(next: &mut Manifest, new: &NewFile) {
     let line =
         |(source, (first, last)): (&Source, &(u64, u64))| SpanOf { source: source.clone(), first: *first, last: *last };
     let end = |name: Option<&Arc<str>>| name.cloned().unwrap_or_default();
+    let has_spans = new.spans.len() <= SPANS_MAX;
+    let sites = || new.spans.keys().map(|source| source.site.clone()).collect();
+    let sites = if has_spans { None } else { places(&mut next.sites, &sites()) };
     next.files.push(File {
         path: new.path.clone(),
         tier: new.tier,
@@ -140,12 +154,13 @@ fn add(next: &mut Manifest, new: &NewFile) {
         min_device: end(new.devices.first()),
         max_device: end(new.devices.last()),
         devices,
-        spans: (new.spans.len() <= SPANS_MAX).then(|| new.spans.iter().map(line).collect()),
+        spans: has_spans.then(|| new.spans.iter().map(line).collect()),
+        sites,
         more: BTreeMap::new(),
     });
 }
 
-/// The indexes of `names` in the tenant's list, to which new names are added. `None` if the list would become too long.
+/// The indexes of `names` in a list, to which new names are added. `None` if the list would become too long.
 fn places(listed: &mut Vec<Arc<str>>, names: &BTreeSet<Arc<str>>) -> Option<Vec<(u64, u64)>> {
     let mut known: BTreeMap<Arc<str>, u64> = BTreeMap::new();
     let mut free = Vec::new();

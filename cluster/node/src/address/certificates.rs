@@ -69,7 +69,7 @@ impl Reissuer for Certificates {
     }
 }
 
-fn authority_beside(disk: &dyn Disk, path: &str) -> Result<Certified, String> {
+pub(crate) fn authority_beside(disk: &dyn Disk, path: &str) -> Result<Certified, String> {
     let read = |name: &str| {
         let path = Path::new(path).with_file_name(name).to_string_lossy().into_owned();
         match disk.read_configured(&path) {

@@ -217,13 +217,15 @@ fn cloud(config: &Config, found: &mut Vec<SpecProblem>) {
         );
         found.push(SpecProblem::new("cloud.cold", message).hint("use a value longer than `cloud.warm`"));
     }
+    let mut firsts = BTreeMap::new();
     for (at, site) in cloud.sites.iter().enumerate() {
         if !is_name(&site.tenant) {
             let message = format!("\"{}\" is not a valid name for a tenant", site.tenant);
             let problem = SpecProblem::new(format!("cloud.sites[{at}].tenant"), message);
             found.push(problem.hint("1 to 64 letters, digits, `-` and `_`"));
         }
-        if let Some(first) = cloud.sites[..at].iter().position(|other| other.site == site.site) {
+        let first = *firsts.entry(&site.site).or_insert(at);
+        if first != at {
             let message = format!("cloud.sites[{first}] already describes `{}`", site.site);
             found.push(SpecProblem::new(format!("cloud.sites[{at}].site"), message));
         }

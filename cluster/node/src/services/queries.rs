@@ -84,6 +84,7 @@ impl Combined {
         if let Some(cloud) = &self.cloud {
             query::join(&mut found, cloud.find(question).await?);
             warnings.add(cloud.warning());
+            warnings.add(cloud.warning_of_move(question.tenant.as_deref().unwrap_or(query::DEFAULT_TENANT)));
         }
         Ok((found, warnings))
     }

@@ -282,6 +282,9 @@ fn every_call_has_its_released_bytes() {
     golden.check(super::PREVIEW);
     golden.check(super::RELEASE);
     golden.check(crate::configuration::FILES);
-    let all = [super::handlers().names(), crate::configuration::handlers().names()].concat();
+    golden.check(crate::status::HEALTH);
+    golden.check(crate::status::DIAGNOSE);
+    let all = [super::handlers().names(), crate::configuration::handlers().names(), crate::status::handlers().names()];
+    let all = all.concat();
     assert_eq!(golden.problems(&all), [""; 0]);
 }

@@ -142,6 +142,7 @@ fn token(addrs: Vec<core::net::SocketAddr>) -> Token {
         secret: SECRET,
         expires_ms: 1_800_000_000_000,
         is_for_site: false,
+        replaces: None,
     }
 }
 

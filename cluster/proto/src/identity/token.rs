@@ -39,6 +39,17 @@ pub struct Token {
     /// It connects another site to this one, instead of admitting nodes.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_for_site: bool,
+    /// The ticket is for the new box of a site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<Predecessor>,
+}
+
+/// What a new box takes over from the one that it replaces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    pub site: String,
+    /// What the cloud was permitted to do there. `None` if the site never said.
+    pub permits: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -37,9 +37,12 @@ use crate::sites::{
     policy::{ALL_DEVICES, SharingPolicy},
 };
 
-/// What a site can let its cloud do. It has all but the first three only if they are named.
+/// What a cloud may do unless the site names its permits.
+const USUAL_PERMITS: [&str; 3] = ["rollouts", "alerts", "registry"];
+
+/// What a site can let its cloud do.
 pub fn all_permits() -> Vec<&'static str> {
-    [&["rollouts", "alerts", "registry", "desired", "commands"], crate::uplink::cloud_definitions::ENTRY_KINDS].concat()
+    [&USUAL_PERMITS, &["desired", "commands", "diagnostics"], crate::uplink::cloud_definitions::ENTRY_KINDS].concat()
 }
 
 /// Stands for a missing secret.
@@ -140,7 +143,7 @@ impl Trusted {
     }
 
     pub fn permits(&self) -> Vec<String> {
-        self.permit.clone().unwrap_or_else(|| all_permits()[..3].iter().map(|word| (*word).to_owned()).collect())
+        self.permit.clone().unwrap_or_else(|| USUAL_PERMITS.map(str::to_owned).into())
     }
 
     pub fn may(&self, what: &str) -> bool {

@@ -24,6 +24,7 @@ pub enum Kind {
     Correction = 10,
     Plant = 11,
     Reservation = 12,
+    Wish = 13,
 }
 
 impl Kind {

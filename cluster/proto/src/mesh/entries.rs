@@ -77,7 +77,11 @@ impl<R: RngExt> MeshCore<R> {
     pub fn check_size(&self, entries: &Entries, definitions: &DefinitionEdits) -> Result<(), EditError> {
         let size = |name: &str, text: Option<&String>| text.map_or(0, |text| OVERHEAD_BYTES + name.len() + text.len());
         let defined = self.definition_texts();
-        let mut before: usize = self.entries.iter().map(|((_, name), text)| size(name, text.as_ref())).sum();
+        // A cloud has these for each of its sites. They must not keep its people from configuring anything else.
+        let is_of_sites = |(kind, _): &(String, String)| kind == shared::TRUST || kind == shared::CLOUD_SITES;
+        let is_counted = |key: &(String, String)| !is_of_sites(key) || entries.contains_key(key);
+        let counted = self.entries.iter().filter(|(key, _)| is_counted(key));
+        let mut before: usize = counted.map(|((_, name), text)| size(name, text.as_ref())).sum();
         before += defined.iter().map(|((_, name), text)| size(name, Some(text))).sum::<usize>();
         let mut after = before;
         for (key @ (_, name), text) in entries {

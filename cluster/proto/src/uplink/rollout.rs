@@ -24,14 +24,18 @@
 //!    last of these reports.
 //! 3. A rollout that is returned or replaced never reaches a site again.
 //! 4. A returned rollout has a reason, as text.
+//! 5. A rollout that is in force for a site, or would be after one rollback, is never forgotten.
+//! 6. What a node knows of a site's rollouts never goes back, also when the site moves to another tenant.
 //!
 //! Clock: the wall clock of the cloud's node. When it is set back, everything takes longer by that time. After a start,
 //! all sites have the full `patience` again.
 //!
-//! Limits: [`ROLLOUTS_MAX`] rollouts, [`SITES_MAX`] sites, [`NODES_MAX`] nodes per site, [`SAID_MAX`] lines in the
-//! history of a rollout.
+//! Limits: [`ROLLOUTS_MAX`] rollouts, of which [`OUTLIVED_MAX`] are only history, [`SITES_MAX`] sites, [`NODES_MAX`]
+//! nodes per site, [`SAID_MAX`] lines in the history of a rollout.
 
 mod evidence;
+mod history;
+mod index;
 mod peers;
 mod report;
 #[cfg(test)]
@@ -45,14 +49,16 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::index::Index;
 pub use self::{
     peers::Seen,
     report::{At, Node, Site},
 };
 use super::cloud_definitions::Outcome;
 
-pub const ROLLOUTS_MAX: usize = 256;
-pub const SITES_MAX: usize = 4096;
+pub const ROLLOUTS_MAX: usize = 2 * SITES_MAX;
+pub const OUTLIVED_MAX: usize = 256;
+pub const SITES_MAX: usize = 65_536;
 pub const NODES_MAX: usize = 64;
 pub const SAID_MAX: usize = 64;
 
@@ -111,6 +117,9 @@ pub struct Rollout {
     pub why: String,
     /// The history, with times.
     pub said: Vec<(i64, String)>,
+    /// The rollout before it for the same sites is forgotten, so that it cannot be rolled back.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_oldest_kept: bool,
 }
 
 /// All rollouts of a cloud, and the reports of its sites, as stored on disk.
@@ -125,6 +134,8 @@ pub struct Rollouts {
     /// Another node advances the rollouts.
     #[serde(skip)]
     follows: bool,
+    #[serde(skip)]
+    index: Index,
 }
 
 /// The effects.
@@ -150,6 +161,8 @@ pub enum UndoError {
     Unknown(u64),
     #[error("rollout {0} was already rolled back or replaced")]
     Over(u64),
+    #[error("the rollout before {0} is no longer kept: apply the definitions that the sites should have instead")]
+    OldestKept(u64),
 }
 
 impl Step {
@@ -165,6 +178,11 @@ impl Step {
 impl Plan {
     fn names(&self, site: &str, tenant: &str) -> bool {
         self.tenant == tenant && self.sites.iter().any(|pattern| Pattern::new(pattern).matches(site))
+    }
+
+    /// `None` if one of them is a pattern.
+    fn plain_names(&self) -> Option<impl Iterator<Item = &str>> {
+        self.sites.iter().all(|name| !name.contains('*')).then(|| self.sites.iter().map(String::as_str))
     }
 
     fn is_for_the_same(&self, other: &Plan) -> bool {
@@ -198,11 +216,23 @@ impl Rollouts {
         self.awake_ms = now_ms;
     }
 
-    /// Assigns a site to a tenant.
-    pub fn site(&mut self, site: &str, tenant: &str) {
-        if self.sites.contains_key(site) || self.sites.len() < SITES_MAX {
-            tenant.clone_into(&mut self.sites.entry(site.to_owned()).or_default().tenant);
+    /// Assigns a site to a tenant. With an empty one, no rollout includes it. Returns whether it had another one.
+    pub fn site(&mut self, site: &str, tenant: &str) -> bool {
+        let Some(known) = self.sites.get(site) else {
+            if self.sites.len() < SITES_MAX {
+                self.sites.insert(site.to_owned(), Site { tenant: tenant.to_owned(), ..Site::default() });
+            }
+            return false;
+        };
+        if known.tenant == tenant {
+            return false;
         }
+        let floor = self.knowledge(site).into();
+        self.sites.entry(site.to_owned()).and_modify(|known| {
+            known.floor = floor;
+            tenant.clone_into(&mut known.tenant);
+        });
+        true
     }
 
     /// Begins a rollout, unless the current one already has the same definitions.
@@ -230,11 +260,12 @@ impl Rollouts {
             watched_ms: None,
             why: String::new(),
             said: Vec::new(),
+            is_oldest_kept: false,
         };
         rollout.say(now_ms, format!("definition set {} is staged", rollout.plan.head), out);
         self.rollouts.insert(number, rollout);
-        self.forget_old();
-        self.tick(now_ms, out);
+        self.forget_outlived();
+        self.advance_all(now_ms, vec![number], out);
         Begun::Rollout(number)
     }
 
@@ -248,11 +279,14 @@ impl Rollouts {
     /// Rolls back a rollout at an operator's request.
     ///
     /// # Errors
-    /// When it is already rolled back or replaced.
+    /// When it is already rolled back or replaced, or the one before it is forgotten.
     pub fn undo(&mut self, now_ms: i64, number: u64, out: &mut Vec<Effect>) -> Result<(), UndoError> {
         let rollout = self.rollouts.get_mut(&number).ok_or(UndoError::Unknown(number))?;
         if rollout.step.is_over() {
             return Err(UndoError::Over(number));
+        }
+        if rollout.is_oldest_kept {
+            return Err(UndoError::OldestKept(number));
         }
         rollout.take_back(now_ms, "by an operator".to_owned(), out);
         Ok(())
@@ -260,11 +294,9 @@ impl Rollouts {
 
     /// A node of a site has connected and can get definitions.
     pub fn came(&mut self, now_ms: i64, site: &str, node: &str, out: &mut Vec<Effect>) {
-        if let Some(known) = self.sites.get_mut(site)
-            && (known.nodes.contains_key(node) || known.nodes.len() < NODES_MAX)
-        {
-            known.nodes.entry(node.to_owned()).or_default().connected += 1;
-            self.tick(now_ms, out);
+        if let Some(known) = self.sites.get_mut(site).and_then(|known| known.node(node)) {
+            known.connected += 1;
+            self.tick_site(now_ms, site, out);
         }
     }
 
@@ -287,19 +319,18 @@ impl Rollouts {
             let words = known.told(site, after);
             rollout.say(now_ms, words, out);
         }
-        self.tick(now_ms, out);
+        self.tick_site(now_ms, site, out);
     }
 
     /// The definition set for a site: the number of the rollout and the hash. 0 and empty if it gets none.
     pub fn wanted(&self, site: &str) -> (u64, &str) {
-        let Some(known) = self.sites.get(site) else { return (0, "") };
         let reaches = |rollout: &&Rollout| match rollout.step {
             Step::Staged | Step::Returned | Step::Replaced => false,
-            Step::Canary if planted::is(Bug::EverybodyIsCanary) => rollout.plan.names(site, &known.tenant),
-            Step::Canary => rollout.canaries.contains(site),
-            Step::Everywhere | Step::Done => rollout.plan.names(site, &known.tenant),
+            Step::Canary => rollout.canaries.contains(site) || planted::is(Bug::EverybodyIsCanary),
+            Step::Everywhere | Step::Done => true,
         };
-        self.rollouts.values().rev().find(reaches).map_or((0, ""), |rollout| (rollout.number, &rollout.plan.head))
+        let newest = self.of_site(site).filter(reaches).max_by_key(|rollout| rollout.number);
+        newest.map_or((0, ""), |rollout| (rollout.number, &rollout.plan.head))
     }
 
     /// The node of a site that writes the definitions: the first one that is connected.
@@ -323,28 +354,22 @@ impl Rollouts {
         self.sites.iter().map(|(name, site)| (name.as_str(), site))
     }
 
+    /// The last report of a site.
+    pub fn newest(&self, site: &str) -> Option<&Node> {
+        self.sites.get(site)?.newest()
+    }
+
     /// The state of a site in the rollout with this number.
     pub fn at(&self, site: &str, number: u64) -> Option<At> {
         Some(self.sites.get(site)?.at(number))
     }
 
-    /// The known sites that a rollout includes.
+    /// The known sites that a rollout includes, in order.
     pub fn meant<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = &'a str> {
-        let named = |(name, site): &(&String, &Site)| plan.names(name, &site.tenant);
-        self.sites.iter().filter(named).map(|(name, _)| name.as_str())
-    }
-
-    fn forget_old(&mut self) {
-        while self.rollouts.len() > ROLLOUTS_MAX {
-            let outlived = |one: &&Rollout| {
-                let newer = |other: &Rollout| {
-                    other.number > one.number && other.step == Step::Done && other.plan.is_for_the_same(&one.plan)
-                };
-                one.step.is_over() || self.rollouts.values().any(newer)
-            };
-            let oldest = self.rollouts.values().find(outlived).or_else(|| self.rollouts.values().next());
-            let Some(number) = oldest.map(|oldest| oldest.number) else { return };
-            self.rollouts.remove(&number);
-        }
+        let is_of_tenant = |name: &&str| self.sites.get(*name).is_some_and(|site| site.tenant == plan.tenant);
+        let by_name = plan.plain_names().map(|names| BTreeSet::from_iter(names.filter(is_of_tenant)));
+        let searched = by_name.is_none().then_some(&self.sites).into_iter().flatten();
+        let by_pattern = searched.filter(|(name, site)| plan.names(name, &site.tenant)).map(|(name, _)| name.as_str());
+        by_name.into_iter().flatten().chain(by_pattern)
     }
 }

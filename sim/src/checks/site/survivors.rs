@@ -133,7 +133,9 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
         // What cannot be read was reported elsewhere.
         let _ = member.reader.range(Table::Alerts, b"", |_, row| {
             let alert = record::decode::<Alert>(&row).ok().filter(|alert| alert.state == AlertState::Firing);
-            if let Some(alert) = alert.filter(|alert| alert.rule.starts_with("millpond-")) {
+            // The rules of operators read a metric that no device has, and health says so after an hour.
+            let is_true = |alert: &Alert| alert.message.contains("no device has sent `nobody_measures_this`");
+            if let Some(alert) = alert.filter(|alert| alert.rule.starts_with("millpond-") && !is_true(alert)) {
                 firing.entry((alert.rule.to_string(), alert.key.to_string())).or_default().insert(alert.id);
             }
             ControlFlow::Continue(())

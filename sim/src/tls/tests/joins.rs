@@ -114,7 +114,7 @@ async fn serve_desk(env: Env, identity: NodeIdentity) {
     let desk = EnrollmentServer::new(env, identity::VALID);
     while let Some(event) = events.recv().await {
         if let Event::Enrol { frame, mut replies, .. } = event {
-            let _ = replies.send(desk.answer(frame).await).await;
+            let _ = replies.send(desk.answer(frame, async |_| Ok(())).await).await;
             replies.finish();
         }
     }

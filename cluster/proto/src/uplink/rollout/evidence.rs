@@ -8,12 +8,22 @@ pub const STARTS_MAX: u64 = 3;
 const MINUTE_MS: i64 = 60_000;
 
 impl Rollouts {
-    /// Called regularly and after each report.
+    /// Called regularly.
     pub fn tick(&mut self, now_ms: i64, out: &mut Vec<Effect>) {
+        self.advance_all(now_ms, self.rollouts.keys().copied().collect(), out);
+    }
+
+    /// Called when a site has connected or reported.
+    pub(super) fn tick_site(&mut self, now_ms: i64, site: &str, out: &mut Vec<Effect>) {
+        let mut numbers = Vec::from_iter(self.of_site(site).filter(|one| is_under_way(one)).map(|one| one.number));
+        numbers.sort_unstable();
+        self.advance_all(now_ms, numbers, out);
+    }
+
+    pub(super) fn advance_all(&mut self, now_ms: i64, numbers: Vec<u64>, out: &mut Vec<Effect>) {
         if self.follows {
             return;
         }
-        let numbers: Vec<u64> = self.rollouts.keys().copied().collect();
         for number in numbers {
             let Some(mut rollout) = self.rollouts.get(&number).filter(|one| is_under_way(one)).cloned() else {
                 continue;
@@ -117,15 +127,15 @@ impl Rollouts {
     /// The rollout is done when all connected sites have responded, and there is at least one.
     fn finish(&self, now_ms: i64, rollout: &mut Rollout, out: &mut Vec<Effect>) -> bool {
         let is_there = |name: &&str| self.sites.get(*name).is_some_and(|site: &Site| site.connected() > 0);
-        let there: Vec<&str> = self.meant(&rollout.plan).filter(is_there).collect();
-        let answered = |site: &&&str| {
+        let there = || self.meant(&rollout.plan).filter(is_there);
+        let answered = |site: &str| {
             let at = self.at(site, rollout.number).unwrap_or_default();
             matches!(at.state, Some(State::Applied | State::Rejected)) || self.wanted(site).0 > rollout.number
         };
-        if there.is_empty() || there.iter().filter(answered).count() < there.len() {
+        if there().next().is_none() || !there().all(answered) {
             return false;
         }
-        let away = self.meant(&rollout.plan).count() - there.len();
+        let away = self.meant(&rollout.plan).count() - there().count();
         rollout.step_to(now_ms, Step::Done);
         let rest = if away == 0 { String::new() } else { format!("; {away} are not connected and get it later") };
         rollout.say(now_ms, format!("all connected sites have responded{rest}"), out);

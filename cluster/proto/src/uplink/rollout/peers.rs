@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Effect, NODES_MAX, Node, Rollout, Rollouts, Step};
+use super::{Effect, Node, Rollout, Rollouts, Step, report::Floor};
 use crate::uplink::cloud_definitions::Knowledge;
 
 /// A node of a site, as one node of the cloud sees it.
@@ -19,6 +19,8 @@ pub struct Seen {
     name: String,
     node: Node,
     is_connected: bool,
+    #[serde(default, skip_serializing_if = "Floor::is_zero")]
+    floor: Floor,
 }
 
 impl Rollout {
@@ -34,6 +36,7 @@ impl Rollout {
             std::mem::swap(self, &mut other);
         }
         (self.number, self.since_ms) = (self.number.max(other.number), self.since_ms.max(other.since_ms));
+        self.is_oldest_kept |= other.is_oldest_kept;
         other.said.retain(|line| !self.said.contains(line));
         if !other.said.is_empty() {
             self.said.extend(other.said);
@@ -53,12 +56,11 @@ impl Rollouts {
 
     /// What this node knows of the rollouts for a site.
     pub fn knowledge(&self, site: &str) -> Knowledge {
-        let tenant = self.sites.get(site).map_or("", |known| &known.tenant);
-        let for_site = || self.rollouts.values().filter(|one| one.plan.names(site, tenant));
-        Knowledge {
-            as_of: for_site().map(|one| one.since_ms).max().unwrap_or(0),
-            latest_begun: Some(for_site().map(|one| one.begun_ms).max().unwrap_or(0)),
+        let mut known = self.sites.get(site).map(|known| known.floor).unwrap_or_default();
+        for rollout in self.of_site(site) {
+            known.raise(Floor { as_of: rollout.since_ms, begun_ms: rollout.begun_ms });
         }
+        Knowledge { as_of: known.as_of, latest_begun: Some(known.begun_ms) }
     }
 
     pub fn seen(&self, only_connected: bool) -> Vec<Seen> {
@@ -69,6 +71,7 @@ impl Rollouts {
                 name: name.clone(),
                 node: node.clone(),
                 is_connected: node.connected > 0,
+                floor: known.floor,
             })
         });
         all.collect()
@@ -84,23 +87,22 @@ impl Rollouts {
             self.rollouts.insert(last, Rollout { number: last, ..one });
         }
         self.last = self.last.max(last);
-        self.forget_old();
+        self.forget_outlived();
         out.extend((self.rollouts != before).then_some(Effect::Keep));
     }
 
     /// Takes what all peers that respond have seen.
     pub fn see(&mut self, all: Vec<Seen>, out: &mut Vec<Effect>) {
         let (mut elsewhere, mut is_news) = (BTreeSet::new(), false);
-        for Seen { site, tenant, name, node, is_connected } in all {
+        for Seen { site, tenant, name, node, is_connected, floor } in all {
             if !self.sites.contains_key(&site) {
                 self.site(&site, &tenant);
             }
-            let Some(known) =
-                self.sites.get_mut(&site).filter(|of| of.nodes.contains_key(&name) || of.nodes.len() < NODES_MAX)
-            else {
-                continue;
-            };
-            let own = known.nodes.entry(name.clone()).or_default();
+            let Some(known) = self.sites.get_mut(&site) else { continue };
+            let before = known.floor;
+            known.floor.raise(floor);
+            is_news |= known.floor != before;
+            let Some(own) = known.node(&name) else { continue };
             // The clocks of the cloud's nodes decide only where the connections do not.
             if (is_connected, node.heard_ms) > (own.connected > 0, own.heard_ms) {
                 is_news |= (own.number, own.state) != (node.number, node.state);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::uplink::cloud_definitions::{Outcome, PROBLEMS_MAX, Shadow, State};
+use super::NODES_MAX;
+use crate::uplink::cloud_definitions::{Knowledge, Outcome, PROBLEMS_MAX, Shadow, State};
 
 /// The state of a site.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -12,6 +13,33 @@ pub struct Site {
     pub tenant: String,
     /// The nodes by origin.
     pub nodes: BTreeMap<String, Node>,
+    #[serde(default, skip_serializing_if = "Floor::is_zero")]
+    pub(super) floor: Floor,
+}
+
+/// What the site may have heard of rollouts that are forgotten, or that belong to its earlier tenant. It would take a node
+/// that knows less for an outdated one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Floor {
+    pub as_of: i64,
+    pub begun_ms: i64,
+}
+
+impl Floor {
+    pub fn is_zero(&self) -> bool {
+        *self == Floor::default()
+    }
+
+    pub fn raise(&mut self, other: Floor) {
+        self.as_of = self.as_of.max(other.as_of);
+        self.begun_ms = self.begun_ms.max(other.begun_ms);
+    }
+}
+
+impl From<Knowledge> for Floor {
+    fn from(knowledge: Knowledge) -> Floor {
+        Floor { as_of: knowledge.as_of, begun_ms: knowledge.latest_begun.unwrap_or(0) }
+    }
 }
 
 /// The last report of a node.
@@ -128,6 +156,16 @@ impl Node {
 }
 
 impl Site {
+    /// Adds the node if it is new. At the limit it replaces the one that has been silent for longest.
+    pub(super) fn node(&mut self, name: &str) -> Option<&mut Node> {
+        if !self.nodes.contains_key(name) && self.nodes.len() >= NODES_MAX {
+            let away = self.nodes.iter().filter(|(_, node)| !node.is_connected());
+            let longest = away.min_by_key(|(_, node)| node.heard_ms)?.0.clone();
+            self.nodes.remove(&longest);
+        }
+        Some(self.nodes.entry(name.to_owned()).or_default())
+    }
+
     /// A site has applied a rollout when all of its connected nodes have, and has rejected it when one of its nodes
     /// has.
     pub(super) fn at(&self, number: u64) -> At {

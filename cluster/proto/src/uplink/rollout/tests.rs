@@ -262,6 +262,73 @@ fn a_tenants_rollout_leaves_the_others_alone() {
 }
 
 #[test]
+fn a_rollout_in_force_outlasts_any_number_of_others() {
+    let mut cloud = Cloud::new(&["plant-1"]);
+    let number = cloud.begin(plan("good"));
+    cloud.work(11 * MINUTE);
+    for other in 0..2 * OUTLIVED_MAX {
+        cloud.begin(Plan { sites: vec![format!("depot-{other}")], ..plan("other") });
+        cloud.begin(Plan { sites: vec!["office".into()], ..plan(&format!("draft-{other}")) });
+    }
+    assert_eq!(cloud.rollouts.wanted("plant-1"), (number, "good"));
+    assert_eq!(cloud.rollouts.all().filter(|one| one.step.is_over()).count(), OUTLIVED_MAX);
+}
+
+#[test]
+fn a_rollback_never_leads_to_a_rollout_that_is_forgotten() {
+    let mut cloud = Cloud::new(&["plant-1"]);
+    for edition in 0..OUTLIVED_MAX + 10 {
+        cloud.begin(Plan { watch_ms: 0, ..plan(&format!("edition-{edition}")) });
+        cloud.work(5_000);
+    }
+    let refused = loop {
+        let (number, _) = cloud.rollouts.wanted("plant-1");
+        if let Err(error) = cloud.rollouts.undo(cloud.now, number, &mut cloud.out) {
+            break error;
+        }
+    };
+    assert_eq!(refused, UndoError::OldestKept(cloud.rollouts.wanted("plant-1").0));
+}
+
+#[test]
+fn a_site_believes_the_cloud_after_its_newest_rollout_is_forgotten() {
+    let mut cloud = Cloud::new(&["plant-1"]);
+    let number = cloud.begin(plan("bad"));
+    cloud.rollouts.undo(cloud.now, number, &mut cloud.out).unwrap();
+    let heard = cloud.rollouts.knowledge("plant-1");
+    for draft in 0..OUTLIVED_MAX + 2 {
+        cloud.begin(Plan { sites: vec!["office".into()], ..plan(&format!("draft-{draft}")) });
+    }
+    assert!(cloud.rollouts.all().all(|one| one.number != number));
+    assert!(!cloud.rollouts.knowledge("plant-1").is_behind(heard));
+}
+
+#[test]
+fn a_site_that_moves_gets_the_older_rollout_of_its_new_tenant() {
+    let mut cloud = Cloud::new(&["plant-1", "plant-2"]);
+    cloud.rollouts.site("plant-2", "acme");
+    cloud.begin(Plan { tenant: "acme".into(), ..plan("of acme") });
+    cloud.work(11 * MINUTE);
+    cloud.begin(plan("newer"));
+    let heard = cloud.rollouts.knowledge("plant-1");
+    assert!(cloud.rollouts.site("plant-1", "acme"));
+    assert_eq!(cloud.rollouts.wanted("plant-1").1, "of acme");
+    assert!(!cloud.rollouts.knowledge("plant-1").is_behind(heard));
+}
+
+#[test]
+fn the_hundredth_box_of_a_site_gets_definitions() {
+    let mut cloud = Cloud::new(&["plant-1"]);
+    cloud.rollouts.went("plant-1", "n1");
+    for number in 0..100 {
+        let node = format!("box-{number}");
+        cloud.rollouts.came(cloud.now, "plant-1", &node, &mut cloud.out);
+        assert_eq!(cloud.rollouts.writer("plant-1"), Some(&*node));
+        cloud.rollouts.went("plant-1", &node);
+    }
+}
+
+#[test]
 fn the_first_node_that_is_there_writes_and_all_have_to_work_with_it() {
     let mut cloud = Cloud::new(&["plant-1"]);
     cloud.rollouts.came(cloud.now, "plant-1", "n0", &mut cloud.out);

@@ -1,0 +1,66 @@
+//! What a cloud does to a site as a whole: moving it, removing it, and getting its diagnostics.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_query::ApiError;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::commands::CommandStatus;
+
+/// The size of the diagnostics of one request.
+pub const DIAGNOSTICS_BYTES_MAX: usize = 16 << 20;
+
+#[async_trait]
+pub trait FleetApi: Send + Sync {
+    /// Returns when the site belongs to the tenant. Its archived events follow.
+    async fn move_site(&self, site: &str, tenant: &str) -> Result<Moved, ApiError>;
+
+    /// Ends the trust in a site and its alerts, and takes it off the list. Its history stays.
+    async fn remove_site(&self, site: &str, by: &str) -> Result<Removed, ApiError>;
+
+    /// The status of an instruction that has asked for diagnostics, with them once they are here.
+    async fn diagnostics(&self, site: &str, id: &str) -> Result<(CommandStatus, Option<Bytes>), ApiError>;
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "MovedSite")]
+pub struct Moved {
+    pub site: String,
+    pub tenant: String,
+    pub earlier_tenant: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "RemovedSite")]
+pub struct Removed {
+    pub site: String,
+    pub ended_alerts: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Diagnosis {
+    /// What `millpond doctor` finds, as text.
+    Doctor,
+    /// The last lines of the node's log.
+    Logs,
+    /// The file of `millpond support`, as tar.gz.
+    Support,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewDiagnostics {
+    pub kind: Diagnosis,
+    /// The name of a node of the site. Default: the one that speaks for it.
+    pub node: Option<String>,
+}
+
+/// From a site: a part of the diagnostics for an instruction.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Piece {
+    pub id: String,
+    pub offset: usize,
+    pub bytes: Bytes,
+}

@@ -1,0 +1,147 @@
+//! The health of the whole node, and its diagnostics.
+
+mod alerts;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use millpond_actors::{DataPlaneHandle, audit::Trail};
+use millpond_api::{
+    calls::{Call, CallError, Handlers},
+    fleet::{DIAGNOSTICS_BYTES_MAX, Diagnosis, NewDiagnostics},
+    members::MemberApi,
+    overview::{Activity, Health, NodeHealth, StatusApi, Topic},
+    peers::PeerApi,
+};
+use millpond_cluster::identity::read_origin;
+use millpond_core::time::Span;
+use millpond_query::ApiError;
+
+use crate::{backup::Backups, configuration::Configuration, listeners::Renewal};
+
+const STATUS: &str = "status";
+const DIAGNOSING_MAX: Span = Span::from_secs(120);
+
+pub(crate) const HEALTH: Call<(), NodeHealth> = Call::json(STATUS).variant("health");
+pub(crate) const DIAGNOSE: Call<Diagnosis, Bytes> =
+    Call::message_pack(STATUS).variant("diagnose").within(Span::from_secs(150)).bulk();
+
+pub fn handlers() -> Handlers<Arc<Status>> {
+    Handlers::<Arc<Status>>::default()
+        .on(HEALTH, async |status, _, ()| Ok(NodeHealth::from(&status.health().await)))
+        .on(DIAGNOSE, async |status, _, kind| status.diagnose_here(kind).await)
+}
+
+/// Examines the node and its machine. What it returns has no secrets.
+pub trait Examiner: Send + Sync {
+    /// `token` is that of a viewer at this node's `http` listener. Blocks.
+    ///
+    /// # Errors
+    /// The cause, for people.
+    fn examine(&self, kind: Diagnosis, http: std::net::SocketAddr, token: &str) -> Result<Vec<u8>, String>;
+}
+
+/// The examiner, with what it needs to reach the node.
+pub struct Examination {
+    pub examiner: Arc<dyn Examiner>,
+    pub token: String,
+    /// Set when the listeners are open.
+    pub http: std::sync::OnceLock<std::net::SocketAddr>,
+    /// One runs at a time.
+    pub turn: tokio::sync::Mutex<()>,
+}
+
+pub struct Status {
+    pub plane: DataPlaneHandle,
+    pub backups: Arc<Backups>,
+    pub trail: Trail,
+    pub floor: Arc<crate::plant::Floor>,
+    pub unheard: Arc<crate::unheard::Unheard>,
+    pub configuration: Arc<Configuration>,
+    pub renewal: Arc<Renewal>,
+    pub examination: Option<Examination>,
+}
+
+impl Status {
+    fn peers(&self) -> &(dyn PeerApi + 'static) {
+        &*self.configuration.mesh
+    }
+
+    async fn diagnose_here(&self, kind: Diagnosis) -> Result<Bytes, ApiError> {
+        let env = &self.plane.env;
+        let examination = self.examination.as_ref();
+        let examination = examination.ok_or_else(|| ApiError::Invalid("this node has no diagnostics".to_owned()))?;
+        let http = *examination.http.get().ok_or(ApiError::Unavailable)?;
+        let examiner = examination.examiner.clone();
+        let token = examination.token.clone();
+        let examined = env.timeout(DIAGNOSING_MAX, async {
+            let _turn = examination.turn.lock().await;
+            env.unblock(move || examiner.examine(kind, http, &token)).await
+        });
+        let late = |_| ApiError::Failed(format!("the node has not finished within {DIAGNOSING_MAX}"));
+        let found = examined.await.map_err(late)?.ok_or(ApiError::Unavailable)?.map_err(ApiError::Failed)?;
+        if found.len() > DIAGNOSTICS_BYTES_MAX {
+            let mib = DIAGNOSTICS_BYTES_MAX >> 20;
+            return Err(ApiError::TooLarge(format!("the diagnostics exceed {mib} MiB: ask for `doctor` and `logs`")));
+        }
+        Ok(found.into())
+    }
+}
+
+#[async_trait]
+impl StatusApi for Status {
+    async fn health(&self) -> Health {
+        let health = self.plane.health().await;
+        let entries = self.configuration.problems.lock().clone().into_iter();
+        let entries = entries.map(|problem| format!("an entry of the configuration is not in effect: {problem}"));
+        health
+            .degraded_by(Topic::Backup, self.backups.problem())
+            .degraded_by(Topic::Audit, self.trail.problem())
+            .degraded_by(Topic::Configuration, entries)
+            .degraded_by(Topic::Site, self.configuration.address.problems())
+            .degraded_by(Topic::Configuration, self.configuration.opcua.problem())
+            .degraded_by(Topic::Certificate, self.renewal.problems())
+            .degraded_by(Topic::Plant, self.floor.problems())
+            .degraded_by(Topic::Uplink, self.plane.site.rows.refusals())
+            .degraded_by(Topic::Configuration, self.unheard.problems.lock().clone())
+            .degraded_by(Topic::Unreadable, self.configuration.auth.damage().map(str::to_owned))
+    }
+
+    async fn health_of_peers(&self) -> Result<BTreeMap<String, NodeHealth>, ApiError> {
+        let given = self.peers().ask(HEALTH, &()).await?.given;
+        Ok(given.into_iter().map(|(peer, health)| (peer.name, health)).collect())
+    }
+
+    async fn diagnose(&self, NewDiagnostics { kind, node }: NewDiagnostics) -> Result<(String, Bytes), ApiError> {
+        let me = self.peers().me().name;
+        let Some(node) = node.filter(|node| *node != me) else { return Ok((me, self.diagnose_here(kind).await?)) };
+        let members = self.configuration.mesh.members().await?.members;
+        let origin = members.iter().find(|member| member.name == node).and_then(|member| read_origin(&member.origin));
+        let Some(origin) = origin else {
+            let names = Vec::from_iter(members.into_iter().map(|member| member.name)).join(", ");
+            return Err(ApiError::NotFound(format!("the site has no node `{node}`; it has {names}")));
+        };
+        match self.peers().ask_one(origin, DIAGNOSE, &kind).await {
+            Ok(found) => Ok((node, found)),
+            Err(CallError::Refused(error)) => Err(error),
+            Err(error) => Err(ApiError::Failed(format!("{node} gives no diagnostics: {error}"))),
+        }
+    }
+
+    fn name(&self) -> String {
+        self.plane.name()
+    }
+
+    fn site_address(&self) -> Option<std::net::Ipv4Addr> {
+        self.configuration.address.address()
+    }
+
+    async fn activity(&self) -> Result<Activity, ApiError> {
+        self.plane.activity().await
+    }
+
+    fn metrics(&self) -> String {
+        self.plane.metrics()
+    }
+}
