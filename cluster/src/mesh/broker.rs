@@ -54,9 +54,10 @@ impl Mesh {
         let reachable = BTreeSet::from_iter(self.reachable().iter().map(Link::peer));
         let now = self.context.env.now();
         // After a start or a stall, a peer is not down only because it has no link yet. Neither is one behind a poor
-        // link, whose clients would else continue here without what it has got from them.
+        // link, whose clients would else continue here without what it has got from them. A new link shows that a peer
+        // is back, before gossip does.
         let is_up = |peer: &Origin| match shares_facts(peer) {
-            Some(shares_facts) if reachable.contains(peer) => shares_facts,
+            Some(shares_facts) if self.connections.link(*peer).is_some() => shares_facts,
             _ => !view.is_current() || self.core.is_expected_back(now, *peer),
         };
         let up = BTreeSet::from_iter(members.iter().copied().filter(is_up));

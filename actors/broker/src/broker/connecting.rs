@@ -233,10 +233,8 @@ impl Broker {
     /// Whether a peer may have acknowledged messages from before a new session that this node lacks. A subscription would
     /// take them for later ones, and the client may have had them in its last session.
     pub(super) fn may_lack_past(&self, local: &Local) -> bool {
-        !local.is_resumed
-            && !self.peers.is_fenced()
-            && !self.peers.have_all_up_seen(local.fact.claim)
-            && self.time.now.since(local.claimed_at) < WITNESS_LAG_MAX
+        let knows_all = self.peers.is_fenced() && local.is_safe || self.peers.have_all_up_seen(local.fact.claim);
+        !local.is_resumed && !knows_all && self.time.now.since(local.claimed_at) < WITNESS_LAG_MAX
     }
 
     /// Call it before the time advances to `now`. While the node stood still, its clients may have moved on. What they

@@ -60,6 +60,27 @@ fn a_new_subscription_at_qos_2_does_not_get_what_a_slow_peer_had_before() {
 }
 
 #[test]
+fn a_new_subscription_at_qos_2_waits_for_one_peer_where_one_knows_all() {
+    let mut bench = Bench::new(3);
+    for node in 0..3 {
+        let members: std::collections::BTreeSet<_> = (0..3).filter(|peer| *peer != node).map(origin).collect();
+        bench.feed(node, Input::Site(Site { up: members.clone(), members, copies: 1, always_waits: true }));
+    }
+    bench.connect(0, 1, lasting("press"));
+    bench.wait(2);
+    bench.silent = Some(2);
+    bench.publish(0, 1, message("orders", "start", 2));
+    bench.connect(2, 2, clean("screen"));
+    bench.subscribe(2, 2, "orders", at_qos(2));
+    bench.wait(3);
+    bench.silent = None;
+    bench.wait(2);
+    assert_eq!(bench.topics_at(2), [""; 0]);
+    bench.publish(0, 1, message("orders", "stop", 1));
+    assert_eq!(bench.topics_at(2), ["orders"]);
+}
+
+#[test]
 fn a_node_that_stood_still_does_not_publish_what_its_client_has_resent_elsewhere() {
     let mut bench = Bench::new(2);
     bench.connect(0, 1, lasting("press"));
