@@ -26,7 +26,12 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
     let is_true = |warning: &str| {
         let names_destroyed =
             site.destroyed.iter().any(|lost| warning.starts_with(&format!("events of {} ", lost.name)));
-        let is_of_lost = names_destroyed || !site.lost.is_empty() && !warning.contains("does not respond");
+        let mut wiped =
+            faults::disk_losses(site.evidence, site.any_node()).into_iter().filter_map(|loss| loss.fault.node());
+        let names_wiped = wiped.any(|name| warning.starts_with(&format!("events of {name} ")))
+            && warning.contains("may be lost with its disk");
+        let is_of_lost =
+            names_destroyed || names_wiped || !site.lost.is_empty() && !warning.contains("does not respond");
         // A node that has started since the loss of its only peer cannot know whether it was restored.
         let is_unverified = site.members.len() == 1 && stays_dead && warning.contains("has not reached its site");
         (may_be_alone || is_limited) && is_of_lost || is_unverified
