@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    cloud::{cloud, connect},
+    cloud::{cloud, connect, trust},
     corrections,
     support::{MILLPOND, Node, folder, run, site::Place, write},
 };
@@ -157,6 +157,23 @@ fn reports_show_losses_products_revisions_and_sites() {
         .args([script("console/reports.mjs"), format!("http://{}", node.http), admin(&mill.data())])
         .args([format!("http://{}", above.http), admin(&cloud_data)])
         .arg(folder.path()));
+    node.terminate();
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn the_cloud_shows_the_nodes_of_a_site_and_their_diagnostics() {
+    let folder = folder();
+    let config = write(folder.path(), "empty.toml", "");
+    let cloud_data = folder.path().join("cloud");
+    let above = cloud(&cloud_data, &config, &["site.listen=127.0.0.1:0", LOGINS[0]]);
+    let (mill, node) = Place::found("mill", "north", &config, &LOGINS);
+    let certificate = |data: &Path| data.join("identity/site.crt").display().to_string();
+    let uplink = above.site.expect("it is in a site").to_string();
+    trust(&[&certificate(&mill.data())], &cloud_data);
+    trust(&[&certificate(&cloud_data), "--uplink", &uplink, "--permit", "diagnostics"], &mill.data());
+    let arguments = [script("console/sites.mjs"), format!("http://{}", above.http), admin(&cloud_data)];
+    run(Command::new("node").args(arguments).arg(folder.path()));
     node.terminate();
 }
 

@@ -3,6 +3,7 @@
 
 mod audit;
 mod care;
+mod certificates;
 mod checkpoints;
 mod clients;
 mod cloud;
