@@ -6,7 +6,7 @@ use millpond_cluster::identity::tls::{self, Holder};
 use millpond_core::time::{Span, Timestamp};
 
 use crate::support::{
-    Node, folder, ports,
+    Node, folder, free,
     tls::{Certified, encrypted},
     write,
 };
@@ -30,7 +30,7 @@ fn start(folder: &Path, has_authority: bool) -> (Node, Certified) {
     }
     let certificate = write(folder, "server.pem", &old.certificate);
     let files = Certified { certificate, key: write(folder, "server.key", &old.key) };
-    let config = write(folder, "edge.toml", &encrypted("http", ports::free(), &files, ""));
+    let config = write(folder, "edge.toml", &encrypted("http", free(), &files, ""));
     (Node::start(&folder.join("data"), Some(&config), &[]), files)
 }
 
