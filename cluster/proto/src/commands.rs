@@ -26,6 +26,7 @@
 //! 5. Commands of a device are delivered in the order of (created, id).
 //! 6. An id belongs to its device: commands of two devices share nothing, whatever ids their callers have chosen.
 
+pub mod holding;
 #[cfg(test)]
 mod tests;
 

@@ -120,10 +120,13 @@ impl<R: RngExt> MeshCore<R> {
         self.twins.touch(device.clone());
         // Commands that were published before the device subscribed have reached no client.
         self.command(time, commands::Input::DeviceDown(device.clone()), effects);
-        if !any {
-            return;
+        if any {
+            self.check_commands(time, device, effects);
         }
-        // The device may have answered them at the node that it comes from.
+    }
+
+    /// The device may have answered them at the node that it comes from.
+    fn check_commands(&mut self, time: Time, device: String, effects: &mut Vec<Effect>) {
         let ids: Vec<CommandId> = self.commands.open(&device).map(|entry| entry.command.id.clone()).collect();
         if ids.is_empty() || self.listed().next().is_none() {
             self.commands_checked(time, device, effects);
@@ -133,8 +136,17 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     pub(super) fn commands_checked(&mut self, time: Time, device: String, effects: &mut Vec<Effect>) {
-        if self.devices.is_subscribed(&device) {
+        self.release_commands(time, effects);
+        if self.devices.is_subscribed(&device) && !self.holding.holds(&device) {
             self.command(time, commands::Input::DeviceUp(device), effects);
+        }
+    }
+
+    fn release_commands(&mut self, time: Time, effects: &mut Vec<Effect>) {
+        let has_met_one = self.links.peers().any(|(peer, _)| self.links.hello_of(peer).is_some());
+        let is_informed = has_met_one || self.listed().next().is_none();
+        for device in self.holding.release(time.now, self.links.agreed_time(time.now, time.wall), is_informed) {
+            self.check_commands(time, device, effects);
         }
     }
 
@@ -147,6 +159,7 @@ impl<R: RngExt> MeshCore<R> {
     /// Nodes of earlier versions share no commands, so they are handed those of their devices.
     pub(super) fn tick_commands(&mut self, time: Time, effects: &mut Vec<Effect>) {
         self.command(time, commands::Input::Tick, effects);
+        self.release_commands(time, effects);
         let outdated: Vec<Origin> = self.outdated_peers().filter(|peer| self.is_reachable(*peer)).collect();
         if outdated.is_empty() {
             return;
