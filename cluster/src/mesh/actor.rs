@@ -345,7 +345,8 @@ impl Mesh {
                     Ok(message) => {
                         let is_hello = matches!(message, Message::Hello(_));
                         self.input(Input::Message { from, link, message });
-                        if is_hello {
+                        // One from a replaced link would start everything twice for the present one.
+                        if is_hello && self.connections.link(from).is_some_and(|present| present.id() == link) {
                             self.link_broker(from);
                             rows::share_with(self, from);
                             self.review_site();
