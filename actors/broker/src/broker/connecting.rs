@@ -26,6 +26,8 @@ use crate::{
 pub(super) const PATIENCE: Span = Span::from_secs(1);
 /// A client is refused when a node that may have its session has not answered for this long.
 const REFUSE_AFTER: Span = Span::from_secs(5);
+/// A node that began with an empty disk, and may continue alone, waits this long for the sessions of its peers.
+const UNINFORMED_MAX: Span = Span::from_secs(45);
 /// A node that has had no input for this long has stood still. It gets a tick at least once a second.
 const STALL: Span = Span::from_secs(3);
 const AWAKENING_MAX: Span = Span::from_secs(3);
@@ -213,8 +215,9 @@ impl Broker {
             return false;
         }
         if site.up.is_empty() {
-            // A new session would end the one that the peers have, and could not be copied.
-            return site.always_waits && self.began_empty && !self.peers.is_informed();
+            // A new session would end the one that the peers have.
+            let waits = site.always_waits || self.time.now.since(self.started) < UNINFORMED_MAX;
+            return waits && self.began_empty && !self.peers.is_informed();
         }
         let claim = local.fact.claim;
         let session = self.tables.session_of(local.client());

@@ -280,6 +280,20 @@ fn deal_again(deputy: &mut Broker) -> Stamp {
 }
 
 #[test]
+fn a_node_with_an_empty_disk_that_may_continue_alone_waits_a_while_for_its_peers() {
+    let mut bench = Bench::new(2);
+    let log = LogId { node: origin(0), lineage: 2, start: 1 };
+    bench.nodes[0] = Broker::start(settings(), Box::new(Unlimited), log, Stored::default(), bench.time);
+    bench.silent = Some(1);
+    bench.sees(0, &[]);
+    bench.connect(0, 1, lasting("screen"));
+    bench.wait(45);
+    assert_eq!(bench.closed, [(1, Closing::Unavailable)]);
+    bench.connect(0, 2, lasting("screen"));
+    assert_eq!(bench.answers.last(), Some(&(2, Answer::ConnAck { is_present: false })));
+}
+
+#[test]
 fn a_node_with_an_empty_disk_keeps_the_sessions_of_peers_that_are_down() {
     let mut bench = Bench::new(2);
     bench.connect(1, 1, lasting("screen"));
