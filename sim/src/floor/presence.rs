@@ -104,7 +104,14 @@ impl Group {
         };
         let is_alive = matches!(self.env.timeout(PATIENCE, pong).await, Ok(Some(())));
         if is_alive {
-            self.env.sleep(PING_EVERY).await;
+            // The acknowledgement of the status may follow the pong.
+            let listen = async {
+                while client.next().await.is_some() {
+                    self.note(|presence| presence.machines[machine].announced.push(true_time(&self.env)));
+                }
+                std::future::pending::<()>().await;
+            };
+            let _ = self.env.timeout(PING_EVERY, listen).await;
         }
         is_alive
     }
