@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millpond_cluster::transport::{Replies, ReplyFrames};
-use millpond_core::ids::Origin;
+use millpond_core::{ids::Origin, time::Span};
 use millpond_proto::{
     uplink::{
         cloud_definitions::{Order, Outcome},
@@ -14,30 +14,68 @@ use millpond_proto::{
 
 use super::Control;
 
+/// A node reports every five seconds.
+const SILENCE_MIN: Span = Span::from_secs(20);
+
+/// Whether a node counts as connected.
+struct Presence<'a> {
+    control: &'a Control,
+    site: &'a str,
+    node: &'a str,
+    is_there: bool,
+}
+
+impl Presence<'_> {
+    /// The node that writes the definitions may change with it.
+    fn set(&mut self, is_there: bool) {
+        if std::mem::replace(&mut self.is_there, is_there) == is_there {
+            return;
+        }
+        self.control.change(|rollouts, now_ms, out| {
+            if is_there {
+                rollouts.came(now_ms, self.site, self.node, out);
+            } else {
+                rollouts.went(self.site, self.node);
+            }
+            out.push(Effect::Keep);
+        });
+    }
+}
+
 impl Control {
     /// Runs until the node disconnects.
     pub async fn tell(self: Arc<Control>, site: &str, from: Origin, outcomes: ReplyFrames, orders: Replies) {
         let (node, tenant) = (from.to_string(), self.settings.site(site).tenant);
-        // The node that writes the definitions may change when a node connects.
-        self.change(|rollouts, now_ms, out| {
-            rollouts.site(site, &tenant);
-            rollouts.came(now_ms, site, &node, out);
-            out.push(Effect::Keep);
-        });
+        self.change(|rollouts, _, _| rollouts.site(site, &tenant));
+        let mut presence = Presence { control: &self, site, node: &node, is_there: false };
+        presence.set(true);
         tokio::select! {
             biased;
             () = self.ended.cancelled() => {}
-            () = self.hear(site, &node, outcomes) => {}
+            () = self.hear(outcomes, &mut presence) => {}
             () = self.order_all(site, &node, orders) => {}
         }
-        self.change(|rollouts, _, out| {
-            rollouts.went(site, &node);
-            out.push(Effect::Keep);
-        });
+        presence.set(false);
     }
 
-    async fn hear(&self, site: &str, node: &str, mut outcomes: ReplyFrames) {
-        while let Ok(Some(frame)) = outcomes.next().await {
+    /// The connection of a dead node lasts for minutes, in which no other node would write the definitions. So a node that
+    /// stops reporting counts as gone, until it reports again.
+    async fn hear(&self, mut outcomes: ReplyFrames, presence: &mut Presence<'_>) {
+        let Presence { site, node, .. } = *presence;
+        let mut patience = SILENCE_MIN;
+        loop {
+            let began = self.env.now();
+            let mut next = std::pin::pin!(outcomes.next());
+            let frame = if let Ok(frame) = self.env.timeout(patience, &mut next).await {
+                frame
+            } else {
+                presence.set(false);
+                next.await
+            };
+            let Ok(Some(frame)) = frame else { return };
+            // A site with a limit on its bandwidth reports less often.
+            patience = SILENCE_MIN.max(Span(self.env.now().since(began).0.saturating_mul(3)));
+            presence.set(true);
             match wire::decode::<Outcome>(&frame) {
                 Ok(outcome) => {
                     let _ = self.change(|rollouts, now_ms, out| rollouts.said(now_ms, site, node, outcome, out));
