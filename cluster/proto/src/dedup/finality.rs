@@ -82,6 +82,8 @@ pub(super) struct Attendance {
     alone_after: Span,
     peers: BTreeMap<Origin, Attendee>,
     majority_since: Option<Mono>,
+    /// Since when no round could begin.
+    waits_since: Option<Mono>,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +104,7 @@ pub(super) struct Attending {
 
 impl Attendance {
     pub fn new(alone_after: Span) -> Attendance {
-        Attendance { alone_after, peers: BTreeMap::new(), majority_since: None }
+        Attendance { alone_after, peers: BTreeMap::new(), majority_since: None, waits_since: None }
     }
 
     /// `known` are all peers, and whether each is linked. `None` while a round must wait.
@@ -124,7 +126,10 @@ impl Attendance {
         self.majority_since = is_majority.then(|| self.majority_since.unwrap_or(now));
         let has_majority = self.majority_since.is_some_and(|since| now.since(since) >= SILENCE);
         let patience = if has_majority { SILENCE.min(self.alone_after) } else { self.alone_after };
-        let waits = shortest.is_some_and(|away| away < patience || planted::is(Bug::WaitForAbsentNodes));
+        // Peers that leave one after the other must not make it wait on and on.
+        let has_waited = has_majority && self.waits_since.is_some_and(|since| now.since(since) >= patience);
+        let waits = shortest.is_some_and(|away| away < patience && !has_waited || planted::is(Bug::WaitForAbsentNodes));
+        self.waits_since = waits.then(|| self.waits_since.unwrap_or(now));
         (!waits).then_some(Attending { present, is_complete: shortest.is_none() })
     }
 
@@ -173,6 +178,18 @@ mod tests {
         let calls = [50, 59, 60, 86_449, 86_450].map(|second| attendance.call(at(second), &[(B, true), (C, false)]));
         let given_up = Some(Attending { present: vec![B], is_complete: true });
         assert_eq!(calls, [None, None, without(&[B]), without(&[B]), given_up]);
+    }
+
+    #[test]
+    fn a_second_peer_that_leaves_does_not_prolong_the_wait() {
+        const D: Origin = Origin([4; 16]);
+        const E: Origin = Origin([5; 16]);
+        let mut attendance = Attendance::new(Span::from_secs(300));
+        let mut call =
+            |second, has_d, has_e| attendance.call(at(second), &[(B, true), (C, true), (D, has_d), (E, has_e)]);
+        assert!(call(0, true, true).is_some());
+        let calls = [call(50, false, true), call(55, false, false), call(60, false, false)];
+        assert_eq!(calls, [None, None, without(&[B, C])]);
     }
 
     #[test]
