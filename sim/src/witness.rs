@@ -262,6 +262,8 @@ pub struct Command {
     pub is_set: bool,
     /// When the device has received it, and from which node.
     pub arrivals: Vec<(Instant, String)>,
+    /// A later command had reached the device before it.
+    pub is_overtaken: bool,
     /// When a node first acknowledged the device's answer; [`Sent::NEVER`]: none did.
     pub answered: Instant,
     /// What each node said about it shortly before the end.

@@ -69,6 +69,7 @@ pub(super) fn note(floor: &Floor, device: String, node: &str) -> usize {
             cloud: None,
             is_set: false,
             arrivals: Vec::new(),
+            is_overtaken: false,
             answered: Sent::NEVER,
             statuses: BTreeMap::new(),
         });

@@ -192,7 +192,12 @@ impl DeviceConnection {
                 .rsplit_once("/commands/")
                 .and_then(|(_, id)| id.rsplit('.').next()?.parse::<usize>().ok());
             if let Some(id) = id {
-                self.floor.with_witness(|witness| witness.commands[id].arrivals.push((at, node.to_owned())));
+                self.floor.with_witness(|witness| {
+                    let Some((command, later)) = witness.commands[id..].split_first_mut() else { return };
+                    let mut later = later.iter().filter(|of| of.device == command.device && of.cloud == command.cloud);
+                    command.is_overtaken |= command.arrivals.is_empty() && later.any(|of| !of.arrivals.is_empty());
+                    command.arrivals.push((at, node.to_owned()));
+                });
                 unanswered.extend(self.spec.answers.then_some(id));
             }
         }

@@ -18,6 +18,9 @@ const CROSSING_NS: u64 = 1_000_000_000;
 pub fn check(cloud: &str, evidence: &Evidence) -> Findings {
     let mut said = Findings::new(Promise::InstructionsArrive, cloud);
     let (witness, [mut lost, mut repeated, mut unknown, mut unset]) = (&evidence.witness, <[Tally; 4]>::default());
+    let mut overtaken = Tally::default();
+    // Several nodes order commands by their clocks.
+    let has_one_order = evidence.scenario.nodes.len() == 2;
     for (id, command) in
         witness.commands.iter().enumerate().filter(|(_, of)| of.is_accepted && of.cloud.as_deref() == Some(cloud))
     {
@@ -31,6 +34,9 @@ pub fn check(cloud: &str, evidence: &Evidence) -> Findings {
         let taken =
             command.arrivals.first().map(|(at, node)| (*at, node)).or(home.map(|home| (command.accepted_at, home)));
         let excused = taken.and_then(|(at, node)| faults::lost_with_disk(evidence, node, at));
+        if command.is_overtaken && has_one_order {
+            overtaken.add_unless(excused, name);
+        }
         match command.arrivals.last() {
             None => lost.add_unless(excused, name),
             Some((at, node)) if at.0 > command.answered.0.saturating_add(CROSSING_NS) => {
@@ -60,6 +66,7 @@ pub fn check(cloud: &str, evidence: &Evidence) -> Findings {
         }
     }
     said.tell(&lost, "commands did not reach their device");
+    said.tell(&overtaken, "commands arrived after later ones");
     said.tell(&repeated, "commands arrived again after their answer");
     said.tell(&unknown, "answers are not known in the cloud");
     said.tell(&unset, "set points are missing, or were overtaken by an earlier one");
