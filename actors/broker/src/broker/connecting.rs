@@ -27,7 +27,7 @@ pub(super) const PATIENCE: Span = Span::from_secs(1);
 /// A client is refused when a node that may have its session has not answered for this long.
 const REFUSE_AFTER: Span = Span::from_secs(5);
 /// A node that began with an empty disk, and may continue alone, waits this long for the sessions of its peers.
-const UNINFORMED_MAX: Span = Span::from_secs(45);
+const UNINFORMED_MAX: Span = Span::from_secs(10);
 /// A node that has had no input for this long has stood still. It gets a tick at least once a second.
 const STALL: Span = Span::from_secs(3);
 const AWAKENING_MAX: Span = Span::from_secs(3);

@@ -287,7 +287,7 @@ fn a_node_with_an_empty_disk_that_may_continue_alone_waits_a_while_for_its_peers
     bench.silent = Some(1);
     bench.sees(0, &[]);
     bench.connect(0, 1, lasting("screen"));
-    bench.wait(45);
+    bench.wait(10);
     assert_eq!(bench.closed, [(1, Closing::Unavailable)]);
     bench.connect(0, 2, lasting("screen"));
     assert_eq!(bench.answers.last(), Some(&(2, Answer::ConnAck { is_present: false })));
