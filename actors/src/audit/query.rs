@@ -66,7 +66,8 @@ impl Trail {
     fn searched(&self, asked: &AuditQuery, own_site: Option<&str>) -> Vec<Searched> {
         let of = |(stream, head): (&StreamId, &Head)| {
             let delivered = Some(stream.site.as_str()).filter(|site| !site.is_empty());
-            let (site, tenant) = (delivered.or(own_site), delivered.map(|site| self.0.tenants.site(site).tenant));
+            let site = delivered.or(own_site);
+            let tenant = delivered.map(|site| self.0.tenants.site(site).tenant);
             let is_wanted = asked.site.as_deref().is_none_or(|wanted| site == Some(wanted))
                 && (asked.tenant.is_none() || tenant.is_none() || asked.tenant == tenant);
             is_wanted.then(|| Searched {

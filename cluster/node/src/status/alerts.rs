@@ -21,7 +21,7 @@ use super::Status;
 const EVERY: Span = Span::from_secs(5);
 /// A restart of a peer, or a rebuild, raises no alert.
 const RAISED_AFTER: Span = Span::from_secs(60);
-/// A reason that is gone for a moment, or that a new start has not found yet, ends none.
+/// An alert stays when its reason is missing only for a moment, or when a new start has not found it yet.
 const ENDED_AFTER: Span = Span::from_secs(15);
 
 /// Decides from the topics that health has had.
