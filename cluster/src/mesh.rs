@@ -130,6 +130,8 @@ pub struct Parts {
     pub known: Known,
     /// A node that is alone starts also when its disk is too full for its identity.
     pub has_saved_identity: bool,
+    /// The last run has found that the disk is in an earlier state.
+    pub is_restored: bool,
     pub provider: Arc<CryptoProvider>,
     pub options: RehearsalOptions,
     /// The definitions of this node, below those of the site.
@@ -172,6 +174,7 @@ impl MeshHandle {
                 identity,
                 known,
                 has_saved_identity,
+                is_restored,
                 provider,
                 options,
                 definitions,
@@ -200,6 +203,7 @@ impl MeshHandle {
                 config: Arc::new(config),
                 known,
                 has_saved_identity,
+                is_restored,
                 node: running.clone(),
                 transport: transport.clone(),
 

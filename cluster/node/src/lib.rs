@@ -189,10 +189,12 @@ impl Node {
             let found = env.unblock(move || {
                 millpond_cluster::identity::finish_joining(disk.as_ref())?;
                 let was_checked = rescue::finish(&disk)?;
-                if let Some(succession) = Succession::pending(disk.as_ref()).map_err(Unfinished::from)? {
+                let succession = Succession::pending(disk.as_ref()).map_err(Unfinished::from)?;
+                if let Some(succession) = &succession {
                     succession.finish(&disk)?;
                 }
-                Ok::<_, OpenError>((Found::on(&disk, &site)?, was_checked))
+                let is_restored = succession.is_some() && !was_checked;
+                Ok::<_, OpenError>((Found::on(&disk, &site, is_restored)?, was_checked))
             });
             let (found, was_checked) =
                 found.await.ok_or_else(|| StartError::Tree("the start was interrupted".into()))??;
@@ -212,7 +214,7 @@ impl Node {
         env: &Env,
         config: &Config,
         options: Options,
-        Found { enrolled: found, ack, has_lost_its_site }: Found,
+        Found { enrolled: found, ack, has_lost_its_site, is_restored }: Found,
     ) -> Result<Node, OpenError> {
         if found.is_none() && matches!(options.role, Role::Cloud { .. }) {
             return Err(OpenError::NotEnrolled);
@@ -232,7 +234,8 @@ impl Node {
         let mut journal = OpenJournal::open(env.clone(), settings, tracer, registry).await?;
         // Incompatible changes of schemas are not in effect.
         let file = Config { schemas: journal.settings().now().schemas.clone(), ..config.clone() };
-        let mut standing = Standing::find(env, config, &journal, found.map(|(identity, _)| identity)).await;
+        let mut standing =
+            Standing::find(env, config, &journal, found.map(|(identity, _)| identity), is_restored).await;
         if let Ok(Standing { merged: Merged { config, .. }, definitions, carried, .. }) = &standing {
             // The recovery needs the computed metrics, and its alerts must reach the site's receivers.
             journal.settings().configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());
@@ -284,7 +287,7 @@ impl Parts {
         plane: &DataPlaneHandle,
         file: Config,
         options: Options,
-        Standing { identity, known, is_saved, merged, carried, .. }: Standing,
+        Standing { identity, known, is_saved, is_restored, merged, carried, .. }: Standing,
         broker: Arc<Broker>,
         mut users: Vec<UserSettings>,
     ) -> Result<(Arc<Services>, Addresses), OpenError> {
@@ -308,6 +311,7 @@ impl Parts {
             identity: Arc::new(identity),
             known,
             has_saved_identity: is_saved,
+            is_restored,
             provider: crypto.clone(),
             options: rehearsal,
             definitions: carried.on_top_of(file.definitions()),

@@ -23,6 +23,8 @@ pub struct Standing {
     pub identity: NodeIdentity,
     /// Whether the identity is on disk.
     pub is_saved: bool,
+    /// See [`Found::is_restored`].
+    pub is_restored: bool,
     pub known: Known,
     pub merged: Merged,
     /// The definitions of the site.
@@ -37,6 +39,7 @@ impl Standing {
         config: &Config,
         journal: &OpenJournal,
         enrolled: Option<NodeIdentity>,
+        is_restored: bool,
     ) -> Result<Standing, OpenError> {
         let (inside, reader, opened) = (env.clone(), journal.reader.clone(), journal.opened);
         let incarnation = Incarnation(opened.incarnation.founding().into());
@@ -69,6 +72,7 @@ impl Standing {
         Ok(Standing {
             identity,
             is_saved,
+            is_restored,
             known,
             merged,
             definitions: stored.definitions,
@@ -95,11 +99,13 @@ pub struct Found {
     pub ack: Ack,
     /// The configuration names peers, but the disk knows nothing of them.
     pub has_lost_its_site: bool,
+    /// The last run has found that the disk is in an earlier state.
+    pub is_restored: bool,
 }
 
 impl Found {
     /// Blocks.
-    pub fn on(disk: &Arc<dyn Disk>, site: &SiteSettings) -> Result<Found, OpenError> {
+    pub fn on(disk: &Arc<dyn Disk>, site: &SiteSettings, is_restored: bool) -> Result<Found, OpenError> {
         let has = |name: &str| disk.list("").is_ok_and(|names| names.iter().any(|found| found == name));
         let is_alone = files::is_alone(disk.as_ref())? && !files::expects_others(disk.as_ref());
         let identity = if is_alone { None } else { NodeIdentity::load(disk.as_ref())? };
@@ -117,7 +123,7 @@ impl Found {
         }
 
         let default = if files::prefers_auto(disk.as_ref())? { Ack::Auto } else { Ack::Local };
-        let mut found = Found { enrolled: None, ack: site.ack.unwrap_or(default), has_lost_its_site };
+        let mut found = Found { enrolled: None, ack: site.ack.unwrap_or(default), has_lost_its_site, is_restored };
         if let Some(identity) = identity {
             let disk = disk.as_ref();
             let stores = if has(STORE_FILE) { files::incarnation(disk)? } else { files::raise_incarnation(disk)? };

@@ -95,6 +95,8 @@ pub struct Settings {
     pub me: JournalId,
     /// The number of starts of the node.
     pub boots: u32,
+    /// The disk is in an earlier state, and so are the replicas on it.
+    pub is_restored: bool,
     /// The display name.
     pub name: String,
     pub links: links::Settings,
@@ -287,6 +289,8 @@ pub struct MeshCore<R> {
     described: Mono,
     /// A peer has found since the start that this node was not restored from an earlier state of its disk.
     has_compared: bool,
+    /// This node was restored, and has met no peer since. So the replicas may lack the latest events.
+    has_outdated_replicas: bool,
     started: Mono,
     /// Every node that is up has had time to be heard of.
     has_met: bool,
@@ -343,6 +347,7 @@ impl<R: RngExt> MeshCore<R> {
             copies: BTreeMap::from([(me.origin, if continues_alone { 0 } else { settings.copies })]),
             described: now,
             has_compared: false,
+            has_outdated_replicas: settings.is_restored,
             started: now,
             has_met: false,
             roster: Roster::new(&saved.members),

@@ -114,6 +114,7 @@ pub(super) struct Arguments {
 
     pub known: Known,
     pub has_saved_identity: bool,
+    pub is_restored: bool,
     pub sites: sites::Parts,
 }
 

@@ -30,6 +30,7 @@ pub(super) fn settings(args: &Arguments, me: JournalId) -> Settings {
     Settings {
         me,
         boots: node.opened.boots,
+        is_restored: args.is_restored,
         name: configured.name.clone(),
         links: links::Settings {
             me: me.origin,

@@ -16,7 +16,7 @@ const GRACE: Span = Span::from_secs(30);
 #[derive(Clone, Copy, Debug)]
 pub enum Remains<'a> {
     NotReadYet,
-    /// There is no replica, or it lacks the device.
+    /// There is no current replica, or it lacks the device.
     Unknown,
     /// From [`RuleBook::hand_over`](super::RuleBook::hand_over).
     Rules(Option<&'a Blob>),

@@ -6,7 +6,7 @@ use millpond_core::{ids::Origin, rule::Remains, site::SiteView, time::Span};
 use rand::RngExt;
 
 use super::{MeshCore, Time};
-use crate::{outlook::Peers, placement};
+use crate::{outlook::Peers, placement, replication::JournalId};
 
 impl<R: RngExt> MeshCore<R> {
     /// Expected with every tick. A longer gap than `stall` shows that the node has not run.
@@ -60,8 +60,10 @@ impl<R: RngExt> MeshCore<R> {
                 && !self.documents.is_deleted(device)
         });
         orphans.map(|(device, home)| {
-            let replica =
-                self.failover.held(home).last().filter(|journal_id| !self.replication.has_better_replica(*journal_id));
+            let is_current = |journal_id: &JournalId| {
+                !self.has_outdated_replicas && !self.replication.has_better_replica(*journal_id)
+            };
+            let replica = self.failover.held(home).last().filter(is_current);
             (device, replica.map_or(Remains::Unknown, |journal_id| self.failover.remains(journal_id, device)))
         })
     }

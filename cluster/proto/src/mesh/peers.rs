@@ -146,6 +146,7 @@ impl<R: RngExt> MeshCore<R> {
     fn hello(&mut self, time: Time, from: Origin, mut hello: Hello, effects: &mut Vec<Effect>) {
         let (version, incarnation) = (hello.version, hello.incarnation);
         let (name, members) = (hello.name.clone(), std::mem::take(&mut hello.members));
+        self.has_outdated_replicas = false;
         self.copies.extend(hello.copies.map(|copies| (from, copies)));
         let (addr, again) = match self.links.hello(time.now, from, hello) {
             Greeting::Accepted { addr, again } => (addr, again),

@@ -2,7 +2,10 @@
 
 mod site;
 
-use millpond_core::ids::{Incarnation, Origin, Seq};
+use millpond_core::{
+    ids::{Incarnation, Origin, Seq},
+    rule::Remains,
+};
 use serde_json::json;
 
 use self::site::{RULE, Site, node};
@@ -136,6 +139,24 @@ fn a_node_that_fails_is_replaced_by_one_holder_until_it_is_back() {
     site.run(4_000);
     assert!((1..4).all(|at| site.core(at).orphans(node(0)).is_empty()));
     assert_eq!(site.core(0).devices().home("press"), Some(node(1)));
+}
+
+#[test]
+fn a_restored_node_does_not_take_the_last_sign_of_a_device_from_its_replica() {
+    let trusts_its_replica = |start: fn(&mut Site, usize)| {
+        let mut site = Site::new(4, 2);
+        site.run(4_000);
+        site.publish(0, "press", true);
+        site.run(3_000);
+        site.crash(0);
+        site.crash(1);
+        start(&mut site, 1);
+        site.run(60_000);
+        let orphans = site.core(1).orphaned_devices();
+        Vec::from_iter(orphans.map(|(_, remains)| !matches!(remains, Remains::Unknown)))
+    };
+    assert_eq!(trusts_its_replica(Site::start), [true]);
+    assert_eq!(trusts_its_replica(Site::start_restored), [false]);
 }
 
 #[test]

@@ -81,6 +81,7 @@ struct Node {
     core: Option<Core>,
     disk: Disk,
     boots: u32,
+    is_restored: bool,
     /// The numbers of each device's events that this node knows, its own and those of other nodes.
     known: BTreeMap<String, RangeSet>,
     /// Devices of which the other nodes were asked.
@@ -209,6 +210,7 @@ impl Site {
         let settings = Settings {
             me,
             boots: node.boots,
+            is_restored: std::mem::take(&mut node.is_restored),
             name: format!("node-{at}"),
             links: links::Settings { me: me.origin, addr: addr(at), versions, first, revoked },
             has_seeds: true,
@@ -265,6 +267,12 @@ impl Site {
         node.retained.clear();
         node.arrived.clear();
         (0..self.nodes.len()).for_each(|peer| self.disconnect(at, peer));
+    }
+
+    /// Starts a node that has found its disk to be in an earlier state.
+    pub fn start_restored(&mut self, at: usize) {
+        self.nodes[at].is_restored = true;
+        self.start(at);
     }
 
     pub fn cut(&mut self, a: usize, b: usize) {
