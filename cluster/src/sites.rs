@@ -51,7 +51,7 @@ use millpond_proto::{
     uplink::{cloud_definitions::Outcome, progress::Progress},
     wire,
 };
-use millpond_query::{ApiError, Json, PartialResult, Query};
+use millpond_query::{ApiError, Json, PartialResult, Query, warnings::Warning};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -102,6 +102,9 @@ pub trait Intake: Send + Sync {
 
     /// Searches the events that a site has delivered, archived or not. `None` if the site is unknown.
     async fn find_in_site(&self, site: &str, query: &Query) -> Result<Option<PartialResult>, ApiError>;
+
+    /// What the archive has lost of the events that a query asks for, in all sites of its tenant or in one site.
+    fn warnings_of_loss(&self, site: Option<&str>, query: &Query) -> Vec<Warning>;
 }
 
 /// What the exchange with other sites gets from the rest of its node.
@@ -344,8 +347,9 @@ impl Sites {
         question: Question,
     ) -> Option<Result<Json, ApiError>> {
         if let (Some(cloud), Question::Query { query }) = (intake, &question) {
+            let found = cloud.find_in_site(site, query).await.transpose()?;
             return Some(
-                cloud.find_in_site(site, query).await.transpose()?.map(|found| other_sites::values(query, found)),
+                found.map(|found| other_sites::values(query, found, cloud.warnings_of_loss(Some(site), query))),
             );
         }
         let (copies, windows) = self.0.replicas.copies(site)?;

@@ -164,7 +164,7 @@ impl NodeEvidence {
     pub fn archived(&self, site: &str, (origin, incarnation): JournalId) -> RangeSet {
         let lake = self.lake.as_ref().and_then(|archive| archive.lake.as_ref().ok());
         let source = Source { site: site.into(), origin, incarnation };
-        lake.and_then(|lake| lake.manifest().ledger.of(&source).cloned()).unwrap_or_default()
+        lake.and_then(|lake| lake.newest().ledger.of(&source).cloned()).unwrap_or_default()
     }
 
     /// Converts a reading of its wall clock to true ms since 1970. Drift is ignored.

@@ -155,7 +155,7 @@ impl Promise {
                  that the cloud does not have"
             }
             Promise::OnceInTheLake => {
-                "an event that the cloud accepted counts once: in the archive if the ledger of the newest manifest \
+                "an event that the cloud accepted counts once: in the archive if the ledger of the newest commit \
                  has its record, otherwise in the replica; events that a site excluded count in neither; events \
                  move to the archive within a minute and two rounds of the archive after their deduplication is \
                  final; and the cloud node, queried for all readings of each device before the end, returns the \

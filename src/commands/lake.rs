@@ -12,15 +12,16 @@ use crate::{
     exit,
 };
 
-/// Show the files of the cloud's archive, or run its maintenance
+/// Show the files of the cloud's archive, run its maintenance, or repair it
 ///
-/// The archive consists of the files in its newest manifest. Other files in the directory were merged into these, or were never committed. Paths are
+/// The archive consists of the files in its tables. Other files in the directory were merged into these, or were never committed. Paths are
 /// relative to the directory or bucket of `cloud.lake`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond lake files --data cloud-data
   millpond lake files --data cloud-data --json      list the files, for example for DuckDB
-  millpond lake archive --data cloud-data           run the maintenance now")]
+  millpond lake archive --data cloud-data           run the maintenance now
+  millpond lake repair --data cloud-data            mend it when health names MP0406")]
 pub struct Args {
     #[command(subcommand)]
     what: What,
@@ -38,6 +39,32 @@ enum What {
         #[command(flatten)]
         remote: Remote,
     },
+    /// Mend damaged metadata, and take back files that were restored in the store
+    ///
+    /// A node replaces damaged files by itself, as long as it or their sites still have the events. If the newest commit is
+    /// damaged in both its copies, this returns to the one before it. The exit code is 1 while events are missing.
+    Repair {
+        /// Stop waiting for the events that are still missing: health no longer names them, but queries do
+        #[arg(long)]
+        accept_loss: bool,
+        #[command(flatten)]
+        remote: Remote,
+    },
+}
+
+async fn repair(remote: &Remote, accept_loss: bool) -> anyhow::Result<ExitCode> {
+    let answer = remote.post("/v1/cloud/lake/repair", &json!({ "accept_loss": accept_loss })).await?;
+    let [changes, problems] = ["changes", "problems"].map(|key| answer[key].as_array().cloned().unwrap_or_default());
+    if remote.json {
+        println!("{answer}");
+    } else {
+        changes.iter().chain(&problems).for_each(|line| println!("{}", line.as_str().unwrap_or_default()));
+        match problems.is_empty() {
+            true => println!("The archive is in order."),
+            false => eprintln!("`millpond explain MP0406` says what to do about what is left"),
+        }
+    }
+    Ok(if problems.is_empty() { exit::OK } else { exit::FAILED })
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -46,6 +73,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             let answer = remote.get("/v1/cloud/lake").await?;
             (remote, answer)
         }
+        What::Repair { accept_loss, remote } => return repair(&remote, accept_loss).await,
         What::Archive { remote } => {
             let answer = remote.post("/v1/cloud/archive", &json!({})).await?;
             (remote, answer)
@@ -62,7 +90,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     ];
     let is_table = table::answer(remote.json, &columns, items)?;
     if is_table {
-        eprintln!("manifest {}: {} events, {} bytes", answer["manifest"], answer["rows"], answer["bytes"]);
+        eprintln!("commit {}: {} events, {} bytes", answer["manifest"], answer["rows"], answer["bytes"]);
     }
     Ok(exit::OK)
 }

@@ -24,6 +24,8 @@ pub trait CloudApi: RolloutApi + Send + Sync {
     /// Archives all events for which deduplication is final, and merges and deletes files that are due.
     async fn archive_now(&self) -> Result<Archive, ApiError>;
 
+    async fn repair_archive(&self, repair: Repair) -> Result<Repaired, ApiError>;
+
     /// Deletes the events of a device.
     async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError>;
 
@@ -107,9 +109,25 @@ pub struct JournalLedger {
     pub clock_ahead_ms: i64,
 }
 
-/// The newest manifest of the archive.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Repair {
+    /// Stop waiting for the events that are still missing. Health no longer names them, but queries do.
+    pub accept_loss: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Repaired {
+    /// What the repair has done.
+    pub changes: Vec<String>,
+    /// What is still wrong.
+    pub problems: Vec<String>,
+}
+
+/// The newest commit of the archive.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Archive {
+    /// The number of the commit.
     pub manifest: u64,
     pub rows: u64,
     pub bytes: u64,

@@ -95,6 +95,7 @@ pub struct Reason {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
+    Archive,
     Audit,
     Backup,
     Certificate,
@@ -174,7 +175,8 @@ impl Health {
 
 impl Topic {
     /// Those whose alerts each node raises about itself.
-    pub const OF_NODE: [Topic; 11] = [
+    pub const OF_NODE: [Topic; 12] = [
+        Topic::Archive,
         Topic::Audit,
         Topic::Backup,
         Topic::Certificate,
@@ -190,6 +192,7 @@ impl Topic {
 
     pub fn rule(self) -> &'static str {
         match self {
+            Topic::Archive => "millpond-archive",
             Topic::Audit => "millpond-audit",
             Topic::Backup => "millpond-backup",
             Topic::Certificate => "millpond-listener-certificate",

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "iceberg")]
 pub(crate) mod publisher;
+#[cfg(feature = "iceberg")]
+mod signing;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -27,8 +29,29 @@ pub struct IcebergSettings {
     /// The namespace of the tables, which have the names of the tenants. Default: `millpond`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// For the catalog: a token as `password`, or the identifier and secret of an OAuth client as `user` and `password`.
+    /// For the catalog: a token as `password`, or the identifier and secret of an OAuth client or of an access key as `user`
+    /// and `password`.
     pub login: Login,
+    /// The scope that an OAuth client asks for, such as `PRINCIPAL_ROLE:ALL` for Apache Polaris. Default: `catalog`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
+    /// Where an OAuth client gets its token. Default: `v1/oauth/tokens` of the catalog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_url: Option<String>,
+    /// Signs each request with the access key in `login`, in place of OAuth. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signing: Option<Signing>,
+}
+
+/// AWS Signature Version 4.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "CatalogSigning")]
+pub struct Signing {
+    /// The region of the catalog, such as `eu-west-1`.
+    pub region: String,
+    /// The name of the service, such as `glue`.
+    pub service: String,
 }
 
 impl IcebergSettings {
@@ -37,6 +60,11 @@ impl IcebergSettings {
         check.place = "cloud.iceberg".into();
         check.built("catalog", feature!("iceberg"));
         check.http("catalog", catalog);
+        self.token_url.iter().for_each(|url| check.http("token_url", url));
+        let has_key =
+            self.login.user.is_some() && (self.login.password.is_some() || self.login.password_file.is_some());
+        let hint = "set `login.user` and `login.password`";
+        check.that(self.signing.is_none() || has_key, "signing", "signing needs an access key", hint);
         self.login.problems(check);
     }
 }

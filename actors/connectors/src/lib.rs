@@ -110,8 +110,6 @@ pub struct Cloud {
     pub region: String,
     pub sites: Arc<dyn millpond_actors::journal::feed::CloudFeeds>,
     pub lake: Lake,
-    /// The absolute address of the lake.
-    pub location: String,
 }
 
 pub fn problems(settings: &Settings) -> Vec<SpecProblem> {

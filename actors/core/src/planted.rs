@@ -82,7 +82,7 @@ pub enum Bug {
     RolloutInForceForgotten,
     /// A cloud sends desired states only as instructions.
     WishesNotCompared,
-    /// The cloud's replicas may delete archived records before a manifest contains them.
+    /// The cloud's replicas may delete archived records before a commit contains them.
     ReleaseBeforeManifest,
     /// Measures the age of records by the wall clock.
     AgeByWallClock,

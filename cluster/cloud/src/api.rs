@@ -1,14 +1,17 @@
 //! The cloud's API for operators.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_api::{
-    cloud::{self, ArchiveFile, CloudApi, Forgotten, JournalLedger, SiteLedger, SiteOfCloud, Sites, SqlQuery},
+    cloud::{
+        self, ArchiveFile, CloudApi, Forgotten, JournalLedger, Repair, Repaired, SiteLedger, SiteOfCloud, Sites,
+        SqlQuery,
+    },
     peers::Answers,
 };
 use millpond_core::correction::Added;
-use millpond_lake::{File, Manifest, Tier};
+use millpond_lake::{Commit, File, Lake, Tier};
 use millpond_proto::uplink::account::Balance;
 use millpond_query::{ApiError, DEFAULT_TENANT, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 
@@ -42,12 +45,19 @@ impl CloudApi for Cloud {
 
     async fn archive(&self, tenant: Option<&str>) -> Result<cloud::Archive, ApiError> {
         let lake = self.opened_archive()?.lake();
-        if lake.is_read() { Ok(shown(&lake.manifest(), tenant)) } else { Err(ApiError::Unavailable) }
+        if lake.is_read() { shown(lake, &lake.newest(), tenant).await } else { Err(ApiError::Unavailable) }
     }
 
     async fn archive_now(&self) -> Result<cloud::Archive, ApiError> {
-        let manifest = self.opened_archive()?.now(self).await.map_err(ApiError::Failed)?;
-        Ok(shown(&manifest, None))
+        let archive = self.opened_archive()?;
+        let commit = archive.now(self).await.map_err(ApiError::Failed)?;
+        shown(archive.lake(), &commit, None).await
+    }
+
+    async fn repair_archive(&self, Repair { accept_loss }: Repair) -> Result<Repaired, ApiError> {
+        let archive = self.opened_archive()?;
+        let changes = archive.repair(self, accept_loss).await.map_err(ApiError::Failed)?;
+        Ok(Repaired { changes, problems: archive.problems() })
     }
 
     async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
@@ -84,11 +94,16 @@ impl CloudApi for Cloud {
         }
         let (tenant, blocking) = (tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()), self.inner.env.blocking.clone());
         self.check_not_moving(&tenant)?;
+        // The response has no warnings.
+        let always = [millpond_core::time::Timestamp::MIN, millpond_core::time::Timestamp::MAX];
+        if let Some(why) = self.inner.archive.as_ref().and_then(|of| of.lacks(&tenant, None, always, true).pop()) {
+            return Err(ApiError::Failed(format!("{why} (MP0406)")));
+        }
         let answer = self.inner.env.timeout(LONGEST, async {
             let _turn = self.inner.sql.acquire().await;
             let crate::query::Tiers { journals, archived } = self.read_tiers(&tenant, None, Ok).await?;
             let journals = journals.into_iter().map(|(source, journal)| (source.site.to_string(), journal)).collect();
-            let unblock = std::sync::Arc::new(move |job| blocking.run(job));
+            let unblock = Arc::new(move |job| blocking.run(job));
             let all = Query {
                 metric: millpond_query::WHOLE_EVENTS.to_owned(),
                 many: Some(millpond_query::series::everything()),
@@ -96,7 +111,7 @@ impl CloudApi for Cloud {
                 end: millpond_core::time::Timestamp::MAX,
                 ..Query::default()
             };
-            let corrections = std::sync::Arc::new(self.select(&tenant, None, &all).into_iter().collect());
+            let corrections = Arc::new(self.select(&tenant, None, &all).into_iter().collect());
             let readings = millpond_sql::Readings { tenant, journals, archived, corrections, unblock };
             millpond_sql::answer(readings, &sql, limit, &meter).await
         });
@@ -186,12 +201,11 @@ impl Cloud {
     }
 }
 
-fn shown(manifest: &Manifest, tenant: Option<&str>) -> cloud::Archive {
-    let is_of = |file: &&File| tenant.is_none_or(|tenant| *file.tenant == *tenant);
-    let file = |file: &File| ArchiveFile {
+async fn shown(lake: &Lake, commit: &Commit, tenant: Option<&str>) -> Result<cloud::Archive, ApiError> {
+    let file = |file: Arc<File>| ArchiveFile {
         path: file.path.clone(),
         tenant: file.tenant.to_string(),
-        day: file.date.clone(),
+        day: file.date(),
         tier: match file.tier {
             Tier::Warm => "warm",
             Tier::Cold => "cold",
@@ -199,9 +213,9 @@ fn shown(manifest: &Manifest, tenant: Option<&str>) -> cloud::Archive {
         rows: file.rows,
         bytes: file.bytes,
     };
-    let files: Vec<ArchiveFile> = manifest.files.iter().filter(is_of).map(file).collect();
+    let files: Vec<ArchiveFile> = lake.all_files(commit, tenant).await?.into_iter().map(file).collect();
     let (rows, bytes) = (files.iter().map(|file| file.rows).sum(), files.iter().map(|file| file.bytes).sum());
-    cloud::Archive { manifest: manifest.number, rows, bytes, files }
+    Ok(cloud::Archive { manifest: commit.number, rows, bytes, files })
 }
 
 fn row_of(line: JournalBalance) -> JournalLedger {

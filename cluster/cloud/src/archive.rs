@@ -4,39 +4,67 @@
 //! arrived. From then on it is certain which events of a record count. A node that has been silent for a day is not
 //! waited for. If it excludes events later, they are removed from the lake.
 //!
-//! Only the manifest of the lake determines which records are archived. Therefore a query finds each record exactly
-//! once: in the lake if the manifest lists it, otherwise in the replicas.
+//! Only the newest commit of the lake determines which records are archived. Therefore a query finds each record exactly
+//! once: in the lake if the commit's ledger has it, otherwise in the replicas.
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+mod load;
+mod problems;
+mod refill;
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use async_trait::async_trait;
 use millpond_actors::journal::ages::Ages;
 use millpond_core::{
-    block::Decoder,
     ids::{RecordId, Seq},
     planted::{self, Bug},
     record::{self, Class, LeftOut, RecordKind},
     time::Span,
 };
 use millpond_env::{Env, catalog::Register};
-use millpond_lake::{Lake, LakeError, Lifecycle, Manifest, Misplaced, Piece, Remains, Source, Taken};
+use millpond_lake::{Commit, Lake, LakeError, Lifecycle, Misplaced, Remains, Source, Staged, Taken};
 use millpond_proto::{RangeSet, replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
 use prometheus::{IntCounter, IntGauge, Registry};
 use tokio::sync::{Mutex, Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::refill::Resent;
+use self::{
+    load::{Load, Reading},
+    problems::{Failing, Failure},
+    refill::Refill,
+};
 use crate::{Cloud, Consumer, Settings, site::SiteMsg};
 
-/// Maximum number of events, and of bytes of blocks, that are moved with one manifest.
-const EVENTS_MAX: usize = 100_000;
-const BYTES_MAX: usize = 8 << 20;
-/// Maximum number of records that are moved together.
-const RECORDS_MAX: usize = 65_536;
+/// A round commits once, unless it has more loads than this.
+const LOADS_MAX: usize = 256;
+/// A round is repeated so often when other nodes have archived some of its records first.
+const REPEATS_MAX: usize = 8;
 /// How often small files are merged, old ones moved to the next tier, and unneeded ones deleted.
 const UPKEEP_EVERY: Span = Span::from_secs(600);
+/// The same after a failure.
+const UPKEEP_RETRY: Span = Span::from_secs(60);
 /// Pause after an error of the object store.
 const PAUSE: Span = Span::from_secs(5);
+
+/// How often leftovers of interrupted uploads are searched, which is also done after a start.
+const DRAFTS_EVERY: Span = Span::from_secs(86_400);
+
+const STOPPING: &str = "the node is stopping";
+/// The kinds of work, by what is said when they fail.
+const READING: &str = "the archive could not be read";
+const ARCHIVING: &str = "events could not be archived";
+const MOVING: &str = "events could not be moved to their tenant";
+const MENDING: &str = "the archive could not be brought up to date";
+const UPKEEP: &str = "maintenance of the archive failed";
+const EXCLUDING: &str = "excluded events could not be removed from the archive";
 
 /// How long a starting node waits for the object store before it continues without it.
 const LOOK: Span = Span::from_secs(5);
@@ -58,9 +86,13 @@ pub struct Archive {
     metrics: Metrics,
     /// Only one change of the lake at a time.
     writing: Mutex<()>,
-    /// For the number of a manifest, and a digest of the tenants.
+    /// For the number of a commit, and a digest of the tenants.
     misplaced: parking_lot::Mutex<((u64, u64), Arc<Misplaced>)>,
-    has_moves: Notify,
+    refill: parking_lot::Mutex<Refill>,
+    failing: parking_lot::Mutex<Failing>,
+    /// The tables have got this node's location. That is done once, because nodes may disagree about it.
+    is_renewed: AtomicBool,
+    has_work: Notify,
     ended: CancellationToken,
 }
 
@@ -76,20 +108,12 @@ pub(super) struct Metrics {
 /// By journal, the last final record in each of the two rounds before.
 type Seen = BTreeMap<JournalId, [u64; 2]>;
 
-/// Events that are added with one manifest.
+/// What waits for the commit of a round.
 #[derive(Default)]
-struct Load {
-    pieces: Vec<Piece>,
-    taken: Vec<Taken>,
+struct Round {
+    staged: Vec<Staged>,
     events: usize,
-    bytes: usize,
     unreadable: u64,
-}
-
-impl Load {
-    fn is_full(&self) -> bool {
-        self.events >= EVENTS_MAX || self.bytes >= BYTES_MAX || self.pieces.len() >= RECORDS_MAX
-    }
 }
 
 impl Archive {
@@ -110,7 +134,10 @@ impl Archive {
             metrics,
             writing,
             misplaced: Default::default(),
-            has_moves: Notify::new(),
+            refill: Default::default(),
+            failing: Default::default(),
+            is_renewed: AtomicBool::new(false),
+            has_work: Notify::new(),
             ended,
         })
     }
@@ -121,57 +148,66 @@ impl Archive {
 
     /// Runs until it is stopped.
     pub(super) async fn run(self: Arc<Self>, cloud: Cloud) {
-        while let Err(error) = self.look_again().await {
-            self.failed("the archive could not be read", &error.to_string());
+        while !self.report(READING, self.look_again(&cloud).await) {
             tokio::select! {
                 biased;
                 () = self.ended.cancelled() => return,
                 () = self.env.sleep(PAUSE) => {}
             }
         }
-        let (mut kept_at, mut seen) = (self.env.now(), Seen::new());
+        let mut upkeep_due = self.env.now().after(UPKEEP_EVERY);
+        let mut drafts_due = upkeep_due;
+        let mut seen = Seen::new();
         loop {
+            self.report(MENDING, self.tend(&cloud).await);
             tokio::select! {
                 biased;
                 () = self.ended.cancelled() => return,
                 () = self.env.sleep(self.settings.archive_every) => {}
-                () = self.has_moves.notified() => {}
+                () = self.has_work.notified() => {}
             }
-            match self.rehome(&cloud).await {
-                Ok(true) => self.has_moves.notify_one(),
-                Ok(false) => {}
-                Err(why) => self.failed("events could not be moved to their tenant", &why),
+            let moved = self.rehome(&cloud).await;
+            if matches!(moved, Ok(true)) {
+                self.has_work.notify_one();
             }
-            if let Err(why) = self.move_all(&cloud, Some(&mut seen).filter(|_| !cloud.inner.progress.is_alone())).await
-            {
-                self.failed("events could not be archived", &why);
+            self.report(MOVING, moved.map(drop));
+            let seen = Some(&mut seen).filter(|_| !cloud.inner.progress.is_alone());
+            if !self.report(ARCHIVING, self.move_all(&cloud, seen).await) {
                 self.env.sleep(PAUSE).await;
-                continue;
             }
-            if self.env.now().since(kept_at) >= UPKEEP_EVERY {
-                kept_at = self.env.now();
-                if let Err(why) = self.keep_in_order().await {
-                    self.failed("maintenance of the archive failed", &why);
+            let now = self.env.now();
+            if now >= upkeep_due {
+                let is_done = self.report(UPKEEP, self.keep_in_order(now >= drafts_due).await);
+                upkeep_due = now.after(if is_done { UPKEEP_EVERY } else { UPKEEP_RETRY });
+                if is_done && now >= drafts_due {
+                    drafts_due = now.after(DRAFTS_EVERY);
                 }
             }
         }
     }
 
-    /// The files with events of sites that belong to another tenant now.
+    /// The periods with events of sites that belong to another tenant now.
     pub(super) fn misplaced(&self) -> Arc<Misplaced> {
-        let manifest = self.lake.manifest();
-        let of = (manifest.number, self.settings.tenants.digest());
+        let commit = self.lake.newest();
+        let of = (commit.number, self.settings.tenants.digest());
         let mut known = self.misplaced.lock();
         if known.0 != of {
-            *known = (of, Arc::new(manifest.misplaced(&|site| self.tenant_of(site))));
+            *known = (of, Arc::new(commit.misplaced(&|site| self.tenant_of(site))));
         }
         known.1.clone()
     }
 
     /// The tenants have changed.
     pub(super) fn look_for_moves(&self) {
-        if !self.misplaced().files.is_empty() {
-            self.has_moves.notify_one();
+        if !self.misplaced().periods.is_empty() {
+            self.has_work.notify_one();
+        }
+    }
+
+    /// A query has failed.
+    pub(super) fn look_for_damage(&self) {
+        if self.lake.has_suspects() {
+            self.has_work.notify_one();
         }
     }
 
@@ -179,44 +215,71 @@ impl Archive {
         self.settings.site(site).tenant.into()
     }
 
+    fn now_ms(&self) -> i64 {
+        self.ages.calendar().as_millis()
+    }
+
     /// Replaces some of the misplaced files. Returns whether there may be more.
-    async fn rehome(&self, cloud: &Cloud) -> Result<bool, String> {
-        if self.misplaced().files.is_empty() || !cloud.may_move() {
+    async fn rehome(&self, cloud: &Cloud) -> Result<bool, Failure> {
+        if self.misplaced().periods.is_empty() || !cloud.may_move() {
             return Ok(false);
         }
         let _writing = self.writing.lock().await;
-        self.lake.refresh().await.map_err(|error| error.to_string())?;
-        let now_ms = self.ages.calendar().as_millis();
-        self.lake.rehome(&|site| self.tenant_of(site), now_ms).await.map_err(|error| error.to_string())
+        self.lake.refresh().await?;
+        self.prepare(cloud).await?;
+        Ok(self.lake.rehome(&|site| self.tenant_of(site), self.now_ms()).await?)
     }
 
-    /// Reads the manifest if that failed when the node started.
-    async fn look_again(&self) -> Result<(), LakeError> {
+    /// Reads the newest commit if that failed when the node started.
+    async fn look_again(&self, cloud: &Cloud) -> Result<(), Failure> {
         if !self.lake.is_read() {
             self.lake.refresh().await?;
         }
-        Ok(())
+        self.find_lacking(cloud).await
     }
 
     pub(super) fn stop(&self) {
         self.ended.cancel();
     }
 
-    fn failed(&self, what: &str, why: &str) {
-        self.metrics.failures.inc();
-        tracing::warn!(why, "{what}; retrying");
+    /// Precedes a commit. Earlier versions cannot read one, so the first waits until the peers are upgraded. For an empty
+    /// lake, it does not wait for those that are down.
+    async fn prepare(&self, cloud: &Cloud) -> Result<(), Failure> {
+        let commit = self.lake.newest();
+        if commit.is_earlier() || commit.number == 0 {
+            let names = cloud.peers_without_tables(commit.is_earlier()).await.ok_or(STOPPING)?.join(", ");
+            if !names.is_empty() {
+                let why =
+                    format!("the archive gets a new format when these nodes are upgraded and up, or removed: {names}");
+                return Err(why.as_str().into());
+            }
+        }
+        if commit.is_earlier() || !self.is_renewed.load(Ordering::Relaxed) {
+            self.lake.renew(self.now_ms()).await?;
+            self.is_renewed.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Converts the lake, mends it, and shows it to other programs.
+    async fn tend(&self, cloud: &Cloud) -> Result<(), Failure> {
+        let _writing = self.writing.lock().await;
+        if self.lake.newest().number > 0 {
+            self.prepare(cloud).await?;
+        }
+        let mended = self.mend(cloud).await;
+        self.show().await.and(mended)
     }
 
     /// Moves all events that can be moved. With `seen`, those that were copied from a peer wait for two rounds, in which
     /// the peer moves them if the lake is shared.
     ///
     /// # Errors
-    /// A description, when the object store or a replica could not be read or written. Events that were moved before
-    /// the error stay in the lake.
-    async fn move_all(&self, cloud: &Cloud, mut seen: Option<&mut Seen>) -> Result<(), String> {
+    /// When the object store or a replica could not be read or written. A replica does not hold up the others.
+    async fn move_all(&self, cloud: &Cloud, mut seen: Option<&mut Seen>) -> Result<(), Failure> {
         let _writing = self.writing.lock().await;
-        let mut manifest = self.lake.refresh().await.map_err(|error| error.to_string())?;
-        let (mut load, mut journal_ids) = (Load::default(), Vec::new());
+        self.lake.refresh().await?;
+        let mut journals = Vec::new();
         for (site, _) in cloud.inner.replicas.all() {
             for mut journal in archivable(cloud, &site).await.unwrap_or_default() {
                 if let Some(rounds) = seen.as_mut().map(|seen| seen.entry(journal.journal_id).or_default()) {
@@ -225,90 +288,171 @@ impl Archive {
                         journal.sure.remove(ripe + 1, u64::MAX - 1);
                     }
                 }
-                journal_ids.push((site.clone(), journal.journal_id));
-                loop {
-                    load = self.read(&manifest, &site, &journal, load).await?;
-                    if !load.is_full() || self.ended.is_cancelled() {
-                        break;
-                    }
-                    manifest = self.append(cloud, std::mem::take(&mut load)).await?;
-                    self.tell_sites(cloud, &manifest, &journal_ids).await;
-                    journal_ids.drain(..journal_ids.len() - 1);
+                journals.push((site.clone(), journal));
+            }
+        }
+        let (mut moved, mut repeats) = (self.move_once(cloud, &journals).await, 0);
+        while matches!(moved, Ok(false)) && repeats < REPEATS_MAX {
+            moved = self.move_once(cloud, &journals).await;
+            repeats += 1;
+        }
+        self.tell_sites(cloud, &journals).await;
+        moved?;
+        self.show().await
+    }
+
+    /// Returns whether all that was read is committed.
+    async fn move_once(&self, cloud: &Cloud, journals: &[(String, Archivable)]) -> Result<bool, Failure> {
+        let (mut load, mut round, mut is_complete, mut unread) = (Load::default(), Round::default(), true, Ok(()));
+        for (site, journal) in journals {
+            let (commit, source) = (self.lake.newest(), source_of(site, journal.journal_id));
+            let mut due = commit.ledger.of(&source).map_or(journal.sure.clone(), |taken| journal.sure.without(taken));
+            while !due.is_empty() && !self.ended.is_cancelled() {
+                let had = load.taken.len();
+                match self.read_into(site, journal, &due, &mut load).await {
+                    Ok(floor) => self.refill.lock().note_floor(&commit, source.clone(), floor),
+                    Err(failure) => unread = Err(failure.of_site(site)),
+                }
+                if !load.is_full() {
+                    break;
+                }
+                load.taken[had..].iter().for_each(|taken| due.remove(taken.first, taken.last));
+                self.stage(cloud, &mut round, std::mem::take(&mut load)).await?;
+                if round.staged.len() >= LOADS_MAX {
+                    is_complete &= self.commit(std::mem::take(&mut round)).await?;
+                    self.tell_sites(cloud, journals).await;
                 }
             }
         }
         if !load.taken.is_empty() {
-            manifest = self.append(cloud, load).await?;
+            self.stage(cloud, &mut round, load).await?;
         }
-        self.tell_sites(cloud, &manifest, &journal_ids).await;
-        self.show(&manifest);
-        Ok(())
+        is_complete &= self.commit(round).await?;
+        unread.map(|()| is_complete)
     }
 
-    async fn append(&self, cloud: &Cloud, load: Load) -> Result<Arc<Manifest>, String> {
+    async fn stage(&self, cloud: &Cloud, round: &mut Round, load: Load) -> Result<(), Failure> {
         if planted::is(Bug::ReleaseBeforeManifest) {
             release(cloud, &load.taken).await;
         }
-        let now_ms = self.ages.calendar().as_millis();
-        let manifest = self.lake.append(&load.pieces, &load.taken, now_ms).await.map_err(|error| error.to_string())?;
-        self.metrics.events.inc_by(load.events as u64);
-        self.metrics.unreadable.inc_by(load.unreadable);
-        Ok(manifest)
+        if round.staged.is_empty() {
+            self.prepare(cloud).await?;
+        }
+        round.staged.push(self.lake.stage(&load.pieces, &load.taken).await?);
+        round.events += load.events;
+        round.unreadable += load.unreadable;
+        Ok(())
     }
 
-    async fn read(
+    async fn commit(&self, round: Round) -> Result<bool, Failure> {
+        let is_complete = self.lake.add(&round.staged, self.now_ms()).await?;
+        self.metrics.events.inc_by(round.events as u64);
+        self.metrics.unreadable.inc_by(round.unreadable);
+        Ok(is_complete)
+    }
+
+    /// Adds those of the `due` records that the replica has not deleted, until the load is full. Returns the last one that
+    /// it has deleted. After an error, the load is as before.
+    async fn read_into(
         &self,
-        manifest: &Manifest,
         site: &str,
         journal: &Archivable,
-        mut load: Load,
-    ) -> Result<Load, String> {
-        let (journal_id, reader, sure) = (journal.journal_id, journal.reader.clone(), &journal.sure);
-        let source = source_of(site, journal_id);
-        let nothing = RangeSet::default();
-        let taken = manifest.ledger.of(&source).unwrap_or(&nothing);
-        let wanted: Vec<(u64, u64)> = sure.iter().flat_map(|(first, last)| taken.gaps(first, last)).collect();
-        if wanted.is_empty() {
-            return Ok(load);
-        }
-        let tenant = self.tenant_of(site);
+        due: &RangeSet,
+        load: &mut Load,
+    ) -> Result<u64, Failure> {
+        let (source, tenant) = (source_of(site, journal.journal_id), self.tenant_of(site));
+        let (reader, mut due, mut filled) = (journal.reader.clone(), due.clone(), std::mem::take(load));
         let read = self.env.unblock(move || {
-            read_life(&reader, journal_id, &source.site, &tenant, &wanted, &mut load)?;
-            Ok::<_, ReadError>(load)
+            let floor = filled.all_or_nothing(|load| {
+                let Seq(floor) = reader.floors()?[Class::Raw as usize];
+                if !planted::is(Bug::ReleaseBeforeManifest) {
+                    due.remove(0, floor);
+                }
+                if let Some(first) = due.first() {
+                    Reading::new(&reader, source, tenant, Seq(first))?.fill(load, &reader, &due)?;
+                }
+                Ok::<_, ReadError>(floor)
+            });
+            (filled, floor)
         });
-        read.await.ok_or("the node is stopping")?.map_err(|error| error.to_string())
+        let (filled, floor) = read.await.ok_or(STOPPING)?;
+        *load = filled;
+        Ok(floor?)
     }
 
     /// Reports archived events to the site actors, so that retention may delete them from the replicas.
-    async fn tell_sites(&self, cloud: &Cloud, manifest: &Manifest, journal_ids: &[(String, JournalId)]) {
-        for (site, journal_id) in journal_ids {
-            let Some(taken) = manifest.ledger.of(&source_of(site, *journal_id)) else { continue };
+    async fn tell_sites(&self, cloud: &Cloud, journals: &[(String, Archivable)]) {
+        let commit = self.lake.newest();
+        for (site, Archivable { journal_id, .. }) in journals {
+            let Some(taken) = commit.ledger.of(&source_of(site, *journal_id)) else { continue };
             if let Some(actor) = cloud.site(site).await {
                 let _ = actor.cast(SiteMsg::Archived(*journal_id, Seq(taken.prefix_end())));
             }
         }
     }
 
-    async fn keep_in_order(&self) -> Result<(), String> {
+    /// Each step runs although one before it has failed.
+    async fn keep_in_order(&self, with_drafts: bool) -> Result<(), Failure> {
         let _writing = self.writing.lock().await;
-        let now_ms = self.ages.calendar().as_millis();
+        if self.lake.refresh().await?.is_earlier() {
+            return Ok(());
+        }
+        let now_ms = self.now_ms();
         let lifecycle = Lifecycle { warm: self.settings.warm, cold: self.settings.cold };
-        self.lake.compact(now_ms).await.map_err(|error| error.to_string())?;
-        let manifest = self.lake.age(now_ms, lifecycle).await.map_err(|error| error.to_string())?;
-        self.lake.sweep(now_ms).await.map_err(|error| error.to_string())?;
-        self.show(&manifest);
-        Ok(())
+        let mut outcome = self.lake.scrub().await;
+        outcome = outcome.and(self.lake.compact(now_ms).await.map(drop));
+        outcome = outcome.and(self.lake.age(now_ms, lifecycle).await.map(drop));
+        outcome = outcome.and(self.lake.sweep(now_ms).await.map(drop));
+        if with_drafts {
+            outcome = outcome.and(self.lake.remove_drafts().await.map(drop));
+        }
+        match outcome {
+            // The file is removed next, which has its own report.
+            Err(error) if error.is_damage() && self.lake.has_suspects() => Ok(()),
+            outcome => Ok(outcome?),
+        }
     }
 
     /// Moves all events that can be moved, and maintains the lake, without waiting for the next interval.
     ///
     /// # Errors
     /// A description, when the object store could not be read or written.
-    pub async fn now(&self, cloud: &Cloud) -> Result<Arc<Manifest>, String> {
-        self.move_all(cloud, None).await?;
-        while self.rehome(cloud).await? {}
-        self.keep_in_order().await?;
-        Ok(self.lake.manifest())
+    pub async fn now(&self, cloud: &Cloud) -> Result<Arc<Commit>, String> {
+        self.at_once(ARCHIVING, self.move_all(cloud, None).await)?;
+        self.at_once(MENDING, self.tend(cloud).await)?;
+        while self.rehome(cloud).await.map_err(|failure| failure.why)? {}
+        self.at_once(UPKEEP, self.keep_in_order(true).await)?;
+        self.at_once(MENDING, self.tend(cloud).await)?;
+        Ok(self.lake.newest())
+    }
+
+    /// Reports the outcome of work for which someone waits.
+    fn at_once(&self, what: &'static str, outcome: Result<(), Failure>) -> Result<(), String> {
+        let why = outcome.as_ref().err().map(|failure| failure.why.clone());
+        self.report(what, outcome);
+        why.map_or(Ok(()), Err)
+    }
+
+    /// Mends the metadata of the lake, and fetches what is lost. Returns what it has changed.
+    ///
+    /// # Errors
+    /// A description, when the object store could not be read or written, or no commit is intact.
+    pub async fn repair(&self, cloud: &Cloud, accepts_losses: bool) -> Result<Vec<String>, String> {
+        let repaired = async {
+            let _writing = self.writing.lock().await;
+            let changes = self.lake.repair(self.now_ms()).await?;
+            self.find_lacking(cloud).await?;
+            if accepts_losses {
+                self.prepare(cloud).await?;
+                self.mend(cloud).await?;
+                self.accept_losses().await?;
+            }
+            Ok::<_, Failure>(changes)
+        };
+        let changes = repaired.await.map_err(|failure| failure.why)?;
+        self.report(READING, Ok(()));
+        self.now(cloud).await?;
+        Ok(changes)
     }
 
     /// Deletes the events of a device from the lake and from the replicas, as far as they can be archived, together
@@ -320,10 +464,14 @@ impl Archive {
     /// that count. Repeat the call in that case.
     pub async fn forget(&self, cloud: &Cloud, tenant: &str, device: &str) -> Result<Vec<Remains>, String> {
         // The cause may name a file of another tenant.
-        self.move_all(cloud, None).await.map_err(|why| {
-            self.failed("events could not be archived", &why);
-            "the newest events could not be archived: see the log of the cloud"
-        })?;
+        if !self.report(ARCHIVING, self.move_all(cloud, None).await) {
+            return Err("the newest events could not be archived: see the log of the cloud".to_owned());
+        }
+        let prepared = async {
+            let _writing = self.writing.lock().await;
+            self.prepare(cloud).await
+        };
+        prepared.await.map_err(|failure| format!("repeat this later: {}", failure.why))?;
         if let Some(warning) = cloud.warning_of_move(tenant) {
             return Err(format!("repeat this later: {}", warning.message));
         }
@@ -341,8 +489,8 @@ impl Archive {
             }
         }
         let _writing = self.writing.lock().await;
-        let now_ms = self.ages.calendar().as_millis();
-        self.lake.forget(tenant, device, now_ms).await.map_err(|error| error.to_string())?;
+        self.lake.forget(tenant, device, self.now_ms()).await.map_err(|error| error.to_string())?;
+        self.show().await.map_err(|failure| failure.why)?;
         let remains = self.lake.prove_forgotten(tenant, device).await.map_err(|error| error.to_string())?;
         match remains.iter().find(|remains| remains.counts) {
             Some(left) => Err(format!("{} still has {} rows of {device}", left.path, left.rows)),
@@ -350,10 +498,13 @@ impl Archive {
         }
     }
 
-    fn show(&self, manifest: &Manifest) {
-        self.metrics.rows.set(manifest.rows() as i64);
-        self.metrics.bytes.set(manifest.bytes() as i64);
-        self.metrics.files.set(manifest.files.len() as i64);
+    /// Brings the metrics and the tables' metadata files up to the newest commit.
+    async fn show(&self) -> Result<(), Failure> {
+        let commit = self.lake.newest();
+        self.metrics.rows.set(commit.rows() as i64);
+        self.metrics.bytes.set(commit.bytes() as i64);
+        self.metrics.files.set(commit.files() as i64);
+        Ok(self.lake.publish().await?)
     }
 }
 
@@ -375,22 +526,21 @@ impl Consumer for Archive {
                 let _writing = self.writing.lock().await;
                 self.take_out(&source, journal_id, &late).await
             };
-            let Err(why) = done else { return };
-            self.failed("excluded events could not be removed from the archive", &why);
-            if self.ended.is_cancelled() {
+            if self.report(EXCLUDING, done) || self.ended.is_cancelled() {
                 return;
             }
+            self.look_for_damage();
             self.env.sleep(PAUSE).await;
         }
     }
 }
 
 impl Archive {
-    async fn take_out(&self, source: &Source, journal_id: JournalId, late: &[LeftOut]) -> Result<(), String> {
-        let manifest = self.lake.refresh().await.map_err(|error| error.to_string())?;
+    async fn take_out(&self, source: &Source, journal_id: JournalId, late: &[LeftOut]) -> Result<(), Failure> {
+        let commit = self.lake.refresh().await?;
         let events: Vec<millpond_lake::LeftOut> = late
             .iter()
-            .filter(|left| manifest.ledger.has(source, left.record))
+            .filter(|left| commit.ledger.has(source, left.record))
             .map(|left| millpond_lake::LeftOut {
                 site: source.site.clone(),
                 record: RecordId {
@@ -407,20 +557,20 @@ impl Archive {
         if events.is_empty() {
             return Ok(());
         }
-        let now_ms = self.ages.calendar().as_millis();
-        self.lake.leave_out(&events, now_ms).await.map(drop).map_err(|error| error.to_string())
+        self.lake.leave_out(&events, self.now_ms()).await?;
+        self.show().await
     }
 }
 
-/// Reads the manifest, with a short timeout, because a starting node can accept deliveries without the archive.
+/// Reads the newest commit, with a short timeout, because a starting node can accept deliveries without the archive.
 ///
 /// # Errors
-/// When something in the store is damaged, or was written by a later version.
+/// When it was written by a later version.
 pub(super) async fn look(env: &Env, lake: &Lake) -> Result<(), LakeError> {
     let why = match env.timeout(LOOK, lake.refresh()).await {
         Ok(Ok(_)) => return Ok(()),
-        Ok(Err(error @ LakeError::Store { .. })) => error.to_string(),
-        Ok(Err(error)) => return Err(error),
+        Ok(Err(error @ LakeError::Format { .. })) => return Err(error),
+        Ok(Err(error)) => error.to_string(),
         Err(_) => "no response in time".to_owned(),
     };
     tracing::warn!(why, "the archive could not be read; starting without it and retrying");
@@ -431,7 +581,7 @@ pub(super) fn source_of(site: &str, journal_id: JournalId) -> Source {
     Source { site: site.into(), origin: journal_id.origin, incarnation: journal_id.incarnation }
 }
 
-/// Used only by a planted bug: reports events as archived before the manifest is written.
+/// Used only by a planted bug: reports events as archived before the commit is written.
 async fn release(cloud: &Cloud, taken: &[Taken]) {
     for taken in taken {
         let journal_id = JournalId { origin: taken.origin, incarnation: taken.incarnation };
@@ -445,54 +595,6 @@ async fn archivable(cloud: &Cloud, site: &str) -> Option<Vec<Archivable>> {
     let (reply, answer) = oneshot::channel();
     cloud.site(site).await?.cast(SiteMsg::ToArchive(reply)).ok()?;
     answer.await.ok()
-}
-
-fn read_life(
-    reader: &Reader,
-    journal_id: JournalId,
-    site: &Arc<str>,
-    tenant: &Arc<str>,
-    wanted: &[(u64, u64)],
-    load: &mut Load,
-) -> Result<(), ReadError> {
-    let first_of_all = wanted.first().map_or(1, |(first, _)| *first);
-    let exclusions = reader.exclusions(Seq(first_of_all))?;
-    let mut decoder = Decoder::new();
-    let (origin, incarnation) = (journal_id.origin, journal_id.incarnation);
-    for (first, last) in wanted.iter().copied() {
-        if load.is_full() {
-            break;
-        }
-        let mut through = last;
-        reader.scan(Class::Raw, Seq(first), |row| {
-            if row.seq.0 > through {
-                return ControlFlow::Break(());
-            }
-            if load.is_full() {
-                through = row.seq.0 - 1;
-                return ControlFlow::Break(());
-            }
-            load.bytes += row.payload.len();
-            match decoder.decode(row.payload) {
-                Ok(batch) => {
-                    load.events += batch.rows();
-                    let record = RecordId { origin, incarnation, seq: row.seq };
-                    let left_out = exclusions.rows(row.seq.0, &batch);
-                    load.pieces.push(Piece { tenant: tenant.clone(), site: site.clone(), record, batch, left_out });
-                }
-                // The record stays in the replica, so that it can still be examined.
-                Err(error) => {
-                    tracing::warn!(%site, %origin, record = row.seq.0, %error, "skipping an unreadable record");
-                    load.unreadable += 1;
-                }
-            }
-            ControlFlow::Continue(())
-        })?;
-        if first <= through {
-            load.taken.push(Taken { site: site.clone(), origin, incarnation, first, last: through });
-        }
-    }
-    Ok(())
 }
 
 impl Metrics {

@@ -224,7 +224,7 @@ impl Follower {
                 let Some(holding) = due.remove(&place) else { continue };
                 let (receipts, refusals) = mpsc::unbounded_channel();
                 let copied =
-                    SiteMsg::Copied(place.1, Box::new(holding.clone()), runs, Sender { _credit: None, receipts });
+                    SiteMsg::Copied(place.1, Box::new(holding.clone()), runs, Sender { credit: None, receipts });
                 let is_sent = self.cloud.site(&place.0).await.is_some_and(|actor| actor.cast(copied).is_ok());
                 storing.push((place, holding, is_sent, refusals));
             }

@@ -32,11 +32,11 @@ impl Cloud {
             for tenant in tenants {
                 let mut devices =
                     self.inner.facts.0.lock().devices(|site| self.inner.settings.site(site).tenant == tenant);
-                if let Some((lake, manifest)) = &border {
-                    for stone in manifest.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
+                if let Some((lake, commit)) = &border {
+                    for stone in commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
                         devices.remove(&*stone.device);
                     }
-                    for device in lake.devices(manifest, &tenant).await? {
+                    for device in lake.devices(commit, &tenant).await? {
                         devices.entry((*device).to_owned()).or_default();
                     }
                 }
@@ -69,10 +69,8 @@ impl Cloud {
             Ok((units, archived))
         });
         let (mut units, archived) = read.await?;
-        if let Some((_, manifest)) = &archived {
-            let files = manifest.files.iter().filter(|file| *file.tenant == *tenant);
-            let shapes: BTreeSet<&String> = files.map(|file| &file.shape).collect();
-            for metric in shapes.into_iter().filter_map(|shape| manifest.shapes.get(shape)).flatten() {
+        if let Some((_, commit)) = &archived {
+            for metric in commit.metrics(tenant) {
                 units
                     .entry(metric.name.clone())
                     .or_default()

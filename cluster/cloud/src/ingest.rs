@@ -46,9 +46,7 @@ pub(super) async fn answer(
         Question::Ledger { .. }
             if cloud.inner.is_behind() && cloud.inner.presence.lock().is_at_peer(site, cloud.inner.env.now()) =>
         {
-            if replies.send(wire::encode(&Answer::Busy { retry_ms: 1000 })).await.is_ok() {
-                replies.finish();
-            }
+            respond(replies, &Answer::Busy { retry_ms: 1000 }).await
         }
         Question::Ledger { .. } => {
             let (reply, answer) = oneshot::channel();
@@ -56,9 +54,7 @@ pub(super) async fn answer(
                 return;
             }
             let Ok(brought) = answer.await else { return };
-            if replies.send(wire::encode(&Answer::Ledger(brought))).await.is_ok() {
-                replies.finish();
-            }
+            respond(replies, &Answer::Ledger(brought)).await;
         }
         Question::Deliver { origin, incarnation, lane, name, windows } => {
             let journal_id = JournalId { origin, incarnation };
@@ -84,12 +80,8 @@ pub(super) async fn answer(
                 if let Delivery::Sent(sent) = &delivery {
                     spans.receive(sent);
                 }
-                let arrived = Arrived {
-                    journal_id,
-                    lane,
-                    delivery,
-                    sender: Sender { _credit: credit, receipts: receipts.clone() },
-                };
+                let arrived =
+                    Arrived { journal_id, lane, delivery, sender: Sender { credit, receipts: receipts.clone() } };
                 actor.cast(SiteMsg::Arrived(Box::new(arrived))).is_ok()
             });
             tokio::select! {
@@ -110,41 +102,24 @@ pub(super) async fn answer(
                 let _ = actor.cast(SiteMsg::Reopen(JournalId { origin, incarnation }));
             }
             let answer = found.map_or(Answer::Busy { retry_ms: 1000 }, Answer::Stamps);
-            if replies.send(wire::encode(&answer)).await.is_ok() {
-                replies.finish();
-            }
+            respond(replies, &answer).await;
         }
-        Question::Instructions(poll) => {
-            if replies.send(wire::encode(&cloud.answer_poll(site, from, poll).await)).await.is_ok() {
-                replies.finish();
-            }
-        }
-        Question::Corrections(request) => {
-            if replies.send(wire::encode(&cloud.take_corrections(site, &request).await)).await.is_ok() {
-                replies.finish();
-            }
-        }
-        Question::Shifts(request) => {
-            if replies.send(wire::encode(&cloud.take_shifts(site, &request).await)).await.is_ok() {
-                replies.finish();
-            }
-        }
-        Question::Wishes(request) => {
-            if replies.send(wire::encode(&cloud.compare_wishes(site, &request).await)).await.is_ok() {
-                replies.finish();
-            }
-        }
-        Question::Diagnostics(piece) => {
-            if replies.send(wire::encode(&cloud.take_diagnostics(site, &piece).await)).await.is_ok() {
-                replies.finish();
-            }
-        }
+        Question::Instructions(poll) => respond(replies, &cloud.answer_poll(site, from, poll).await).await,
+        Question::Corrections(request) => respond(replies, &cloud.take_corrections(site, &request).await).await,
+        Question::Shifts(request) => respond(replies, &cloud.take_shifts(site, &request).await).await,
+        Question::Wishes(request) => respond(replies, &cloud.compare_wishes(site, &request).await).await,
+        Question::Diagnostics(piece) => respond(replies, &cloud.take_diagnostics(site, &piece).await).await,
         Question::Obey { .. } => cloud.inner.control.clone().tell(site, from, more, replies).await,
         Question::Offers { .. } | Question::Range { .. } | Question::Firmware(_) | Question::Audit(_) => {
-            if replies.send(wire::encode(&Answer::Unknown)).await.is_ok() {
-                replies.finish();
-            }
+            respond(replies, &Answer::Unknown).await
         }
+    }
+}
+
+/// Sends the only response of a stream.
+async fn respond(mut replies: Replies, answer: &Answer) {
+    if replies.send(wire::encode(answer)).await.is_ok() {
+        replies.finish();
     }
 }
 

@@ -71,7 +71,10 @@ use millpond_proto::{
     uplink::account::{Account, Balance},
     wire::Record,
 };
-use millpond_query::{ApiError, PartialResult, Query};
+use millpond_query::{
+    ApiError, DEFAULT_TENANT, PartialResult, Query,
+    warnings::{Missing, Warning},
+};
 use millpond_store::{ReadError, Retention};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};
@@ -111,6 +114,8 @@ pub trait Consumer: Send + Sync + 'static {
 pub struct Settings {
     pub region: String,
     pub archive_every: Span,
+    /// The absolute address at which other programs find the archive.
+    pub location: String,
     pub hot: Span,
     pub warm: Span,
     pub cold: Span,
@@ -212,8 +217,8 @@ impl Inner {
     /// The forgotten devices of a site's tenant.
     fn forgotten(&self, site: &str) -> Forgotten {
         let Some(archive) = &self.archive else { return Forgotten::new() };
-        let (manifest, tenant) = (archive.lake().manifest(), self.settings.site(site).tenant);
-        let of_tenant = manifest.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant);
+        let (commit, tenant) = (archive.lake().newest(), self.settings.site(site).tenant);
+        let of_tenant = commit.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant);
         of_tenant.map(|tombstone| (tombstone.device.clone(), tombstone.until)).collect()
     }
 }
@@ -284,7 +289,7 @@ impl Cloud {
             );
             let mut archive = None;
             if let Some(store) = store {
-                let lake = Lake::unread(store, Options::default());
+                let lake = Lake::unread(store, Options { location: settings.location.clone(), ..Options::default() });
                 archive::look(&env, &lake).await?;
                 let opened =
                     Arc::new(Archive::new(env.clone(), running.ages.clone(), settings.clone(), lake, registry)?);
@@ -352,6 +357,13 @@ impl Cloud {
         self.inner.archive.as_ref().map(|archive| archive.lake().clone())
     }
 
+    /// The reasons for health that concern the records of sites.
+    pub fn problems(&self) -> Vec<String> {
+        let mut problems = self.inner.replicas.problems();
+        problems.extend(self.inner.archive.iter().flat_map(|archive| archive.problems()));
+        problems
+    }
+
     async fn site(&self, site: &str) -> Option<ActorRef<SiteMsg>> {
         let (reply, answer) = oneshot::channel();
         self.root.cast(RootMsg::Site { site: site.to_owned(), reply }).ok()?;
@@ -386,6 +398,14 @@ impl Intake for Cloud {
         let tenant = self.inner.settings.site(site).tenant;
         self.check_not_moving(&tenant)?;
         self.search(&tenant, Some(site), query).await.map(Some)
+    }
+
+    fn warnings_of_loss(&self, site: Option<&str>, asked: &Query) -> Vec<Warning> {
+        let Some(archive) = &self.inner.archive else { return Vec::new() };
+        let of_site = site.map(|site| self.inner.settings.site(site).tenant);
+        let tenant = of_site.as_deref().or(asked.tenant.as_deref()).unwrap_or(DEFAULT_TENANT);
+        let texts = archive.lacks(tenant, site, [asked.start, asked.end], false);
+        texts.into_iter().map(|text| Warning::new(String::new(), Missing::Events, text)).collect()
     }
 
     fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {

@@ -10,7 +10,7 @@ use millpond_api::{
     alerts::AlertApi,
     built_in_alerts,
     calls::{Call, Handlers},
-    peers::PeerApi,
+    peers::{Answers, PeerApi},
 };
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile};
@@ -73,6 +73,9 @@ struct News {
     /// The digest of the tenants. Version 0.3 has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tenants: Option<u64>,
+    /// It can read an archive whose catalog is its tables. Version 0.3 cannot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    tables: bool,
 }
 
 pub(crate) fn reports_file(env: &Env) -> StateFile<Reports> {
@@ -111,17 +114,30 @@ impl Cloud {
         let is_new_run = known.cursors.get(&inner.me.to_string()) != Some(&inner.run);
         let presence = inner.presence.lock().share(known.reports, &known.report_buckets, inner.env.now());
         let rollouts = inner.control.share(&known.rollouts, is_new_run);
-        News { run: inner.run, presence, rollouts, tenants: Some(inner.settings.tenants.digest()) }
+        News { run: inner.run, presence, rollouts, tenants: Some(inner.settings.tenants.digest()), tables: true }
+    }
+
+    async fn ask_for_news(&self) -> Result<Answers<News>, ApiError> {
+        let inner = &self.inner;
+        let cursors = inner.cursors.lock().clone();
+        let reports = inner.presence.lock().digest();
+        let report_buckets = inner.presence.lock().buckets();
+        self.peers().ask(NEWS, &Known { cursors, reports, report_buckets, rollouts: inner.control.has() }).await
+    }
+
+    /// The names of the peers that cannot read the tables of the archive, and `with_silent` of those that do not respond.
+    /// `None` when this node is stopping.
+    pub(crate) async fn peers_without_tables(&self, with_silent: bool) -> Option<Vec<String>> {
+        self.inner.meet_peers().await;
+        let Answers { given, missing } = self.ask_for_news().await.ok()?;
+        let outdated = given.into_iter().filter(|(_, news)| !news.tables).map(|(peer, _)| peer.name);
+        Some(outdated.chain(missing.into_iter().filter(|_| with_silent).map(|(peer, _)| peer.name)).collect())
     }
 
     /// Returns whether this node leads those that respond.
     pub(crate) async fn fetch(&self) -> Result<bool, ApiError> {
         let inner = &self.inner;
-        let cursors = inner.cursors.lock().clone();
-        let reports = inner.presence.lock().digest();
-        let report_buckets = inner.presence.lock().buckets();
-        let known = Known { cursors, reports, report_buckets, rollouts: inner.control.has() };
-        let given = self.peers().ask(NEWS, &known).await?.given;
+        let given = self.ask_for_news().await?.given;
         let tenants = Some(inner.settings.tenants.digest());
         let agreed = tenants.filter(|_| given.iter().all(|(_, news)| news.tenants == tenants));
         if std::mem::replace(&mut *inner.agreed_tenants.lock(), agreed) != agreed

@@ -1,10 +1,10 @@
-//! Queries over all tiers. The manifest determines for each record whether it is read from the lake or from a replica.
+//! Queries over all tiers. The ledger of the lake determines for each record whether it is read from the lake or from a replica.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_actors::journal::search::{Journal, find_in};
 use millpond_core::planted::{self, Bug};
-use millpond_lake::{Found, Lake, Manifest, Source};
+use millpond_lake::{Commit, Found, Lake, Source};
 use millpond_query::{self as query, ApiError, DEFAULT_TENANT, PartialResult, Query};
 
 use crate::{Cloud, Inner, archive::source_of};
@@ -13,14 +13,14 @@ use crate::{Cloud, Inner, archive::source_of};
 pub(super) struct Tiers {
     /// Snapshots of the replicas without their archived records, in order.
     pub journals: Vec<(Source, Journal)>,
-    pub archived: Option<(Lake, Arc<Manifest>)>,
+    pub archived: Option<(Lake, Arc<Commit>)>,
 }
 
 impl Cloud {
     /// Searches all sites of the query's tenant.
     ///
     /// # Errors
-    /// When the query is contradictory or something cannot be read. As long as the manifest could not be read, every
+    /// When the query is contradictory or something cannot be read. As long as the commit could not be read, every
     /// query fails.
     pub async fn find(&self, asked: &Query) -> Result<PartialResult, ApiError> {
         self.search(asked.tenant.as_deref().unwrap_or(DEFAULT_TENANT), None, asked).await
@@ -49,7 +49,10 @@ impl Cloud {
         });
         let (hot, archived) = hot.await?;
         let mut stores = match archived {
-            Some((lake, manifest)) => lake.search(&manifest, tenant, site, asked).await?,
+            Some((lake, commit)) => {
+                let found = lake.search(&commit, tenant, site, asked).await;
+                found.inspect_err(|_| self.inner.archive.iter().for_each(|archive| archive.look_for_damage()))?
+            }
             None => Found::new(),
         };
         for (store, later) in hot {
@@ -82,24 +85,24 @@ impl Cloud {
 }
 
 impl Inner {
-    /// The lake, and the manifest that says which records are archived.
-    pub(super) fn border(&self) -> Result<Option<(Lake, Arc<Manifest>)>, ApiError> {
+    /// The lake, and the commit that says which records are archived.
+    pub(super) fn border(&self) -> Result<Option<(Lake, Arc<Commit>)>, ApiError> {
         let Some(archive) = &self.archive else { return Ok(None) };
         let lake = archive.lake();
-        if lake.is_read() { Ok(Some((lake.clone(), lake.manifest()))) } else { Err(ApiError::Unavailable) }
+        if lake.is_read() { Ok(Some((lake.clone(), lake.newest()))) } else { Err(ApiError::Unavailable) }
     }
 
     /// The sites with replicas or archived records.
     pub(super) fn known_sites(&self) -> Result<BTreeSet<String>, ApiError> {
         let mut sites: BTreeSet<String> = self.replicas.all().into_iter().map(|(site, _)| site).collect();
-        if let Some((_, manifest)) = self.border()? {
-            sites.extend(manifest.ledger.iter().map(|(source, _)| source.site.to_string()));
+        if let Some((_, commit)) = self.border()? {
+            sites.extend(commit.ledger.iter().map(|(source, _)| source.site.to_string()));
         }
         Ok(sites)
     }
 
-    /// Takes the snapshots before the manifest. A replica deletes a record only when a manifest lists it, so this
-    /// manifest lists all archived records that the snapshots lack. Blocks.
+    /// Takes the snapshots before the commit. A replica deletes a record only when a ledger has it, so this
+    /// ledger has all archived records that the snapshots lack. Blocks.
     fn tiers(&self, tenant: &str, only: Option<&str>) -> Result<Tiers, ApiError> {
         let is_wanted = |site: &str| only.is_none_or(|only| only == site) && self.settings.site(site).tenant == tenant;
         let mut journals = Vec::new();
@@ -110,7 +113,7 @@ impl Inner {
         }
         let archived = self.border()?;
         for (source, journal) in &mut journals {
-            let listed = archived.as_ref().and_then(|(_, manifest)| manifest.ledger.of(source));
+            let listed = archived.as_ref().and_then(|(_, commit)| commit.ledger.of(source));
             journal.without = listed.filter(|_| !planted::is(Bug::ServeBorderTwice)).cloned().unwrap_or_default();
         }
         Ok(Tiers { journals, archived })

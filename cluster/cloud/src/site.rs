@@ -17,20 +17,23 @@ use millpond_proto::{
     RangeSet,
     replication::JournalId,
     uplink::{
-        Brought, Delivery, JOURNALS_MAX, Lane, Receipt, Sent,
+        Brought, Delivery, JOURNALS_MAX, Lane, RANGES_MAX, Receipt, Sent,
         account::Account,
         causal_order::Applied,
         intake::{Holding, Intake, Next, Waiting},
     },
+    wire::Record,
 };
 
-use millpond_store::{Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, RowKind, Rows, Usage};
+use millpond_store::{
+    CommitError, Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, RowKind, Rows, Usage,
+};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::{
     Inner, JournalBalance,
-    archive::Archivable,
+    archive::{Archivable, Resent},
     causal_order::{self, Published},
     site_windows, summaries,
 };
@@ -51,7 +54,7 @@ pub(super) enum SiteMsg {
     /// A stream has closed.
     End(u64),
     Opened(JournalId, Box<Result<Opened, String>>),
-    Committed(JournalId, Box<Result<Committed, String>>),
+    Committed(JournalId, Box<Result<Committed, CommitError>>),
     /// The replica may be closed after a failure of the disk. Only a commit opens it again.
     Reopen(JournalId),
     /// The journals with results that can be applied.
@@ -61,6 +64,8 @@ pub(super) enum SiteMsg {
     ToArchive(oneshot::Sender<Vec<Archivable>>),
     /// The archive has all events of a journal up to this record.
     Archived(JournalId, Seq),
+    /// The archive needs these events again, and the replica has deleted them.
+    Wanted(JournalId, RangeSet),
     /// Runs that a peer has.
     Copied(JournalId, Box<Holding>, Vec<Sent>, Sender),
     /// The other lanes have had the time to deliver too.
@@ -91,7 +96,7 @@ pub(super) struct Arrived {
 /// The stream that waits for the result of a delivery.
 pub(super) struct Sender {
     /// Released when the delivery is on disk and this is dropped.
-    pub _credit: Option<OwnedSemaphorePermit>,
+    pub credit: Option<OwnedSemaphorePermit>,
     pub receipts: mpsc::UnboundedSender<Receipt>,
 }
 
@@ -132,6 +137,10 @@ struct Entry {
     awaits_reopening: bool,
     /// What a peer has, until it is copied.
     theirs: Option<Holding>,
+    /// See [`SiteMsg::Wanted`].
+    wanted: RangeSet,
+    /// A node trusts its acknowledgements until it reconnects, so its next delivery is refused.
+    must_reconnect: bool,
     open: Option<replicas::Open>,
     usage: Usage,
     intake: Intake<Sender>,
@@ -180,6 +189,7 @@ impl Actor for Site {
             SiteMsg::Lines(reply) => drop(reply.send(state.lines())),
             SiteMsg::ToArchive(reply) => drop(reply.send(state.to_archive())),
             SiteMsg::Archived(journal_id, through) => state.archived(journal_id, through),
+            SiteMsg::Wanted(journal_id, wanted) => state.want(journal_id, wanted),
             SiteMsg::Copied(journal_id, theirs, runs, sender) => state.copied(journal_id, *theirs, runs, sender),
             SiteMsg::Gathered(journal_id) => {
                 state.journals.entry(journal_id).and_modify(|entry| entry.is_gathering = false);
@@ -238,7 +248,21 @@ impl State {
 
     fn brought(&self) -> Vec<Brought> {
         let pause_ms = self.cloud.pause_ms();
-        self.readers().map(|(_, intake, _)| Brought { pause_ms, ..intake.brought(self.cloud.env.now()) }).collect()
+        let brought = |entry: &Entry| {
+            let mut brought = Brought { pause_ms, ..entry.intake.brought(self.cloud.env.now()) };
+            if !entry.wanted.is_empty() {
+                let held = brought.held(Track::Raw).without(&entry.wanted);
+                brought.ranges[Track::Raw as usize] = held.iter().skip(held.len().saturating_sub(RANGES_MAX)).collect();
+            }
+            brought
+        };
+        self.journals.values().filter(|entry| entry.open.is_some()).map(brought).collect()
+    }
+
+    fn want(&mut self, journal_id: JournalId, wanted: RangeSet) {
+        let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+        entry.must_reconnect |= !entry.wanted.includes(&wanted);
+        entry.wanted = wanted;
     }
 
     fn begin(&mut self, begin: Begin) {
@@ -272,11 +296,25 @@ impl State {
         self.measure();
     }
 
-    fn arrived(&mut self, Arrived { journal_id, lane, delivery, sender }: Arrived) {
+    fn arrived(&mut self, Arrived { journal_id, lane, delivery, mut sender }: Arrived) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return sender.refuse("the replica is not open") };
         if !entry.intake.accepts(lane, &delivery) {
             self.cloud.metrics.refused.with_label_values(&[&self.site]).inc();
             return sender.refuse("the run is malformed or belongs to another lane");
+        }
+        if std::mem::take(&mut entry.must_reconnect) {
+            return sender.refuse("the cloud needs earlier records again");
+        }
+        if let (Delivery::Sent(Sent { run, .. }), Some(archive)) = (&delivery, &self.cloud.archive)
+            && run.track == Track::Raw
+            && !entry.wanted.is_empty()
+        {
+            let numbers = entry.wanted.intersection(&[(run.first.0, run.last.0)].into_iter().collect());
+            let is_wanted = |record: &&Record| numbers.contains(record.seq.0) && !self.kept_out.contains(&Class::Raw);
+            let records = run.records.iter().filter(is_wanted).cloned().collect();
+            if !numbers.is_empty() {
+                archive.take_resent(&self.site, journal_id, Resent { numbers, records, _credit: sender.credit.take() });
+            }
         }
         if planted::is(Bug::ReceiptBeforeCommit)
             && let Delivery::Sent(sent) = &delivery
@@ -346,14 +384,14 @@ impl State {
             commit
                 .puts
                 .extend(expired_ms.and_then(|ms| summaries::expired(&replica.reader(), ms).ok()).unwrap_or_default());
-            let result = replica.commit(&commit).map_err(|error| error.to_string());
+            let result = replica.commit(&commit);
             let result = result.map(|commit| Committed { commit, covered: covered(&replica), usage: replica.usage() });
             drop(replica);
             let _ = me.cast(SiteMsg::Committed(journal_id, Box::new(result)));
         });
     }
 
-    fn committed(&mut self, journal_id: JournalId, result: Result<Committed, String>) {
+    fn committed(&mut self, journal_id: JournalId, result: Result<Committed, CommitError>) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         match result {
             Ok(Committed { commit: committed, mut covered, usage }) => {
@@ -383,9 +421,13 @@ impl State {
                 }
                 self.work(journal_id);
             }
-            Err(why) => {
+            Err(error) => {
+                let why = error.to_string();
                 tracing::error!(site = self.site, origin = %journal_id.origin, why, "deliveries could not be stored");
                 entry.intake.failed().iter().for_each(|(_, sender)| sender.refuse(&why));
+                if matches!(error, CommitError::Corrupt { .. }) {
+                    return self.replace(journal_id, why);
+                }
                 let env = self.cloud.env.clone();
                 let me = self.me.clone();
                 if !std::mem::replace(&mut entry.awaits_reopening, true) {
@@ -400,6 +442,17 @@ impl State {
         if self.cloud.env.now().since(self.measured_at) >= MEASURE_EVERY {
             self.measure();
         }
+    }
+
+    /// Begins a damaged replica again. The site and the peers fill it.
+    fn replace(&mut self, journal_id: JournalId, why: String) {
+        let Some(entry) = self.journals.remove(&journal_id) else { return };
+        entry.intake.abandon().for_each(|sender| sender.refuse(&why));
+        self.streams.retain(|_, (of, _)| *of != journal_id);
+        let (replicas, site) = (self.cloud.replicas.clone(), self.site.clone());
+        self.cloud.write(journal_id, move || replicas.set_aside(&site, journal_id, &why));
+        self.open(journal_id);
+        self.journals.entry(journal_id).and_modify(|entry| entry.must_reconnect = true);
     }
 
     fn reopen(&mut self, journal_id: JournalId) {
@@ -510,6 +563,8 @@ impl Entry {
             is_gathering: false,
             awaits_reopening: false,
             theirs: None,
+            wanted: RangeSet::default(),
+            must_reconnect: false,
             open: None,
             usage: Usage::default(),
             intake: Intake::new(journal_id, now),

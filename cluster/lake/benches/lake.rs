@@ -146,12 +146,11 @@ async fn fleet(folder: &Path, days: i64, devices: usize) {
         compact += began.elapsed().as_secs_f64();
         compact_mb = compact_mb.max(peak_mb().saturating_sub(before));
     }
-    let manifest = lake.manifest();
+    let commit = lake.newest();
     let samples = events as f64 * METRICS.len() as f64;
     println!("append   {:>12.0} events/s", events as f64 / append);
     println!("compact  {:>12.0} events/s, {compact_mb} MB more than before", events as f64 / compact);
-    println!("warm     {:>12.3} bytes/sample, {} files", manifest.bytes() as f64 / samples, manifest.files.len());
-    println!("manifest {:>12} bytes", store_bytes(&store, &manifest).await);
+    println!("warm     {:>12.3} bytes/sample, {} files", commit.bytes() as f64 / samples, commit.files());
 
     queries(&store, days, devices).await;
 
@@ -160,13 +159,7 @@ async fn fleet(folder: &Path, days: i64, devices: usize) {
     lake.age(START_MS + (days + 2) * DAY_S * 1000, lifecycle).await.expect("it ages");
     let rate = events as f64 / began.elapsed().as_secs_f64();
     println!("age      {rate:>12.0} events/s");
-    println!("cold     {:>12.3} bytes/sample", lake.manifest().bytes() as f64 / samples);
-}
-
-async fn store_bytes(store: &Arc<dyn ObjectStore>, manifest: &millpond_lake::Manifest) -> u64 {
-    use object_store::ObjectStoreExt;
-    let path = object_store::path::Path::parse(manifest.path()).expect("a path");
-    store.head(&path).await.expect("it is there").size
+    println!("cold     {:>12.3} bytes/sample", lake.newest().bytes() as f64 / samples);
 }
 
 async fn queries(store: &Arc<dyn ObjectStore>, days: i64, devices: usize) {
@@ -199,7 +192,7 @@ async fn queries(store: &Arc<dyn ObjectStore>, days: i64, devices: usize) {
                 let (aggregate, step) = (step.and(Some(QueryAggregate::Mean)), step.map(Span::from_secs));
                 let query = Query { aggregate, step, ..series(turn, from, from + span) };
                 let began = Instant::now();
-                let parts = lake.search(&lake.manifest(), "acme", None, &query).await.expect("it is read");
+                let parts = lake.search(&lake.newest(), "acme", None, &query).await.expect("it is read");
                 found = parts.into_values().map(|part| millpond_query::answer(&query, part).points.len()).sum();
                 times.push(began.elapsed().as_secs_f64() * 1000.0);
             }
@@ -248,8 +241,8 @@ async fn recorded(folder: &Path) {
             left_out: Default::default(),
         };
         let range = taken(std::slice::from_ref(&piece));
-        let manifest = lake.append(&[piece], &[range], START_MS).await.expect("it is appended");
-        println!("{name}: {:.3} bytes/sample of {rows}", manifest.bytes() as f64 / rows as f64);
+        let commit = lake.append(&[piece], &[range], START_MS).await.expect("it is appended");
+        println!("{name}: {:.3} bytes/sample of {rows}", commit.bytes() as f64 / rows as f64);
     }
 }
 

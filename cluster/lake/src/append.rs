@@ -12,13 +12,13 @@ use millpond_core::{
     ids::{Incarnation, Origin, RecordId},
     map::FixedMap,
     ranges::RangeSet,
-    time::Timestamp,
 };
 
 use crate::{
+    Commit, File, Source, Tier, Tombstone,
+    edit::Edit,
     error::{LakeError, Result},
-    lake::{ATTEMPTS, Known, Lake, hash_of},
-    manifest::{Edit, KEPT, Manifest, NewFile, Source, Tier},
+    lake::{ATTEMPTS, Lake, hash_of},
     names,
     rows::Head,
     shape::{Columns, KnownShapes},
@@ -48,10 +48,20 @@ pub struct Taken {
 }
 
 impl Taken {
-    fn source(&self) -> Source {
+    pub(crate) fn source(&self) -> Source {
         Source { site: self.site.clone(), origin: self.origin, incarnation: self.incarnation }
     }
 }
+
+/// Files that are written, and wait for a commit.
+pub struct Staged {
+    edit: Edit,
+    /// The devices that were left out.
+    forgotten: Vec<Tombstone>,
+}
+
+/// Selects the rows of a device in a piece.
+pub(crate) type Keep<'a> = &'a (dyn Fn(&Piece, &str) -> bool + Sync);
 
 impl Lake {
     /// Writes the events of `pieces` to the lake and adds `taken` to the ledger, in one commit. Records that are
@@ -59,39 +69,68 @@ impl Lake {
     /// earlier call got.
     ///
     /// # Errors
-    /// Nothing is written when a piece is in no range of `taken`, or twice among the pieces. After an error of the
-    /// store, the records may or may not be committed. Repeat the call.
-    pub async fn append(&self, pieces: &[Piece], taken: &[Taken], now_ms: i64) -> Result<Arc<Manifest>> {
-        check(pieces, taken)?;
-        let mut written: Option<(Wanted, Vec<NewFile>)> = None;
+    /// See [`Lake::stage`] and [`Lake::add`].
+    pub async fn append(&self, pieces: &[Piece], taken: &[Taken], now_ms: i64) -> Result<Arc<Commit>> {
         for _ in 0..ATTEMPTS {
-            let base = self.known();
-            let wanted = Wanted::of(&base.manifest, pieces, taken);
-            if wanted.take.is_empty() {
-                return Ok(base.manifest);
+            if self.add(&[self.stage(pieces, taken).await?], now_ms).await? {
+                return Ok(self.newest());
             }
-            // Files that were written for an earlier manifest are used if their content would be the same.
-            let files = match written.take() {
-                Some((before, files)) if before == wanted => files,
-                _ => self.write_pieces(&base, pieces, &wanted).await?,
-            };
-            let edit = Edit { add: files.clone(), take: wanted.take.clone(), ..Edit::default() };
-            if let Some(manifest) = self.commit(&base, &edit, now_ms).await? {
-                return Ok(manifest);
-            }
-            // A sweep could delete old files before they are committed.
-            let oldest = self.known().manifest.number.saturating_sub(KEPT / 2);
-            let stale = |file: &NewFile| names::number_of_data(&file.path) < Some(oldest);
-            written = (!files.iter().any(stale)).then_some((wanted, files));
         }
         Err(LakeError::Contended { attempts: ATTEMPTS })
     }
 
-    async fn write_pieces(&self, base: &Known, pieces: &[Piece], wanted: &Wanted) -> Result<Vec<NewFile>> {
-        let number = base.manifest.number + 1;
+    /// Writes the files for the records that the ledger lacks.
+    ///
+    /// # Errors
+    /// When the store fails. Nothing is written when a piece is in no range of `taken`, or twice among the pieces.
+    pub async fn stage(&self, pieces: &[Piece], taken: &[Taken]) -> Result<Staged> {
+        let (base, mut edit) = (self.newest(), Edit::default());
+        for (source, ranges) in check(pieces, taken)? {
+            let gaps = ranges.iter().flat_map(|(first, last)| base.ledger.gaps(&source, first, last));
+            edit.take.extend(gaps.map(|(first, last)| (source.clone(), first, last)));
+        }
+        let is_new = |piece: &Piece, _: &str| !base.ledger.has(&piece.source(), piece.record.seq.0);
+        edit.add = self.write_pieces(&base, pieces, &is_new, None).await?;
+        Ok(Staged { edit, forgotten: base.forgotten.clone() })
+    }
+
+    /// Adds files of different records in one commit. Returns `false` if it has left some out, because another writer
+    /// has added one of their records or forgotten a device in the meantime. They must be staged again.
+    ///
+    /// # Errors
+    /// After an error of the store, the records may or may not be committed.
+    pub async fn add(&self, staged: &[Staged], now_ms: i64) -> Result<bool> {
+        for _ in 0..ATTEMPTS {
+            let (base, mut edit, mut is_complete) = (self.known(), Edit::default(), true);
+            for one in staged.iter().filter(|one| !one.edit.is_empty()) {
+                if one.forgotten == base.commit.forgotten && one.edit.fits(&base.commit) {
+                    edit.add.extend_from_slice(&one.edit.add);
+                    edit.take.extend_from_slice(&one.edit.take);
+                } else {
+                    is_complete = false;
+                }
+            }
+            if edit.is_empty() || self.commit(&base, &edit, now_ms).await? {
+                return Ok(is_complete);
+            }
+        }
+        Err(LakeError::Contended { attempts: ATTEMPTS })
+    }
+
+    /// With `only`, the rows of other days and shapes are left out.
+    pub(crate) async fn write_pieces(
+        &self,
+        base: &Commit,
+        pieces: &[Piece],
+        keep: Keep<'_>,
+        only: Option<(i32, &str)>,
+    ) -> Result<Vec<Arc<File>>> {
         let mut files = Vec::new();
-        for ((tenant, day, shape), part) in parts_of(pieces, wanted) {
-            let path = |id: &str| names::data_path(names::EVENTS, &tenant, day, &shape, number, id);
+        for ((tenant, day, shape), part) in parts_of(pieces, keep, &base.forgotten) {
+            if only.is_some_and(|only| only != (day, shape.as_str())) {
+                continue;
+            }
+            let path = |id: &str| names::data_path(names::EVENTS, &tenant, day, &shape, base.number + 1, id);
             let cut = self.inner().options.cut;
             let unwritable = |error| LakeError::Unwritable { path: path("…"), why: format!("{error}") };
             let (finished, bytes) = part.write(pieces, self.inner().options.zstd_warm, cut).map_err(unwritable)?;
@@ -103,12 +142,19 @@ impl Lake {
     }
 }
 
-fn check(pieces: &[Piece], taken: &[Taken]) -> Result<()> {
+impl Piece {
+    pub(crate) fn source(&self) -> Source {
+        Source::of(&self.site, &self.record)
+    }
+}
+
+/// Returns the ranges of `taken` by source.
+pub(crate) fn check(pieces: &[Piece], taken: &[Taken]) -> Result<BTreeMap<Source, RangeSet>> {
     let mut ranges: BTreeMap<Source, RangeSet> = BTreeMap::new();
     taken.iter().for_each(|taken| ranges.entry(taken.source()).or_default().insert(taken.first, taken.last));
     let mut seen = BTreeSet::new();
     for piece in pieces {
-        let (site, source) = (piece.site.to_string(), Source::of(&piece.site, &piece.record));
+        let (site, source) = (piece.site.to_string(), piece.source());
         if !ranges.get(&source).is_some_and(|ranges| ranges.contains(piece.record.seq.0)) {
             return Err(LakeError::NotTaken { site, record: piece.record });
         }
@@ -116,39 +162,7 @@ fn check(pieces: &[Piece], taken: &[Taken]) -> Result<()> {
             return Err(LakeError::Twice { site, record: piece.record });
         }
     }
-    Ok(())
-}
-
-/// What remains to be done on top of a manifest.
-#[derive(PartialEq)]
-struct Wanted {
-    take: Vec<(Source, u64, u64)>,
-    pieces: Vec<bool>,
-    /// The end of the time whose events are rejected, for forgotten devices.
-    forgotten: BTreeMap<(Arc<str>, Arc<str>), Timestamp>,
-}
-
-impl Wanted {
-    fn of(manifest: &Manifest, pieces: &[Piece], taken: &[Taken]) -> Wanted {
-        let mut missing: BTreeMap<Source, RangeSet> = BTreeMap::new();
-        for taken in taken {
-            let source = taken.source();
-            let gaps = manifest.ledger.gaps(&source, taken.first, taken.last);
-            let missing = missing.entry(source).or_default();
-            gaps.into_iter().for_each(|(first, last)| missing.insert(first, last));
-        }
-        let new = |piece: &Piece| !manifest.ledger.has(&Source::of(&piece.site, &piece.record), piece.record.seq.0);
-        let tenants: BTreeSet<&Arc<str>> = pieces.iter().map(|piece| &piece.tenant).collect();
-        let concerned = manifest.forgotten.iter().filter(|stone| tenants.contains(&stone.tenant));
-        let range = |(source, ranges): (&Source, &RangeSet)| {
-            ranges.iter().map(|(first, last)| (source.clone(), first, last)).collect::<Vec<_>>()
-        };
-        Wanted {
-            take: missing.iter().flat_map(range).collect(),
-            pieces: pieces.iter().map(new).collect(),
-            forgotten: concerned.map(|stone| ((stone.tenant.clone(), stone.device.clone()), stone.until)).collect(),
-        }
-    }
+    Ok(ranges)
 }
 
 /// The rows of a file that will be written.
@@ -172,21 +186,23 @@ struct Row {
 /// Sorted names, so that indexes compare like names.
 struct Devices(Vec<Arc<str>>);
 
-fn parts_of(pieces: &[Piece], wanted: &Wanted) -> BTreeMap<(Arc<str>, i32, String), Part> {
-    let chosen = || pieces.iter().enumerate().filter(|(at, _)| wanted.pieces[*at]);
+fn parts_of(pieces: &[Piece], keep: Keep<'_>, forgotten: &[Tombstone]) -> BTreeMap<(Arc<str>, i32, String), Part> {
+    let forgotten = BTreeMap::from_iter(forgotten.iter().map(|stone| ((&*stone.tenant, &*stone.device), stone.until)));
     let names: BTreeSet<&str> =
-        chosen().flat_map(|(_, piece)| piece.batch.runs().iter().map(|run| piece.batch.device(run))).collect();
+        pieces.iter().flat_map(|piece| piece.batch.runs().iter().map(|run| piece.batch.device(run))).collect();
     let ranks: FixedMap<&str, u32> = names.iter().zip(0..).map(|(name, rank)| (*name, rank)).collect();
     let devices = Arc::new(Devices(names.iter().map(|name| Arc::from(*name)).collect()));
     let mut shapes = KnownShapes::default();
     let mut parts: BTreeMap<(Arc<str>, i32, String), Part> = BTreeMap::new();
-    for (at, piece) in chosen() {
+    for (at, piece) in pieces.iter().enumerate() {
         let (columns, order) = shapes.of(&piece.batch.shape);
         for run in piece.batch.runs() {
             let device = piece.batch.device(run);
+            if !keep(piece, device) {
+                continue;
+            }
             let rank = ranks[device];
-            let key = (piece.tenant.clone(), devices.0[rank as usize].clone());
-            let forgotten = wanted.forgotten.get(&key).copied();
+            let forgotten = forgotten.get(&(&*piece.tenant, device)).copied();
             let mut open: Option<(i32, &mut Part)> = None;
             for row in run.rows() {
                 let time = piece.batch.times[row];
@@ -216,7 +232,7 @@ fn parts_of(pieces: &[Piece], wanted: &Wanted) -> BTreeMap<(Arc<str>, i32, Strin
 
 impl Part {
     fn write(mut self, pieces: &[Piece], zstd: i32, cut: Cut) -> parquet::errors::Result<(Finished, Bytes)> {
-        let sources: Vec<Source> = pieces.iter().map(|piece| Source::of(&piece.site, &piece.record)).collect();
+        let sources: Vec<Source> = pieces.iter().map(Piece::source).collect();
         let key = |row: &Row| {
             let piece = &pieces[row.piece as usize];
             (&sources[row.piece as usize], piece.record.seq, row.row)

@@ -6,12 +6,12 @@ use millpond_core::value::Value;
 use parquet::data_type::ByteArray;
 
 use crate::{
+    File, Unit,
     column::ChunkReader,
     error::{LakeError, Result},
     footer::Footer,
     group,
     lake::Lake,
-    manifest::{File, Unit},
     rows::{Head, Rows},
     shape::{self, METRICS},
 };
@@ -79,6 +79,18 @@ impl Cursor {
     /// Moves to the next row. If the cursor is dry afterwards, call [`Cursor::fill`].
     pub fn step(&mut self) {
         self.at += 1;
+    }
+
+    /// Calls `see` with each row that is left.
+    pub async fn each(mut self, mut see: impl FnMut(&Head<'_>) + Send) -> Result<()> {
+        while let Some(head) = self.head() {
+            see(&head);
+            self.step();
+            if self.is_dry() {
+                self.fill().await?;
+            }
+        }
+        Ok(())
     }
 
     /// The approximate maximum memory of a cursor on a file.

@@ -4,7 +4,7 @@ use std::{io, ops::Range, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{hours, manifest::Source, rows::Rows};
+use crate::{Source, hours, rows::Rows};
 
 /// With fewer rows per device, the list would be a large part of the file.
 const ROWS_MIN: usize = 16;

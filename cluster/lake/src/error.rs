@@ -4,7 +4,7 @@ use millpond_core::ids::RecordId;
 use millpond_query::ApiError;
 use parquet::errors::ParquetError;
 
-/// After any error, the newest manifest describes the lake. It is either unchanged or contains everything that was
+/// After any error, the newest commit describes the lake. It is either unchanged or contains everything that was
 /// requested. Repeating the call does what remains.
 #[derive(Debug, thiserror::Error)]
 pub enum LakeError {
@@ -16,9 +16,12 @@ pub enum LakeError {
     Damaged { path: String, why: String },
     #[error("{path} is of format {format}, which this program does not support")]
     Format { path: String, format: u32 },
-    /// Nothing was committed, because that could have overwritten the manifest of another writer.
+    /// Nothing was committed, because that could have overwritten the commit of another writer.
     #[error("the object store ignores `If-None-Match: *` and overwrites objects; use one with conditional writes")]
     Overwrites,
+    /// Nothing was committed. See [`Lake::renew`](crate::Lake::renew).
+    #[error("the archive still has the format of version 0.3, until all nodes of the cloud are upgraded")]
+    Earlier,
     /// Nothing was committed. Files that were written will be deleted by a sweep.
     #[error("other writers have committed first {attempts} times in a row")]
     Contended { attempts: u32 },
@@ -41,6 +44,15 @@ impl LakeError {
     pub(crate) fn store(path: impl Into<String>) -> impl FnOnce(object_store::Error) -> LakeError {
         let path = path.into();
         move |source| LakeError::Store { path, source }
+    }
+
+    /// Whether an object has other bytes than were written, or is missing.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, LakeError::Damaged { .. }) || self.is_missing()
+    }
+
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, LakeError::Store { source: object_store::Error::NotFound { .. }, .. })
     }
 
     pub(crate) fn damaged(path: &str, why: impl std::fmt::Display) -> LakeError {

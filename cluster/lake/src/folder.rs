@@ -3,8 +3,8 @@
 //! object_store writes to `NAME#1` and renames that file when it is complete. A power loss leaves this draft, and
 //! object_store neither lists nor deletes it. Here, each upload holds a shared lock on the file `uploads.lock`. A
 //! process that gets the exclusive lock knows that no upload is running, in any process and, if the file system has
-//! locks across machines, on any node. Then all drafts are leftovers. They are listed like other objects and can be
-//! deleted. Without the lock, none is listed and none can be deleted.
+//! locks across machines, on any node. Then all drafts are leftovers. They are listed as the folder
+//! [`names::DRAFTS`], and can be deleted. Without the lock, none is listed and none can be deleted.
 #![expect(clippy::disallowed_methods, reason = "object_store does not give access to these files")]
 
 use std::{
@@ -62,10 +62,10 @@ impl Folder {
         file.try_lock().ok().map(|()| file)
     }
 
-    fn leftovers(&self, prefix: Option<&Path>) -> Result<Vec<ObjectMeta>> {
+    fn leftovers(&self) -> Result<Vec<ObjectMeta>> {
         let Some(_lock) = self.no_uploads() else { return Ok(Vec::new()) };
         let mut found = Vec::new();
-        let mut folders = vec![prefix.map_or("", |prefix| prefix.as_ref()).to_owned()];
+        let mut folders = Vec::from(names::TOP_FOLDERS.map(|top| format!("{top}/")));
         while let Some(folder) = folders.pop() {
             let entries = match fs::read_dir(self.root.join(&folder)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -74,9 +74,9 @@ impl Folder {
             for entry in entries {
                 let entry = entry.map_err(failed)?;
                 let Ok(name) = entry.file_name().into_string() else { continue };
-                let path = format!("{folder}/{name}");
+                let path = format!("{folder}{name}");
                 if entry.file_type().map_err(failed)?.is_dir() {
-                    folders.push(path);
+                    folders.push(format!("{path}/"));
                 } else if names::is_draft(&path) {
                     let about = entry.metadata().map_err(failed)?;
                     let last_modified = about.modified().map_err(failed)?.into();
@@ -146,15 +146,17 @@ impl ObjectStore for Folder {
         locations.then(remove).boxed()
     }
 
-    /// Lists the objects, followed by the leftovers.
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (folder, below) = (self.clone(), prefix.cloned());
-        let leftovers = stream::once(async move { folder.leftovers(below.as_ref()) });
+        if prefix.is_none_or(|prefix| prefix.as_ref() != names::DRAFTS) {
+            return self.store.list(prefix);
+        }
+        let folder = self.clone();
+        let leftovers = stream::once(async move { folder.leftovers() });
         let each = leftovers.flat_map(|found| match found {
             Ok(found) => stream::iter(found.into_iter().map(Ok).collect::<Vec<_>>()),
             Err(error) => stream::iter(vec![Err(error)]),
         });
-        self.store.list(prefix).chain(each).boxed()
+        each.boxed()
     }
 
     fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {

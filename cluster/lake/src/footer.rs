@@ -1,6 +1,6 @@
 //! The footer of a file: the positions of its rows, and the checksums of the whole file.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use base64ct::{Base64, Encoding as _};
 use bytes::{Buf, Bytes, buf::Reader};
@@ -13,9 +13,9 @@ use parquet::{
 };
 
 use crate::{
+    File, MetricOf, Unit,
     directory::Directory,
     error::{LakeError, Result},
-    manifest::{File, MetricOf, Unit},
     names::NANOSECOND_COLUMN,
     partial::Sums,
     shape::{Columns, METRICS},
@@ -194,45 +194,4 @@ impl ChunkReader for Pieces {
 
 fn beyond(at: u64) -> ParquetError {
     ParquetError::EOF(format!("byte {at} was not read"))
-}
-
-/// A cache of footers with a limit on its size in memory.
-pub struct Footers {
-    limit: usize,
-    weight: usize,
-    turn: u64,
-    known: BTreeMap<String, (u64, Arc<Footer>)>,
-    /// Paths in the order of their last use.
-    order: BTreeMap<u64, String>,
-}
-
-impl Footers {
-    pub fn new(limit: usize) -> Footers {
-        Footers { limit, weight: 0, turn: 0, known: BTreeMap::new(), order: BTreeMap::new() }
-    }
-
-    pub fn find(&mut self, path: &str) -> Option<Arc<Footer>> {
-        let (turn, footer) = self.known.get_mut(path)?;
-        self.order.remove(turn);
-        self.turn += 1;
-        *turn = self.turn;
-        self.order.insert(self.turn, path.to_owned());
-        Some(footer.clone())
-    }
-
-    pub fn keep(&mut self, footer: &Arc<Footer>) {
-        self.turn += 1;
-        if let Some((turn, old)) = self.known.insert(footer.path.clone(), (self.turn, footer.clone())) {
-            self.order.remove(&turn);
-            self.weight -= old.weight();
-        }
-        self.order.insert(self.turn, footer.path.clone());
-        self.weight += footer.weight();
-        while self.weight > self.limit && self.known.len() > 1 {
-            let Some((_, oldest)) = self.order.pop_first() else { return };
-            if let Some((_, gone)) = self.known.remove(&oldest) {
-                self.weight -= gone.weight();
-            }
-        }
-    }
 }

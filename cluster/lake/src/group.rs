@@ -9,11 +9,11 @@ use millpond_core::{
 use parquet::{data_type::ByteArray, file::page_index::column_index::ColumnIndexMetaData};
 
 use crate::{
+    File, Source,
     column::{Cells, ChunkReader, rows_of_pages},
     error::{LakeError, Result},
     footer::Footer,
     lake::Lake,
-    manifest::{File, Source},
     shape::{DEVICE, TIME, quality_of},
 };
 
@@ -28,7 +28,7 @@ impl Lake {
         rows: &Range<usize>,
     ) -> Result<Vec<ChunkReader>> {
         let parts: Vec<_> = columns.iter().flat_map(|column| footer.parts(group, *column, rows)).collect();
-        let pieces = self.read(file.tier, footer, &parts).await?;
+        let pieces = self.read(file, footer, &parts).await?;
         columns.iter().map(|column| ChunkReader::open(footer, group, *column, &pieces)).collect()
     }
 }

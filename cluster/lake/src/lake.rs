@@ -1,24 +1,28 @@
-//! A handle on the lake: the object stores, the newest known manifest, and the commit of the next one.
+//! A handle on the lake: the object stores, the newest known commit, and the writing of the next one.
 
 use std::{
+    collections::BTreeMap,
     ops::Range,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 use millpond_core::time::Span;
-use object_store::{Error as StoreError, GetOptions, ObjectStore, PutMode, PutPayload};
+use object_store::{Error as StoreError, ObjectStore, PutMode, PutPayload};
 
 use crate::{
+    Commit, File, Tier,
+    cache::Cache,
+    edit::Edit,
     error::{LakeError, Result},
-    footer::{Footer, Footers, Pieces},
-    manifest::{Edit, File, Manifest, Tier},
-    names,
-    upload::parse,
+    footer::{Footer, Pieces},
+    iceberg::manifest::Manifest,
+    names, packed,
+    scrub::Checks,
+    upload::{parse, put},
     write::Cut,
 };
 
@@ -27,8 +31,11 @@ use crate::{
 pub struct Options {
     /// The store for cold files. By default it is the same as for the others.
     pub cold: Option<Arc<dyn ObjectStore>>,
-    /// Maximum memory for cached footers, in bytes.
+    /// The absolute address at which other programs find the lake.
+    pub location: String,
+    /// Maximum memory for cached footers and for cached manifests, in bytes.
     pub footers: usize,
+    pub manifests: usize,
     /// The target size of merged files.
     pub file_bytes: u64,
     /// The approximate memory for the inputs of a merge.
@@ -36,7 +43,7 @@ pub struct Options {
     /// The zstd levels for warm and for cold files.
     pub zstd_warm: i32,
     pub zstd_cold: i32,
-    /// Minimum time for which a manifest is kept after it was replaced.
+    /// Minimum time for which a commit stays readable after it was replaced.
     pub grace: Span,
     #[doc(hidden)]
     pub cut: Cut,
@@ -46,12 +53,14 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             cold: None,
+            location: String::new(),
             footers: 32 << 20,
+            manifests: 64 << 20,
             file_bytes: 128 << 20,
             merge_bytes: 48 << 20,
             zstd_warm: 3,
             zstd_cold: 12,
-            grace: Span::from_secs(3600),
+            grace: Span::from_secs(6 * 3600),
             cut: Cut::default(),
         }
     }
@@ -65,16 +74,20 @@ pub(crate) struct Inner {
     pub store: Arc<dyn ObjectStore>,
     pub options: Options,
     known: Mutex<Known>,
-    /// Whether the manifest was read from the store.
+    /// Whether the newest commit was read from the store.
     read: AtomicBool,
     /// Whether the store was found to reject overwriting.
     proven: AtomicBool,
-    footers: Mutex<Footers>,
+    pub footers: Mutex<Cache<Footer>>,
+    pub manifests: Mutex<Cache<Manifest>>,
+    /// By tenant: the manifest list whose metadata file is in the store.
+    pub published: Mutex<BTreeMap<Arc<str>, String>>,
+    pub checks: Mutex<Checks>,
 }
 
 #[derive(Clone)]
 pub(crate) struct Known {
-    pub manifest: Arc<Manifest>,
+    pub commit: Arc<Commit>,
     /// The hash of its bytes.
     pub hash: String,
 }
@@ -85,11 +98,11 @@ const PROOF: &[u8] = b"Nobody may write here again: so the store is known to kee
 pub(crate) const ATTEMPTS: u32 = 32;
 
 impl Lake {
-    /// Opens the lake at the newest manifest. Without a manifest it is empty.
+    /// Opens the lake at the newest commit. Without a commit it is empty.
     ///
     /// # Errors
-    /// When the store cannot be read, or the newest manifest is damaged. An older one is not used instead, because it
-    /// would be wrong.
+    /// When the store cannot be read, or both copies of the newest commit are damaged. An older one is not used instead,
+    /// because it would be wrong. See [`Lake::repair`].
     pub async fn open(store: Arc<dyn ObjectStore>, options: Options) -> Result<Lake> {
         let lake = Lake::unread(store, options);
         lake.refresh().await?;
@@ -97,35 +110,43 @@ impl Lake {
     }
 
     /// Creates a handle without reading the store. The lake appears to be empty until [`Lake::refresh`] is called.
-    pub fn unread(store: Arc<dyn ObjectStore>, options: Options) -> Lake {
-        let known = Mutex::new(Known { manifest: Arc::new(Manifest::empty()), hash: String::new() });
-        let (read, proven) = (AtomicBool::new(false), AtomicBool::new(false));
-        let footers = Mutex::new(Footers::new(options.footers));
-        Lake(Arc::new(Inner { store, options, known, read, proven, footers }))
+    pub fn unread(store: Arc<dyn ObjectStore>, mut options: Options) -> Lake {
+        options.location.truncate(options.location.trim_end_matches('/').len());
+        Lake(Arc::new(Inner {
+            store,
+            known: Mutex::new(Known { commit: Arc::new(Commit::empty()), hash: String::new() }),
+            read: AtomicBool::new(false),
+            proven: AtomicBool::new(false),
+            footers: Mutex::new(Cache::new(options.footers)),
+            manifests: Mutex::new(Cache::new(options.manifests)),
+            published: Mutex::default(),
+            checks: Mutex::default(),
+            options,
+        }))
     }
 
-    /// Whether the store was read, so that the known manifest comes from there.
+    /// Whether the store was read, so that the known commit comes from there.
     pub fn is_read(&self) -> bool {
         self.0.read.load(Ordering::Acquire)
     }
 
-    /// The newest known manifest.
-    pub fn manifest(&self) -> Arc<Manifest> {
-        self.known().manifest
+    /// The newest known commit.
+    pub fn newest(&self) -> Arc<Commit> {
+        self.known().commit
     }
 
-    /// Reads a newer manifest, if there is one.
+    /// Reads a newer commit, if there is one.
     ///
     /// # Errors
-    /// When the store cannot be read. The known manifest stays in use.
-    pub async fn refresh(&self) -> Result<Arc<Manifest>> {
-        let known = self.known().manifest.number;
-        if let Some(newest) = self.numbers_after(known).await?.last() {
-            let (manifest, hash) = self.read_manifest(*newest).await?;
-            self.learn(manifest.into(), hash);
+    /// When the store cannot be read. The known commit stays in use.
+    pub async fn refresh(&self) -> Result<Arc<Commit>> {
+        let numbers =
+            if self.is_read() { self.numbers_after(self.newest().number).await } else { self.numbers().await };
+        if let Some(newest) = numbers?.last() {
+            self.learn(self.read_with_tables(*newest).await?);
         }
         self.0.read.store(true, Ordering::Release);
-        Ok(self.manifest())
+        Ok(self.newest())
     }
 
     pub(crate) fn inner(&self) -> &Inner {
@@ -133,42 +154,14 @@ impl Lake {
     }
 
     pub(crate) fn known(&self) -> Known {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        locked(&self.0.known).clone()
     }
 
-    fn learn(&self, manifest: Arc<Manifest>, hash: String) {
-        let mut known = self.0.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if manifest.number > known.manifest.number {
-            *known = Known { manifest, hash };
+    fn learn(&self, newer: Known) {
+        let mut known = locked(&self.0.known);
+        if newer.commit.number > known.commit.number {
+            *known = newer;
         }
-    }
-
-    /// The numbers of the manifests in the store after `number`, in order.
-    pub(crate) async fn numbers_after(&self, number: u64) -> Result<Vec<u64>> {
-        let folder = parse(names::MANIFESTS)?;
-        let after = parse(&names::manifest_path(number))?;
-        let found: Vec<_> = self
-            .0
-            .store
-            .list_with_offset(Some(&folder), &after)
-            .try_collect()
-            .await
-            .map_err(LakeError::store(names::MANIFESTS))?;
-        let mut numbers: Vec<u64> =
-            found.iter().filter_map(|object| names::number_of_manifest(object.location.as_ref())).collect();
-        numbers.sort_unstable();
-        Ok(numbers)
-    }
-
-    pub(crate) async fn read_manifest(&self, number: u64) -> Result<(Manifest, String)> {
-        let path = names::manifest_path(number);
-        let bytes = self.get(&self.0.store, &path).await?;
-        Ok((Manifest::decode(&path, &bytes)?, hash_of(&bytes)))
-    }
-
-    pub(crate) async fn get(&self, store: &Arc<dyn ObjectStore>, path: &str) -> Result<Bytes> {
-        let found = store.get_opts(&parse(path)?, GetOptions::default()).await.map_err(LakeError::store(path))?;
-        found.bytes().await.map_err(LakeError::store(path))
     }
 
     /// Checks that the store rejects overwriting. Concurrent writers depend on that, and some stores overwrite
@@ -194,41 +187,42 @@ impl Lake {
         Err(LakeError::Overwrites)
     }
 
-    /// Commits an edit on top of `base`. Returns the new manifest, or `None` if another writer was faster or the edit
-    /// cannot be applied. Afterwards the newest manifest is known.
-    pub(crate) async fn commit(&self, base: &Known, edit: &Edit, now_ms: i64) -> Result<Option<Arc<Manifest>>> {
-        let Some(next) = edit.apply(&base.manifest, &base.hash, now_ms) else {
-            self.refresh().await?;
-            return Ok(None);
-        };
+    /// Commits an edit on top of `base`. Returns `false` if another writer was faster or the edit cannot be applied.
+    /// Afterwards the newest commit is known.
+    pub(crate) async fn commit(&self, base: &Known, edit: &Edit, now_ms: i64) -> Result<bool> {
         self.prove().await?;
-        let (number, path, bytes) = (next.number, next.path(), Bytes::from(next.encode()));
+        let Some(next) = self.apply(edit, base, now_ms).await? else {
+            self.refresh().await?;
+            return Ok(false);
+        };
+        let (number, path, bytes) = (next.number, next.path(), Bytes::from(packed::pack(&next)));
         let hash = hash_of(&bytes);
         let (place, payload) = (parse(&path)?, PutPayload::from_bytes(bytes.clone()));
         if let Err(error) = self.0.store.put_opts(&place, payload, PutMode::Create.into()).await {
             // The write may have succeeded nevertheless, now or in an earlier attempt. Then the bytes are the same.
             let came_first = matches!(error, StoreError::AlreadyExists { .. } | StoreError::Precondition { .. });
-            match self.get(&self.0.store, &path).await {
+            match self.get(&path).await {
                 Ok(found) if found == bytes => {}
                 Ok(_) => {
                     self.refresh().await?;
-                    return Ok(None);
+                    return Ok(false);
                 }
                 Err(unread) if came_first => return Err(unread),
                 Err(_) => return Err(LakeError::store(path)(error)),
             }
         }
-        // A writer that was suspended for very long may have used the number of a manifest that was already swept. In
-        // that case no later manifest is based on this one.
+        // A writer that was suspended for very long may have used the number of a commit that was already swept. In
+        // that case no later commit is based on this one.
         if let Some(newest) = self.numbers_after(number).await?.last() {
-            let (newest, newest_hash) = self.read_manifest(*newest).await?;
-            let built_upon = newest.before.contains(&(number, hash.clone()));
-            self.learn(newest.into(), newest_hash);
-            return Ok(built_upon.then(|| self.manifest()));
+            let newest = self.read_with_tables(*newest).await?;
+            let is_built_upon = newest.commit.before.contains(&(number, hash));
+            self.learn(newest);
+            return Ok(is_built_upon);
         }
-        let next = Arc::new(next);
-        self.learn(next.clone(), hash);
-        Ok(Some(next))
+        self.learn(Known { commit: Arc::new(next), hash });
+        // The commit counts without its copy. If this fails, a scrub writes it.
+        let _ = put(&self.0.store, &names::copy_of(&path), bytes).await;
+        Ok(true)
     }
 
     pub(crate) fn store_of(&self, tier: Tier) -> &Arc<dyn ObjectStore> {
@@ -239,22 +233,27 @@ impl Lake {
     }
 
     pub(crate) async fn footer(&self, file: &File) -> Result<Arc<Footer>> {
-        let footers = || self.0.footers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = footers().find(&file.path) {
+        let known = locked(&self.0.footers).find(&file.path);
+        if let Some(known) = known {
             return Ok(known);
         }
-        let tail = self
-            .store_of(file.tier)
-            .get_ranges(&parse(&file.path)?, std::slice::from_ref(&(file.tail..file.bytes)))
-            .await;
-        let mut tail = tail.map_err(LakeError::store(&file.path))?;
-        let footer = Arc::new(Footer::read(file, tail.pop().unwrap_or_default())?);
-        footers().keep(&footer);
+        let footer = Arc::new(self.read_footer(file).await.inspect_err(|error| self.suspect(file, error))?);
+        locked(&self.0.footers).keep(&file.path, footer.clone(), footer.weight());
         Ok(footer)
     }
 
+    pub(crate) async fn read_footer(&self, file: &File) -> Result<Footer> {
+        let (place, tail) = (parse(&file.path)?, file.tail..file.bytes);
+        let tail = self.store_of(file.tier).get_ranges(&place, std::slice::from_ref(&tail)).await;
+        Footer::read(file, tail.map_err(LakeError::store(&file.path))?.pop().unwrap_or_default())
+    }
+
     /// Reads the blocks with these parts of a file, each once, and checks them.
-    pub(crate) async fn read(&self, tier: Tier, footer: &Footer, parts: &[Range<u64>]) -> Result<Arc<Pieces>> {
+    pub(crate) async fn read(&self, file: &File, footer: &Footer, parts: &[Range<u64>]) -> Result<Arc<Pieces>> {
+        self.read_blocks(file.tier, footer, parts).await.inspect_err(|error| self.suspect(file, error))
+    }
+
+    pub(crate) async fn read_blocks(&self, tier: Tier, footer: &Footer, parts: &[Range<u64>]) -> Result<Arc<Pieces>> {
         let mut around: Vec<Range<u64>> = parts.iter().map(|part| footer.around(part)).collect();
         around.sort_unstable_by_key(|blocks| blocks.start);
         around.dedup_by(|next, blocks| {
@@ -274,4 +273,8 @@ impl Lake {
 
 pub(crate) fn hash_of(bytes: &[u8]) -> String {
     blake3::hash(bytes).to_hex()[..16].to_owned()
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use crate::{
+    File, Tier,
     cursor::Cursor,
     error::{LakeError, Result},
     lake::{Lake, hash_of},
-    manifest::{File, NewFile, Tier},
     names,
     rows::Head,
     upload::Upload,
@@ -19,8 +19,7 @@ pub(crate) struct Plan<'a> {
     /// The tenant of the result.
     pub tenant: Arc<str>,
     pub tier: Tier,
-    pub zstd: i32,
-    /// The number of the manifest for which the files are written.
+    /// The number of the commit for which the files are written.
     pub number: u64,
     /// Everything besides the sources that determines the result, so that different results have different names.
     pub salt: String,
@@ -32,7 +31,7 @@ impl Lake {
         &self,
         plan: &Plan<'_>,
         keep: &(dyn Fn(&Head<'_>) -> bool + Sync),
-    ) -> Result<Vec<NewFile>> {
+    ) -> Result<Vec<Arc<File>>> {
         let mut cursors = Vec::new();
         for file in &plan.sources {
             cursors.push(Cursor::open(self, file).await?);
@@ -90,7 +89,7 @@ struct Output<'a> {
     /// Whether a time can have remaining nanoseconds.
     finer: bool,
     day: i32,
-    files: Vec<NewFile>,
+    files: Vec<Arc<File>>,
     open: Option<Open>,
 }
 
@@ -122,14 +121,15 @@ impl Output<'_> {
     fn begin(&self, cursor: &Cursor) -> Result<Open> {
         let (plan, options) = (self.plan, &self.lake.inner().options);
         let top = if plan.tier == Tier::Cold { names::COLD } else { names::EVENTS };
+        let zstd = if plan.tier == Tier::Cold { options.zstd_cold } else { options.zstd_warm };
         let sources: Vec<&str> = plan.sources.iter().map(|file| file.path.as_str()).collect();
         let part = self.files.len();
         let written_by = (LAYOUT, env!("CARGO_PKG_VERSION"));
-        let made_of = format!("{sources:?} {:?} {} {part} {} {written_by:?}", plan.tier, plan.zstd, plan.salt);
+        let made_of = format!("{sources:?} {:?} {} {part} {} {written_by:?}", plan.tier, zstd, plan.salt);
         let columns = cursor.columns().clone();
         let id = hash_of(made_of.as_bytes());
         let path = names::data_path(top, &plan.tenant, self.day, &columns.id, plan.number, &id);
-        let writer = FileWriter::new(columns, self.finer, plan.zstd, options.cut).map_err(unwritable(&path))?;
+        let writer = FileWriter::new(columns, self.finer, zstd, options.cut).map_err(unwritable(&path))?;
         let upload = Upload::new(self.lake.store_of(plan.tier).clone(), path.clone(), options.cut.part);
         Ok(Open { writer, upload, path, device: String::new() })
     }

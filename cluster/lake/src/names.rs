@@ -1,6 +1,9 @@
 //! The names of objects and columns.
 
-use millpond_core::{ids::device_hash, time::Timestamp};
+use millpond_core::{
+    ids::device_hash,
+    time::{Span, Timestamp},
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The columns of every file. No metric can have one of these names, or those in the folder names.
@@ -10,11 +13,16 @@ pub const NANOSECOND_COLUMN: &str = "time_nanosecond";
 const FOLDER_COLUMNS: [&str; 2] = ["tenant", "day"];
 const ESCAPE: &str = "metric:";
 
-pub const MANIFESTS: &str = "events/_manifests";
-/// Sorts before all manifests.
+/// Earlier versions look here, too. They refuse a commit of a later format, and so never write beside it.
+pub const COMMITS: &str = "events/_manifests";
+/// Sorts before all commits.
 pub const PROOF: &str = "events/_manifests/-kept";
 pub const EVENTS: &str = "events";
 pub const COLD: &str = "cold";
+/// A lake in a local folder may share it with others.
+pub const TOP_FOLDERS: [&str; 4] = [EVENTS, COLD, "iceberg", "copies"];
+/// No object is here. A [folder](crate::folder) lists all leftovers of interrupted uploads under this name.
+pub const DRAFTS: &str = "drafts";
 
 const DAY_NS: i64 = 86_400_000_000_000;
 
@@ -28,6 +36,11 @@ pub fn bounds_of(day: i32) -> (i64, i64) {
     let first = i64::from(day).saturating_mul(DAY_NS);
     let last = (i128::from(day) + 1) * i128::from(DAY_NS) - 1;
     (first, last.min(i128::from(i64::MAX)) as i64)
+}
+
+/// Whether a day ended at least this long ago.
+pub fn older_than(day: i32, span: Span, now_ms: i64) -> bool {
+    bounds_of(day).1 < Timestamp::from_millis(now_ms).saturating_sub(span).0
 }
 
 /// A date such as `2026-11-20`.
@@ -51,9 +64,13 @@ pub fn folder_value(value: &str) -> String {
     utf8_percent_encode(value, ESCAPED).to_string()
 }
 
-/// `number` is the number of the manifest for which the file is written.
+pub fn day_folder(top: &str, tenant: &str, day: i32) -> String {
+    format!("{top}/tenant={}/day={}", folder_value(tenant), day_text(day))
+}
+
+/// `number` is the number of the commit for which the file is written.
 pub fn data_path(top: &str, tenant: &str, day: i32, shape: &str, number: u64, id: &str) -> String {
-    format!("{top}/tenant={}/day={}/{shape}-{number:012}-{id}.parquet", folder_value(tenant), day_text(day))
+    format!("{}/{shape}-{number:012}-{id}.parquet", day_folder(top, tenant, day))
 }
 
 /// The number in the name of a data file.
@@ -69,11 +86,46 @@ pub fn is_draft(path: &str) -> bool {
     name.split_once('#').is_some_and(|(_, n)| !n.is_empty() && n.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-pub fn manifest_path(number: u64) -> String {
-    format!("{MANIFESTS}/{number:020}.json.zst")
+/// The second copy of a commit, a manifest list or a manifest.
+pub fn copy_of(path: &str) -> String {
+    format!("copies/{path}")
 }
 
-pub fn number_of_manifest(path: &str) -> Option<u64> {
+pub fn table_folder(tenant: &str) -> String {
+    format!("iceberg/{}", folder_value(tenant))
+}
+
+pub fn metadata_folder(tenant: &str) -> String {
+    format!("{}/metadata", table_folder(tenant))
+}
+
+pub fn metadata_path(tenant: &str, number: u64) -> String {
+    format!("{}/v{number}.metadata.json", metadata_folder(tenant))
+}
+
+pub fn hint_path(tenant: &str) -> String {
+    format!("{}/version-hint.text", metadata_folder(tenant))
+}
+
+/// A manifest or a manifest list with the hash of its bytes, written for the commit `number`.
+pub fn avro_path(tenant: &str, number: u64, kind: &str, hash: &str) -> String {
+    format!("{}/v{number}.{kind}.{hash}.avro", metadata_folder(tenant))
+}
+
+pub fn hash_in(avro_path: &str) -> Option<&str> {
+    avro_path.rsplit('.').nth(1)
+}
+
+/// The number in the name of an object in a [`metadata_folder`].
+pub fn number_of_metadata(path: &str) -> Option<u64> {
+    path.rsplit('/').next()?.strip_prefix('v')?.split('.').next()?.parse().ok()
+}
+
+pub fn commit_path(number: u64) -> String {
+    format!("{COMMITS}/{number:020}.json.zst")
+}
+
+pub fn number_of_commit(path: &str) -> Option<u64> {
     let digits = path.rsplit('/').next()?.strip_suffix(".json.zst")?;
     (digits.len() == 20).then(|| digits.parse().ok()).flatten()
 }
@@ -111,8 +163,8 @@ mod tests {
         let path = data_path(EVENTS, "a b/ü", 20_000, "00aa", 42, "beef");
         assert_eq!(path, "events/tenant=a%20b%2F%C3%BC/day=2024-10-04/00aa-000000000042-beef.parquet");
         assert_eq!(number_of_data(&path), Some(42));
-        assert_eq!(number_of_manifest(&manifest_path(42)), Some(42));
-        assert_eq!(number_of_manifest("events/_manifests/42.json.zst"), None);
+        assert_eq!(number_of_commit(&commit_path(42)), Some(42));
+        assert_eq!(number_of_commit("events/_manifests/42.json.zst"), None);
         assert_eq!(
             ["#1", "#12", "", "#", "#a"].map(|end| is_draft(&format!("{path}{end}"))),
             [true, true, false, false, false]

@@ -1,7 +1,7 @@
 //! Moves the events of sites into the files of the tenants to which they belong now.
 //!
-//! Nothing notes that a site has moved. The manifest lists the sites of each file, so what is misplaced can be found at any
-//! time: after a crash, and after a node that did not know of the move has added files.
+//! Nothing notes that a site has moved. A table lists the sites of each manifest and file, so what is misplaced can be found
+//! at any time: after a crash, and after a node that did not know of the move has added files.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,10 +9,12 @@ use std::{
 };
 
 use crate::{
+    Commit, File, Period, Source, SpanOf,
     cursor::Cursor,
+    edit::Edit,
     error::Result,
+    file::at_places,
     lake::{Lake, hash_of},
-    manifest::{Edit, File, Manifest, Tier},
     merge::Plan,
     rows::Head,
 };
@@ -24,35 +26,38 @@ const FILES_AT_ONCE: usize = 16;
 pub type TenantOf<'a> = &'a (dyn Fn(&str) -> Arc<str> + Sync);
 
 /// What is left to move.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Misplaced {
-    /// The files that have events of another tenant, or may have.
-    pub files: Vec<String>,
+    /// Those that have events of another tenant, or may have.
+    pub periods: Vec<Period>,
     /// The tenants that have too many or too few events, or may have.
     pub tenants: BTreeSet<Arc<str>>,
     /// Otherwise all these files are of an earlier version, which has not listed their sites.
     pub is_certain: bool,
 }
 
-impl Manifest {
+impl Commit {
     pub fn misplaced(&self, tenant_of: TenantOf<'_>) -> Misplaced {
-        let of_listed = Vec::from_iter(self.sites.iter().map(|site| tenant_of(site)));
         let of_all = BTreeSet::from_iter(self.ledger.iter().map(|(source, _)| tenant_of(&source.site)));
         let mut misplaced = Misplaced::default();
-        for file in self.files.iter().filter(|file| of_all.iter().any(|tenant| *tenant != file.tenant)) {
-            let mut tenants: BTreeSet<Arc<str>> = match (&file.spans, &file.sites) {
-                (Some(spans), _) => spans.iter().map(|span| tenant_of(&span.source.site)).collect(),
-                (None, Some(ranges)) => {
-                    let of_range = |(first, last): &(u64, u64)| of_listed.get(*first as usize..=*last as usize);
-                    ranges.iter().filter_map(of_range).flatten().cloned().collect()
+        for (own, list) in self.tables.iter().filter(|(own, _)| of_all.iter().any(|tenant| tenant != *own)) {
+            let of_listed = Vec::from_iter(list.sites.iter().map(|site| tenant_of(site)));
+            for period in Period::all_of(list) {
+                let mut others = BTreeSet::new();
+                for listed in period.manifests() {
+                    let Some(sites) = &listed.sites else {
+                        others.extend(of_all.iter().filter(|tenant| *tenant != own));
+                        continue;
+                    };
+                    for tenant in at_places(&of_listed, sites).filter(|tenant| *tenant != own) {
+                        others.insert(tenant);
+                        misplaced.is_certain = true;
+                    }
                 }
-                (None, None) => of_all.clone(),
-            };
-            tenants.insert(file.tenant.clone());
-            if tenants.len() > 1 {
-                misplaced.is_certain |= file.spans.is_some() || file.sites.is_some();
-                misplaced.files.push(file.path.clone());
-                misplaced.tenants.append(&mut tenants);
+                if !others.is_empty() {
+                    misplaced.tenants.extend(others.into_iter().chain([own]).cloned());
+                    misplaced.periods.push(period);
+                }
             }
         }
         misplaced
@@ -60,57 +65,54 @@ impl Manifest {
 }
 
 impl Lake {
-    /// Rewrites some of the [misplaced](Manifest::misplaced) files. Returns whether there were any.
+    /// Rewrites some of the [misplaced](Commit::misplaced) files. Returns whether there were any.
     ///
     /// # Errors
     /// Either all of these files were replaced, or none. Repeat the call.
     pub async fn rehome(&self, tenant_of: TenantOf<'_>, now_ms: i64) -> Result<bool> {
-        let manifest = self.manifest();
-        let number = manifest.number + 1;
-        let due = BTreeSet::from_iter(manifest.misplaced(tenant_of).files.into_iter().take(FILES_AT_ONCE));
+        let commit = self.newest();
+        let Some(period) = commit.misplaced(tenant_of).periods.pop() else { return Ok(false) };
+        let mut files = self.files(&period).await?;
+        files.retain(|file| {
+            let is_foreign = |span: &SpanOf| tenant_of(&span.source.site) != file.tenant;
+            file.spans.as_ref().is_none_or(|spans| spans.iter().any(is_foreign))
+        });
+        files.truncate(FILES_AT_ONCE);
         let mut edit = Edit::default();
-        for file in manifest.files.iter().filter(|file| due.contains(&file.path)) {
+        for file in files {
+            let spans = self.spans_in(&file).await?;
             // A site may move again in the meantime, and each row must get into exactly one file.
             let mut by_tenant = BTreeMap::<Arc<str>, BTreeSet<Arc<str>>>::new();
-            for site in self.sites_in(file).await? {
+            for site in BTreeSet::from_iter(spans.iter().map(|span| span.source.site.clone())) {
                 by_tenant.entry(tenant_of(&site)).or_default().insert(site);
             }
             if by_tenant.keys().all(|tenant| *tenant == file.tenant) {
-                edit.found.insert(file.path.clone(), by_tenant.into_values().flatten().collect());
+                edit.amend.push(Arc::new(File { spans: Some(spans), ..Arc::unwrap_or_clone(file) }));
                 continue;
             }
             for (tenant, own) in by_tenant {
-                let options = &self.inner().options;
-                let plan = Plan {
-                    sources: vec![file],
-                    tenant,
-                    tier: file.tier,
-                    zstd: if file.tier == Tier::Cold { options.zstd_cold } else { options.zstd_warm },
-                    number,
-                    salt: hash_of(format!("{own:?}").as_bytes()),
-                };
+                let salt = hash_of(format!("{own:?}").as_bytes());
+                let plan = Plan { sources: vec![&file], tenant, tier: file.tier, number: commit.number + 1, salt };
                 edit.add.extend(self.merge(&plan, &|head: &Head<'_>| own.contains(&head.source.site)).await?);
             }
-            edit.remove.insert(file.path.clone());
+            edit.remove.push(file);
         }
         if !edit.is_empty() {
-            self.commit_while_there(&edit, number, now_ms).await?;
+            self.commit_while_possible(&edit, now_ms).await?;
         }
-        Ok(!due.is_empty())
+        Ok(true)
     }
 
-    async fn sites_in(&self, file: &File) -> Result<BTreeSet<Arc<str>>> {
-        let mut cursor = Cursor::open(self, file).await?;
-        let mut sites = BTreeSet::new();
-        while let Some(head) = cursor.head() {
-            if !sites.contains(&head.source.site) {
-                sites.insert(head.source.site.clone());
-            }
-            cursor.step();
-            if cursor.is_dry() {
-                cursor.fill().await?;
-            }
+    async fn spans_in(&self, file: &File) -> Result<Arc<[SpanOf]>> {
+        if let Some(spans) = &file.spans {
+            return Ok(spans.clone());
         }
-        Ok(sites)
+        let mut spans = BTreeMap::<Source, (u64, u64)>::new();
+        let note = |head: &Head<'_>| {
+            let (first, last) = spans.entry(head.source.clone()).or_insert((head.record, head.record));
+            (*first, *last) = (head.record.min(*first), head.record.max(*last));
+        };
+        Cursor::open(self, file).await?.each(note).await?;
+        Ok(spans.into_iter().map(|(source, (first, last))| SpanOf { source, first, last }).collect())
     }
 }

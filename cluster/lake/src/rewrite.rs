@@ -8,9 +8,12 @@ use std::{
 use millpond_core::{ids::RecordId, time::Timestamp};
 
 use crate::{
+    Commit, File, Period, Source, Tombstone,
+    commit::FRESH,
+    cursor::Cursor,
+    edit::Edit,
     error::{LakeError, Result},
     lake::{ATTEMPTS, Lake, hash_of},
-    manifest::{Edit, File, KEPT, Manifest, NewFile, Source, Tombstone},
     merge::Plan,
     names,
     rows::Head,
@@ -33,7 +36,7 @@ pub struct LeftOut {
 pub struct Remains {
     pub path: String,
     pub rows: u64,
-    /// Whether the newest manifest lists the file. Others exist until the next sweep deletes them.
+    /// Whether the newest commit has the file. Others exist until a sweep deletes them.
     pub counts: bool,
 }
 
@@ -50,7 +53,7 @@ impl Lake {
     ///
     /// # Errors
     /// Either nothing or everything was removed. Repeat the call.
-    pub async fn leave_out(&self, events: &[LeftOut], now_ms: i64) -> Result<Arc<Manifest>> {
+    pub async fn leave_out(&self, events: &[LeftOut], now_ms: i64) -> Result<Arc<Commit>> {
         let mut marks = Marks::new();
         for event in events {
             let record = (Source::of(&event.site, &event.record), event.record.seq.0);
@@ -58,21 +61,26 @@ impl Lake {
             of_device.extend(event.seqs.iter().copied().map(Mark::Seq));
             of_device.extend(event.times.iter().map(|time| Mark::Time(time.0)));
         }
-        let may_hold = |manifest: &Manifest, file: &File| {
+        let sites = BTreeSet::from_iter(events.iter().map(|event| &*event.site));
+        let may_hold = |file: &File| {
             marks.iter().any(|((source, record), devices)| {
-                let in_span = file.spans.as_ref().is_none_or(|spans| {
-                    spans.iter().any(|span| span.source == *source && (span.first..=span.last).contains(record))
-                });
-                let place = |device: &str| manifest.place_of(&file.tenant, device);
-                in_span && devices.keys().any(|device| Manifest::may_hold(file, device, place(device)))
+                file.span_of(source).is_some_and(|(first, last)| (first..=last).contains(record))
+                    && devices.keys().any(|device| file.may_have_device(device))
             })
         };
-        let gone = |head: &Head<'_>| {
+        let removes = |head: &Head<'_>| {
             let key = (head.source.clone(), head.record);
             let of_device = marks.get(&key).and_then(|devices| devices.get(head.device));
             of_device.is_some_and(|marks| marks.contains(&head.seq.map_or(Mark::Time(head.time), Mark::Seq)))
         };
-        self.rewrite(&may_hold, &gone, None, &hash_of(format!("{marks:?}").as_bytes()), now_ms).await
+        let removal = Removal {
+            concerns: &|period| sites.iter().any(|site| period.may_have_site(site)),
+            may_hold: &may_hold,
+            removes: &removes,
+            stone: None,
+            salt: hash_of(format!("{marks:?}").as_bytes()),
+        };
+        self.rewrite(&removal, now_ms).await
     }
 
     /// Removes all events of a device up to now, and rejects later deliveries of events from that time. The old files
@@ -80,137 +88,116 @@ impl Lake {
     ///
     /// # Errors
     /// Either nothing or everything was done. Repeat the call.
-    pub async fn forget(&self, tenant: &str, device: &str, now_ms: i64) -> Result<Arc<Manifest>> {
+    pub async fn forget(&self, tenant: &str, device: &str, now_ms: i64) -> Result<Arc<Commit>> {
         let until = Timestamp::from_millis(now_ms);
         let stone = Tombstone { tenant: tenant.into(), device: device.into(), until };
-        let may_hold = |manifest: &Manifest, file: &File| {
-            let place = || manifest.place_of(tenant, device);
-            *file.tenant == *tenant && file.min_time <= until && Manifest::may_hold(file, device, place())
+        let removal = Removal {
+            concerns: &|period| *period.list.tenant == *tenant,
+            may_hold: &|file| file.min_time <= until && file.may_have_device(device),
+            removes: &|head| *head.device == *device && head.time <= until.0,
+            salt: hash_of(format!("{stone:?}").as_bytes()),
+            stone: Some(stone),
         };
-        let gone = |head: &Head<'_>| *head.device == *device && head.time <= until.0;
-        let salt = hash_of(format!("{stone:?}").as_bytes());
-        let manifest = self.rewrite(&may_hold, &gone, Some(stone), &salt, now_ms).await?;
+        let commit = self.rewrite(&removal, now_ms).await?;
         self.remove_drafts().await?;
-        Ok(manifest)
+        Ok(commit)
     }
 
-    /// Finds every file with events of a tenant's device, among those listed by any manifest that still exists. This
-    /// reads all files of the tenant. Files that no manifest lists, for example of a writer that crashed, are not read.
+    /// Finds every file with events of a tenant's device, among those of all snapshots that still exist. This
+    /// reads all files of the tenant. Files of no snapshot, for example of a writer that crashed, are not read.
     /// A sweep deletes them.
     ///
     /// # Errors
     /// When a file cannot be read.
     pub async fn prove_forgotten(&self, tenant: &str, device: &str) -> Result<Vec<Remains>> {
-        let newest = self.refresh().await?;
-        let counts: BTreeSet<&str> = newest.files.iter().map(|file| file.path.as_str()).collect();
-        let mut files: BTreeMap<String, File> = BTreeMap::new();
-        for number in self.numbers_after(0).await? {
-            let (manifest, _) = self.read_manifest(number).await?;
-            let of_tenant = manifest.files.into_iter().filter(|file| *file.tenant == *tenant);
-            files.extend(of_tenant.map(|file| (file.path.clone(), file)));
-        }
-        let mut remains = Vec::new();
-        for (path, file) in files {
-            let rows = self.rows_of(&file, device).await?;
-            if rows > 0 {
-                remains.push(Remains { counts: counts.contains(path.as_str()), path, rows });
+        let mut next = self.refresh().await?.tables.get(tenant).cloned();
+        let (mut seen, mut remains, mut counts) = (BTreeSet::new(), Vec::new(), true);
+        while let Some(list) = next.take() {
+            for listed in &list.manifests {
+                if listed.held.is_none() && !seen.insert(listed.path.clone()) {
+                    continue;
+                }
+                let Some(manifest) = unless_swept(self.manifest(listed).await, counts)? else { continue };
+                for file in manifest.files.iter().filter(|file| seen.insert(file.path.clone())) {
+                    let mut rows = 0;
+                    let count = |head: &Head<'_>| rows += u64::from(*head.device == *device);
+                    unless_swept(async { Cursor::open(self, file).await?.each(count).await }.await, counts)?;
+                    if rows > 0 {
+                        remains.push(Remains { path: file.path.clone(), rows, counts });
+                    }
+                }
+            }
+            counts = false;
+            if let Some(parent) = &list.snapshot.parent_list {
+                next = self.find_list(parent).await?.map(Arc::new);
             }
         }
         Ok(remains)
     }
 
-    async fn rows_of(&self, file: &File, device: &str) -> Result<u64> {
-        let mut cursor = crate::cursor::Cursor::open(self, file).await?;
-        let mut rows = 0;
-        while let Some(head) = cursor.head() {
-            rows += u64::from(*head.device == *device);
-            cursor.step();
-            if cursor.is_dry() {
-                cursor.fill().await?;
-            }
-        }
-        Ok(rows)
-    }
-
-    /// Rewrites the files that, according to `may_hold`, can have something of what is `gone`. If other writers commit
-    /// in the meantime, files that they added or changed are processed again.
-    async fn rewrite(
-        &self,
-        may_hold: &(dyn Fn(&Manifest, &File) -> bool + Sync),
-        gone: &(dyn Fn(&Head<'_>) -> bool + Sync),
-        stone: Option<Tombstone>,
-        salt: &str,
-        now_ms: i64,
-    ) -> Result<Arc<Manifest>> {
-        let mut done: BTreeMap<String, Option<Vec<NewFile>>> = BTreeMap::new();
+    /// If other writers commit in the meantime, files that they added or changed are processed again.
+    async fn rewrite(&self, removal: &Removal<'_>, now_ms: i64) -> Result<Arc<Commit>> {
+        let mut done: BTreeMap<String, Option<Vec<Arc<File>>>> = BTreeMap::new();
         for _ in 0..ATTEMPTS {
             let base = self.known();
-            let number = base.manifest.number + 1;
+            let number = base.commit.number + 1;
             let mut edit = Edit::default();
-            if let Some(stone) = &stone {
-                let known = base.manifest.forgotten_until(&stone.tenant, &stone.device);
+            if let Some(stone) = &removal.stone {
+                let known = base.commit.forgotten_until(&stone.tenant, &stone.device);
                 if known.is_none_or(|until| until < stone.until) {
                     edit.forget.push(stone.clone());
                 }
             }
-            done.retain(|_, made| {
-                let stale = |file: &NewFile| names::number_of_data(&file.path).is_some_and(|of| of + KEPT / 2 < number);
-                !made.iter().flatten().any(stale)
-            });
-            for file in base.manifest.files.iter().filter(|file| may_hold(&base.manifest, file)) {
-                if !done.contains_key(&file.path) {
-                    let made = self.without(file, gone, number, salt).await?;
-                    done.insert(file.path.clone(), made);
+            let is_stale =
+                |file: &Arc<File>| names::number_of_data(&file.path).is_some_and(|of| of + FRESH / 2 < number);
+            done.retain(|_, made| !made.iter().flatten().any(is_stale));
+            for period in base.commit.periods(None) {
+                if !(removal.concerns)(&period) {
+                    continue;
                 }
-                if let Some(Some(made)) = done.get(&file.path) {
-                    edit.remove.insert(file.path.clone());
-                    edit.add.extend(made.iter().cloned());
+                for file in self.files(&period).await? {
+                    if !done.contains_key(&file.path) && (removal.may_hold)(&file) {
+                        done.insert(file.path.clone(), self.without(&file, removal, number).await?);
+                    }
+                    if let Some(Some(made)) = done.get(&file.path) {
+                        edit.remove.push(file);
+                        edit.add.extend_from_slice(made);
+                    }
                 }
             }
-            if edit.is_empty() {
-                return Ok(base.manifest);
-            }
-            if let Some(manifest) = self.commit(&base, &edit, now_ms).await? {
-                return Ok(manifest);
+            if edit.is_empty() || self.commit(&base, &edit, now_ms).await? {
+                return Ok(self.newest());
             }
         }
         Err(LakeError::Contended { attempts: ATTEMPTS })
     }
 
     /// The replacement of a file. `None` if nothing has to be removed from it.
-    async fn without(
-        &self,
-        file: &File,
-        gone: &(dyn Fn(&Head<'_>) -> bool + Sync),
-        number: u64,
-        salt: &str,
-    ) -> Result<Option<Vec<NewFile>>> {
-        let options = &self.inner().options;
-        let zstd = if file.tier == crate::Tier::Cold { options.zstd_cold } else { options.zstd_warm };
-        let plan = Plan {
-            sources: vec![file],
-            tenant: file.tenant.clone(),
-            tier: file.tier,
-            zstd,
-            number,
-            salt: salt.to_owned(),
-        };
-        let mut cursor = crate::cursor::Cursor::open(self, file).await?;
-        let mut some = false;
-        while let Some(head) = cursor.head() {
-            some |= gone(&head);
-            cursor.step();
-            if some {
-                break;
-            }
-            if cursor.is_dry() {
-                cursor.fill().await?;
-            }
-        }
-        drop(cursor);
-        if !some {
+    async fn without(&self, file: &File, removal: &Removal<'_>, number: u64) -> Result<Option<Vec<Arc<File>>>> {
+        let mut has_some = false;
+        Cursor::open(self, file).await?.each(|head| has_some |= (removal.removes)(head)).await?;
+        if !has_some {
             return Ok(None);
         }
-        self.merge(&plan, &|head: &Head<'_>| !gone(head)).await.map(Some)
+        let salt = removal.salt.clone();
+        let plan = Plan { sources: vec![file], tenant: file.tenant.clone(), tier: file.tier, number, salt };
+        self.merge(&plan, &|head: &Head<'_>| !(removal.removes)(head)).await.map(Some)
+    }
+}
+
+/// Rows to remove, and where they can be.
+struct Removal<'a> {
+    concerns: &'a (dyn Fn(&Period) -> bool + Sync),
+    may_hold: &'a (dyn Fn(&File) -> bool + Sync),
+    removes: &'a (dyn Fn(&Head<'_>) -> bool + Sync),
+    stone: Option<Tombstone>,
+    salt: String,
+}
+
+/// What does not count any more may have been deleted, or removed from its table because it is damaged.
+fn unless_swept<T>(read: Result<T>, counts: bool) -> Result<Option<T>> {
+    match read {
+        Err(error) if !counts && error.is_damage() => Ok(None),
+        read => read.map(Some),
     }
 }

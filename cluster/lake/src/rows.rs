@@ -7,7 +7,7 @@ use millpond_core::{
     value::{Quality, Value},
 };
 
-use crate::{manifest::Source, shape::Columns};
+use crate::{Source, shape::Columns};
 
 /// The columns of a row except its metrics. Rows are sorted by device, time, source and record, and then keep the order
 /// of their record. Earlier versions sorted rows of equal time by `seq` first.

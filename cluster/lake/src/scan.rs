@@ -11,12 +11,8 @@ use millpond_core::{
 };
 
 use crate::{
-    cursor::Cursor,
-    error::Result,
-    footer::Footer,
-    group,
-    lake::Lake,
-    manifest::{File, Manifest, MetricOf, Source},
+    Commit, File, MetricOf, Period, Source, cursor::Cursor, error::Result, footer::Footer, group, lake::Lake,
+    rows::Head,
 };
 
 /// Selects rows. Fields without a value do not restrict them.
@@ -55,7 +51,9 @@ impl<'a> Row<'a> {
 pub struct Scan {
     lake: Lake,
     filter: Filter,
-    files: VecDeque<File>,
+    periods: VecDeque<Period>,
+    /// What is left of the last period.
+    files: VecDeque<Arc<File>>,
     cursor: Option<Cursor>,
 }
 
@@ -68,8 +66,13 @@ impl Scan {
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
             None => {
-                let Some(file) = self.files.pop_front() else { return Ok(false) };
                 let filter = &self.filter;
+                let Some(file) = self.files.pop_front() else {
+                    let Some(period) = self.periods.pop_front() else { return Ok(false) };
+                    self.files
+                        .extend(self.lake.files(&period).await?.into_iter().filter(|file| filter.wants_file(file)));
+                    return Ok(true);
+                };
                 self.cursor
                     .insert(Cursor::open_where(&self.lake, &file, |footer, group| filter.wants(footer, group)).await?)
             }
@@ -105,11 +108,23 @@ impl Filter {
             && self.device.as_deref().is_none_or(|wanted| wanted == device)
     }
 
+    fn reaches(&self, (first, last): (i64, i64)) -> bool {
+        self.start.is_none_or(|start| last >= start.0) && self.end.is_none_or(|end| first < end.0)
+    }
+
+    fn wants_any<'a>(&self, mut metrics: impl Iterator<Item = &'a MetricOf>) -> bool {
+        self.metric.as_ref().is_none_or(|name| metrics.any(|metric| metric.name == *name))
+    }
+
+    fn wants_file(&self, file: &File) -> bool {
+        self.reaches((file.min_time.0, file.max_time.0))
+            && self.wants_any(file.metrics.iter())
+            && self.device.as_ref().is_none_or(|device| file.may_have_device(device))
+    }
+
     /// Whether a row group can have a selected row.
     fn wants(&self, footer: &Footer, group: usize) -> bool {
-        let in_time = group::times_of(footer, group).is_none_or(|(first, last)| {
-            self.start.is_none_or(|start| last >= start.0) && self.end.is_none_or(|end| first < end.0)
-        });
+        let in_time = group::times_of(footer, group).is_none_or(|times| self.reaches(times));
         in_time && self.device.as_deref().is_none_or(|device| group::may_hold(footer, group, device))
     }
 }
@@ -119,58 +134,43 @@ impl Lake {
     ///
     /// # Errors
     /// When a file cannot be read. `see` was called for the rows of earlier files.
-    pub async fn scan(
-        &self,
-        manifest: &Manifest,
-        filter: &Filter,
-        see: &mut (dyn FnMut(&Row<'_>) + Send),
-    ) -> Result<()> {
-        let mut rows = self.rows(manifest, filter.clone());
+    pub async fn scan(&self, commit: &Commit, filter: &Filter, see: &mut (dyn FnMut(&Row<'_>) + Send)) -> Result<()> {
+        let mut rows = self.rows(commit, filter.clone());
         while rows.some(see).await? {}
         Ok(())
     }
 
     /// Returns all rows, file by file, and within a file by device and time.
-    pub fn rows(&self, manifest: &Manifest, filter: Filter) -> Scan {
-        let wanted = |file: &&File| {
-            let (device, metric) = (filter.device.as_deref(), filter.metric.as_deref());
-            let columns = manifest.shapes.get(&file.shape);
-            filter.tenant.as_deref().is_none_or(|tenant| *tenant == *file.tenant)
-                && filter.start.is_none_or(|start| file.max_time >= start)
-                && filter.end.is_none_or(|end| file.min_time < end)
-                && device.is_none_or(|name| Manifest::may_hold(file, name, manifest.place_of(&file.tenant, name)))
-                && metric.is_none_or(|name| columns.is_none_or(|columns| columns.iter().any(|it| it.name == name)))
-        };
-        let files = manifest.files.iter().filter(wanted).cloned().collect();
-        Scan { lake: self.clone(), filter, files, cursor: None }
+    pub fn rows(&self, commit: &Commit, filter: Filter) -> Scan {
+        let mut periods = commit.periods(filter.tenant.as_deref());
+        periods.retain(|period| filter.reaches(period.times()) && filter.wants_any(period.metrics()));
+        Scan { lake: self.clone(), filter, periods: periods.into(), files: VecDeque::new(), cursor: None }
     }
 
     /// The same for all rows of one file.
-    pub fn all_rows_of(&self, file: &File) -> Scan {
-        Scan { lake: self.clone(), filter: Filter::default(), files: [file.clone()].into(), cursor: None }
+    pub fn all_rows_of(&self, file: &Arc<File>) -> Scan {
+        let (periods, files) = (VecDeque::new(), [file.clone()].into());
+        Scan { lake: self.clone(), filter: Filter::default(), periods, files, cursor: None }
     }
 
-    /// The names of a tenant's devices. They come from the manifest, or from the files if there are too many for the
-    /// manifest.
+    /// The names of a tenant's devices. They come from the manifests, or from the files for which those have none.
     ///
     /// # Errors
-    /// When a file must be read and cannot be.
-    pub async fn devices(&self, manifest: &Manifest, tenant: &str) -> Result<BTreeSet<Arc<str>>> {
+    /// When a manifest or such a file cannot be read.
+    pub async fn devices(&self, commit: &Commit, tenant: &str) -> Result<BTreeSet<Arc<str>>> {
         let mut devices = BTreeSet::new();
-        for file in manifest.files.iter().filter(|file| *file.tenant == *tenant) {
-            if let Some(names) = manifest.devices_of(file) {
-                devices.extend(names.cloned());
-                continue;
-            }
-            let mut cursor = Cursor::open(self, file).await?;
-            while let Some(head) = cursor.head() {
-                if !devices.contains(head.device) {
-                    devices.insert(head.device.into());
+        for period in commit.periods(Some(tenant)) {
+            for file in self.files(&period).await? {
+                if let Some(names) = &file.devices {
+                    devices.extend(names.iter().cloned());
+                    continue;
                 }
-                cursor.step();
-                if cursor.is_dry() {
-                    cursor.fill().await?;
-                }
+                let note = |head: &Head<'_>| {
+                    if !devices.contains(head.device) {
+                        devices.insert(head.device.into());
+                    }
+                };
+                Cursor::open(self, &file).await?.each(note).await?;
             }
         }
         Ok(devices)

@@ -1,32 +1,30 @@
 //! Answers a query in one pass over the files, for any number of devices.
 //!
-//! The manifest selects files, their footers select rows (`fetch.rs`), and these go to the same [`Collector`] as the
+//! The manifest list selects manifests, these select files, their footers select rows (`fetch.rs`), and these go to the same [`Collector`] as the
 //! events of a journal (`feed.rs`). Files are read in order of time, a few row groups at once, until a page is full.
 //!
 //! Values of equal time are in the order of their journals, and within a journal in that of their records. Where that
 //! matters, each journal has a collector, as at a site. The columns with source and record are read only for rows whose
-//! order does not follow from the footer and the manifest.
+//! order does not follow from the footer and the spans.
 
 mod feed;
 mod fetch;
 
-use std::{cmp::Reverse, collections::BTreeMap, ops::Range, task::Poll};
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range, sync::Arc, task::Poll};
 
 use futures_util::future::try_join_all;
 use millpond_query::{ApiError, Collector, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS};
 
 use self::fetch::Group;
-use crate::{
-    group::is_any_within,
-    lake::Lake,
-    manifest::{File, Manifest, MetricOf, Source},
-};
+use crate::{Commit, File, MetricOf, Names, Period, Source, group::is_any_within, lake::Lake};
 
 /// Number of footers or row groups that are fetched at once. A remote store responds slowly, but handles many requests
 /// concurrently.
 pub(crate) const AHEAD: usize = 8;
 /// No further row group is fetched along with so many bytes.
 const AHEAD_BYTES: usize = 2 << 20;
+/// With more sources in a file, reading its records costs less than comparing them with those of the other files.
+const COMPARED_SPANS_MAX: usize = 64;
 /// Other tasks get a turn after so many rows.
 const TURN_ROWS: usize = 128 << 10;
 
@@ -51,21 +49,31 @@ impl Lake {
     /// When the query is contradictory or exceeds its limits, the store cannot be read, or something in it is damaged.
     pub async fn search(
         &self,
-        manifest: &Manifest,
+        commit: &Commit,
         tenant: &str,
         site: Option<&str>,
         query: &Query,
     ) -> Result<Found, ApiError> {
         let all = Collector::new(query)?;
         let mut search = Search { query, site, range: all.range(), collectors: vec![all], places: BTreeMap::new() };
-        let files = search.files(manifest, tenant);
+        for period in search.in_turn(commit.periods(Some(tenant))) {
+            if search.needs_period(&period) {
+                let files = self.files(&period).await?;
+                self.read_files(&mut search, &files).await?;
+            }
+        }
+        Ok(search.finish())
+    }
+
+    async fn read_files(&self, search: &mut Search<'_>, files: &[Arc<File>]) -> Result<(), ApiError> {
+        let files = search.select(files);
         let days: BTreeMap<i32, &[&File]> =
             files.chunk_by(|a, b| a.day == b.day).map(|day| (day[0].day, day)).collect();
         let mut unread = files.iter().copied();
         loop {
-            let next: Vec<&File> = unread.by_ref().filter(|file| search.needs(manifest, file)).take(AHEAD).collect();
+            let next: Vec<&File> = unread.by_ref().filter(|file| search.needs(file)).take(AHEAD).collect();
             if next.is_empty() {
-                return Ok(search.finish());
+                return Ok(());
             }
             let footers = try_join_all(next.iter().map(|file| self.footer(file))).await?;
             let mut groups = Vec::new();
@@ -75,7 +83,7 @@ impl Lake {
                 let of_file = search.in_turn(Vec::from_iter(0..footer.groups()));
                 groups.extend(of_file.into_iter().map(|number| Group { file, footer, number, is_interleaved }));
             }
-            self.read_groups(&mut search, groups).await?;
+            self.read_groups(search, groups).await?;
         }
     }
 
@@ -110,20 +118,22 @@ impl Lake {
 
 impl Search<'_> {
     /// The files that can have a part of the result, in the order in which they are read.
-    fn files<'m>(&self, manifest: &'m Manifest, tenant: &str) -> Vec<&'m File> {
-        let names = manifest.devices.get(tenant).into_iter().flatten();
-        let places: Vec<u64> = (0..).zip(names).filter(|(_, name)| self.wants(name)).map(|(place, _)| place).collect();
-        let has_place = |(first, last): &(u64, u64)| {
-            places.get(places.partition_point(|place| place < first)).is_some_and(|place| place <= last)
+    fn select<'f>(&self, files: &'f [Arc<File>]) -> Vec<&'f File> {
+        // The files of a manifest share their list of devices.
+        let mut wanted = BTreeMap::<*const Arc<str>, Vec<u64>>::new();
+        let mut has_a_device = |Names { all, places }: &Names| {
+            let find = || (0..).zip(all.iter()).filter(|(_, name)| self.wants(name)).map(|(place, _)| place).collect();
+            let wanted = wanted.entry(all.as_ptr()).or_insert_with(find);
+            let next = |first: u64| wanted.get(wanted.partition_point(|place| *place < first));
+            places.iter().any(|(first, last)| next(first).is_some_and(|place| *place <= last))
         };
         let is_wanted = |file: &&File| {
-            *file.tenant == *tenant
-                && self.needs(manifest, file)
+            self.needs(file)
                 && self.wants_any((file.min_device.as_bytes(), file.max_device.as_bytes()))
-                && file.devices.as_ref().is_none_or(|ranges| ranges.iter().any(has_place))
+                && file.devices.as_ref().is_none_or(&mut has_a_device)
                 && file.spans.as_ref().is_none_or(|spans| spans.iter().any(|span| self.is_of_site(&span.source)))
         };
-        let mut files: Vec<&File> = manifest.files.iter().filter(is_wanted).collect();
+        let mut files: Vec<&File> = files.iter().map(|file| &**file).filter(is_wanted).collect();
         match self.is_reversed() {
             true => files.sort_by_key(|file| Reverse(file.max_time)),
             false => files.sort_by_key(|file| file.min_time),
@@ -131,9 +141,16 @@ impl Search<'_> {
         files
     }
 
-    fn needs(&self, manifest: &Manifest, file: &File) -> bool {
-        let has_metric = |all: &Vec<MetricOf>| all.iter().any(|metric| self.needs_metric(metric, file.max_time.0));
-        self.reaches((file.min_time.0, file.max_time.0)) && manifest.shapes.get(&file.shape).is_none_or(has_metric)
+    fn needs_period(&self, period: &Period) -> bool {
+        let times = period.times();
+        self.reaches(times)
+            && self.site.is_none_or(|site| period.may_have_site(site))
+            && period.metrics().any(|metric| self.needs_metric(metric, times.1))
+    }
+
+    fn needs(&self, file: &File) -> bool {
+        self.reaches((file.min_time.0, file.max_time.0))
+            && file.metrics.iter().any(|metric| self.needs_metric(metric, file.max_time.0))
     }
 
     /// Whether values of a metric up to the time `last` can change the result.
@@ -210,6 +227,9 @@ fn interleave(a: &File, b: &File) -> bool {
         return false;
     }
     let (Some(a), Some(b)) = (&a.spans, &b.spans) else { return true };
+    if a.len().max(b.len()) > COMPARED_SPANS_MAX {
+        return true;
+    }
     let mut pairs = a.iter().flat_map(|a| b.iter().map(move |b| (a, b)));
     pairs.any(|(a, b)| a.source.origin == b.source.origin && a.first <= b.last && b.first <= a.last)
 }

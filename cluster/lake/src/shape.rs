@@ -31,7 +31,7 @@ use parquet::{
     schema::types::{ColumnPath, Type, TypePtr},
 };
 
-use crate::{iceberg, manifest::MetricOf, names};
+use crate::{MetricOf, iceberg, names};
 
 pub const DEVICE: usize = 0;
 pub const TIME: usize = 1;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, future::Future, sync::Arc};
 
+use futures_util::TryStreamExt;
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     ids::{Incarnation, Origin, RecordId, Seq},
@@ -9,9 +10,9 @@ use millpond_core::{
     value::{Quality, Value},
 };
 use millpond_query::{ApiError, Json, PartialResult, Query, QueryAggregate};
-use object_store::{ObjectStore, memory::InMemory};
+use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
 
-use crate::{Filter, Lake, Options, Piece, Taken, write::Cut};
+use crate::{Commit, File, Filter, Lake, Options, Piece, Taken, write::Cut};
 
 mod append;
 mod crash;
@@ -20,17 +21,23 @@ mod engines;
 mod faulty;
 mod forget;
 mod golden;
+mod growth;
 mod leftovers;
+mod mending;
+mod model;
 mod queries;
 mod races;
 mod rehome;
 #[cfg(feature = "s3")]
 mod s3;
+mod tables;
 mod upkeep;
 
 pub const T0: i64 = 1_795_046_400_000;
 pub const DAY_MS: i64 = 86_400_000;
 pub const TENANT: &str = "acme";
+/// After so many commits, a sweep can delete what was replaced before them.
+pub const LAG: u64 = crate::commit::FRESH + crate::sweep::KEPT;
 
 pub fn block_on<T>(future: impl Future<Output = T> + Send) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime is built");
@@ -154,21 +161,48 @@ pub async fn rows(lake: &Lake) -> Vec<Said> {
         cells.sort();
         rows.push((row.tenant.to_owned(), row.device.to_owned(), row.time.0, row.seq, row.record, row.quality, cells));
     };
-    lake.scan(&lake.manifest(), &Filter::default(), &mut see).await.expect("every file is read");
+    lake.scan(&lake.newest(), &Filter::default(), &mut see).await.expect("every file is read");
     rows.sort();
     rows
 }
 
-/// Checks that the rows are correct, and that the manifest has the same number.
+/// Checks that the rows are correct, and that the commit has the same number.
 pub async fn assert_rows(lake: &Lake, pieces: &[Piece]) {
     let expected = said(pieces);
-    assert_eq!(lake.manifest().rows(), expected.len() as u64);
+    assert_eq!(lake.newest().rows(), expected.len() as u64);
     assert_eq!(rows(lake).await, expected);
 }
 
-pub fn files_by_day(lake: &Lake) -> BTreeMap<i32, usize> {
+pub async fn files(lake: &Lake) -> Vec<Arc<File>> {
+    lake.all_files(&lake.newest(), None).await.expect("every manifest is read")
+}
+
+/// The paths of all objects whose path contains a text.
+pub async fn objects(store: &Arc<dyn ObjectStore>, part: &str) -> Vec<String> {
+    let all: Vec<_> = store.list(None).try_collect().await.expect("the store lists");
+    all.iter().map(|object| object.location.to_string()).filter(|path| path.contains(part)).collect()
+}
+
+/// Changes a byte in the middle of an object.
+pub async fn rot(store: &Arc<dyn ObjectStore>, path: &str) {
+    let place = Path::parse(path).expect("a path");
+    let mut bytes = store.get(&place).await.expect("it exists").bytes().await.expect("it is read").to_vec();
+    let middle = bytes.len() / 2;
+    bytes[middle] = bytes[middle].wrapping_add(1);
+    store.put(&place, bytes.into()).await.expect("it is written");
+}
+
+/// Commits so often that a sweep can delete all that was replaced before.
+pub async fn pass_commits(lake: &Lake, now_ms: i64) {
+    for _ in 0..LAG {
+        let record = 1_000_000 + 2 * lake.newest().number;
+        lake.append(&[], &[taken(record, record)], now_ms).await.expect("it is committed");
+    }
+}
+
+pub async fn files_by_day(lake: &Lake) -> BTreeMap<i32, usize> {
     let mut days = BTreeMap::new();
-    lake.manifest().files.iter().for_each(|file| *days.entry(file.day).or_default() += 1);
+    files(lake).await.iter().for_each(|file| *days.entry(file.day).or_default() += 1);
     days
 }
 
@@ -180,7 +214,7 @@ pub fn temperatures() -> Query {
 
 pub async fn find(lake: &Lake, site: Option<&str>, query: &Query) -> Result<PartialResult, ApiError> {
     let mut all = millpond_query::Collector::new(query)?.finish();
-    let found = lake.search(&lake.manifest(), TENANT, site, query).await?;
+    let found = lake.search(&lake.newest(), TENANT, site, query).await?;
     found.into_values().for_each(|more| millpond_query::join(&mut all, more));
     Ok(all)
 }

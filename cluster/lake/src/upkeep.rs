@@ -1,21 +1,18 @@
-//! Regular maintenance: merging small files, moving and deleting old ones, and sweeping unlisted objects.
+//! Regular maintenance: merging small files and small manifests, and moving and deleting old files.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::TryStreamExt;
 use millpond_core::time::Span;
-use object_store::{ObjectStore, ObjectStoreExt};
 
 use crate::{
-    error::{LakeError, Result},
+    Commit, File, Period, Tier,
+    commit::FRESH,
+    edit::Edit,
+    error::Result,
+    iceberg::{list::Days, manifest::FILES_MAX},
     lake::Lake,
-    manifest::{Edit, File, KEPT, Manifest, Tier, older_than},
     merge::Plan,
-    names,
-    upload::parse,
+    names::{self, older_than},
 };
 
 /// The age at which days are moved to the cold tier, and at which they are deleted, counted from the end of the day.
@@ -25,141 +22,92 @@ pub struct Lifecycle {
     pub cold: Span,
 }
 
-/// What a sweep has deleted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Swept {
-    pub manifests: u64,
-    pub files: u64,
-}
-
 /// A day is closed this long after its end. Few further events are expected then, and its files are merged into one.
 const CLOSED: Span = Span::from_secs(6 * 3600);
 /// Files of a day that is not closed are merged when there are this many of about the same size.
 const MANY: usize = 4;
 
 impl Lake {
-    /// Merges small files of the same tenant, day and shape. Returns the newest manifest after the last commit. Readers
+    /// Merges small files of the same tenant, day and shape, and then manifests. Returns the newest commit. Readers
     /// see no difference. A file is rewritten only when the files merged with it are together as large.
     ///
     /// # Errors
-    /// Earlier merges are committed, the others are not.
-    pub async fn compact(&self, now_ms: i64) -> Result<Arc<Manifest>> {
-        let manifest = self.manifest();
-        for files in groups(&manifest, |_| true).into_values() {
-            let closed = older_than(files[0].day, CLOSED, now_ms);
-            let limit = self.inner().options.file_bytes / 2;
-            let small: Vec<&File> = files.into_iter().filter(|file| file.bytes < limit).collect();
-            let tier = small.first().map_or(Tier::Warm, |file| file.tier);
-            for sources in self.batches(choose(small, closed)).await? {
+    /// The first one. Damage in one day does not hold up the others.
+    pub async fn compact(&self, now_ms: i64) -> Result<Arc<Commit>> {
+        let mut damage = Ok(());
+        for period in self.newest().periods(None) {
+            damage = damage.and(only_damage(self.compact_period(&period, now_ms).await)?);
+        }
+        let commit = self.newest();
+        for tenant in commit.tables.keys() {
+            for days in to_combine(&commit.periods(Some(&**tenant)), now_ms) {
+                let edit = Edit { combine: vec![(tenant.clone(), days)], ..Edit::default() };
+                damage = damage.and(only_damage(self.commit_while_possible(&edit, now_ms).await)?);
+            }
+        }
+        damage.map(|()| self.newest())
+    }
+
+    async fn compact_period(&self, period: &Period, now_ms: i64) -> Result<()> {
+        let limit = self.inner().options.file_bytes / 2;
+        if let [only] = period.manifests()
+            && only.second_smallest.is_none_or(|bytes| bytes >= limit)
+        {
+            return Ok(());
+        }
+        let files = self.files(period).await?;
+        for ((day, _, tier), small) in groups(&files, |file| file.bytes < limit) {
+            let chosen = choose(small, older_than(day, CLOSED, now_ms));
+            if chosen.len() < 2 {
+                continue;
+            }
+            for sources in self.batches(chosen).await? {
                 if sources.len() > 1 {
                     self.replace(sources, tier, now_ms).await?;
                 }
             }
         }
-        Ok(self.manifest())
+        Ok(())
     }
 
-    /// Moves old days to the cold tier and deletes those that are older still. The manifest counts what was deleted.
+    /// Moves old days to the cold tier and deletes those that are older still. The commit counts what was deleted.
     /// Days with files that another writer has changed in the meantime wait for the next call.
     ///
     /// # Errors
-    /// Earlier steps are committed, the others are not.
-    pub async fn age(&self, now_ms: i64, lifecycle: Lifecycle) -> Result<Arc<Manifest>> {
-        let base = self.known();
-        let is_old = |file: &&File| older_than(file.day, lifecycle.cold, now_ms);
-        let remove: BTreeSet<String> =
-            base.manifest.files.iter().filter(is_old).map(|file| file.path.clone()).collect();
-        if !remove.is_empty() {
-            self.commit(&base, &Edit { remove, drop: true, ..Edit::default() }, now_ms).await?;
+    /// The first one. Damage in one day does not hold up the others.
+    pub async fn age(&self, now_ms: i64, lifecycle: Lifecycle) -> Result<Arc<Commit>> {
+        let mut damage = Ok(());
+        for period in self.newest().periods(None) {
+            damage = damage.and(only_damage(self.age_period(&period, now_ms, lifecycle).await)?);
         }
-        let manifest = self.manifest();
-        let ripe = |file: &File| {
-            file.tier == Tier::Warm
-                && older_than(file.day, lifecycle.warm, now_ms)
-                && !older_than(file.day, lifecycle.cold, now_ms)
-        };
-        for files in groups(&manifest, ripe).into_values() {
+        let is_old = |time: i64| older_than(names::day_of(time), lifecycle.cold, now_ms);
+        self.change_losses(now_ms, &|losses| losses.retain(|loss| !is_old(loss.max_time.0))).await?;
+        damage.map(|()| self.newest())
+    }
+
+    async fn age_period(&self, period: &Period, now_ms: i64, lifecycle: Lifecycle) -> Result<()> {
+        let is_old = |day: i32| older_than(day, lifecycle.cold, now_ms);
+        let is_ripe = |day: i32| older_than(day, lifecycle.warm, now_ms);
+        let has_ripe_days = period.manifests().iter().any(|listed| listed.first_warm_day.is_some_and(is_ripe));
+        if !has_ripe_days && !is_old(period.days.0) {
+            return Ok(());
+        }
+        let (remove, files): (Vec<_>, Vec<_>) =
+            self.files(period).await?.into_iter().partition(|file| is_old(file.day));
+        if !remove.is_empty() {
+            self.commit_while_possible(&Edit { remove, drop: true, ..Edit::default() }, now_ms).await?;
+        }
+        for files in groups(&files, |file| file.tier == Tier::Warm && is_ripe(file.day)).into_values() {
             for sources in self.batches(files).await? {
                 self.replace(sources, Tier::Cold, now_ms).await?;
             }
         }
-        Ok(self.manifest())
-    }
-
-    /// Deletes manifests that were replaced before the grace period and are not among the last 64, files that no
-    /// remaining manifest lists and no writer can still commit, and leftovers of interrupted uploads.
-    ///
-    /// # Errors
-    /// Some objects may remain. The next sweep deletes them.
-    pub async fn sweep(&self, now_ms: i64) -> Result<Swept> {
-        let newest = self.refresh().await?;
-        let mut swept = Swept::default();
-        let mut named: BTreeSet<String> = newest.files.iter().map(|file| file.path.clone()).collect();
-        let mut oldest = newest.number;
-        // The age of a manifest counts from the time at which it was replaced.
-        let mut replaced_at = newest.at_ms;
-        let mut gone = Vec::new();
-        for number in self.numbers_after(0).await?.into_iter().rev().skip_while(|number| *number >= newest.number) {
-            let rests = number + KEPT > newest.number || now_ms - self.inner().options.grace.as_millis() < replaced_at;
-            if !rests || !gone.is_empty() {
-                gone.push(number);
-                continue;
-            }
-            let (manifest, _) = self.read_manifest(number).await?;
-            named.extend(manifest.files.into_iter().map(|file| file.path));
-            (oldest, replaced_at) = (number, manifest.at_ms);
-        }
-        // The oldest manifests first, so that after an interruption the remaining ones list files that still exist.
-        for number in gone.into_iter().rev() {
-            self.remove(&self.inner().store, &names::manifest_path(number)).await?;
-            swept.manifests += 1;
-        }
-        let end = oldest.min((newest.number + 1).saturating_sub(KEPT));
-        let useless = |path: &str| {
-            names::is_draft(path)
-                || names::number_of_data(path).is_some_and(|number| number < end) && !named.contains(path)
-        };
-        swept.files = self.remove_where(&useless).await?;
-        Ok(swept)
-    }
-
-    /// Deletes leftovers of interrupted uploads from a folder. They stay while an upload is running.
-    pub(crate) async fn remove_drafts(&self) -> Result<()> {
-        self.remove_where(&names::is_draft).await.map(drop)
-    }
-
-    /// Returns the number of deleted objects.
-    async fn remove_where(&self, useless: &(dyn Fn(&str) -> bool + Sync)) -> Result<u64> {
-        let mut removed = 0;
-        let mut places = vec![(&self.inner().store, names::EVENTS), (&self.inner().store, names::COLD)];
-        places.extend(self.inner().options.cold.as_ref().map(|cold| (cold, names::COLD)));
-        for (store, top) in places {
-            let objects = store.list(Some(&parse(top)?));
-            let paths: Vec<String> = objects
-                .map_ok(|object| object.location.to_string())
-                .try_filter(|path| std::future::ready(useless(path)))
-                .try_collect()
-                .await
-                .map_err(LakeError::store(top))?;
-            for path in paths {
-                removed += u64::from(self.remove(store, &path).await?);
-            }
-        }
-        Ok(removed)
-    }
-
-    /// Returns `false` for a draft if an upload has started since it was listed.
-    pub(crate) async fn remove(&self, store: &Arc<dyn ObjectStore>, path: &str) -> Result<bool> {
-        match store.delete(&parse(path)?).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(true),
-            Err(object_store::Error::Precondition { .. }) => Ok(false),
-            Err(error) => Err(LakeError::store(path)(error)),
-        }
+        Ok(())
     }
 
     /// Splits files into lists that can be merged within the memory limit.
-    async fn batches<'f>(&self, files: Vec<&'f File>) -> Result<Vec<Vec<&'f File>>> {
-        let mut batches: Vec<Vec<&File>> = Vec::new();
+    async fn batches<'f>(&self, files: Vec<&'f Arc<File>>) -> Result<Vec<Vec<&'f Arc<File>>>> {
+        let mut batches: Vec<Vec<&Arc<File>>> = Vec::new();
         let mut weight = usize::MAX;
         for file in files {
             let more = crate::cursor::Cursor::weight(self, file).await?;
@@ -176,46 +124,71 @@ impl Lake {
     }
 
     /// Replaces several files by one, or by as many as needed. Does nothing if one of them no longer exists.
-    async fn replace(&self, sources: Vec<&File>, tier: Tier, now_ms: i64) -> Result<()> {
-        let options = &self.inner().options;
-        let zstd = if tier == Tier::Cold { options.zstd_cold } else { options.zstd_warm };
-        let number = self.manifest().number + 1;
-        let remove: BTreeSet<String> = sources.iter().map(|file| file.path.clone()).collect();
+    async fn replace(&self, sources: Vec<&Arc<File>>, tier: Tier, now_ms: i64) -> Result<()> {
         let Some(tenant) = sources.first().map(|file| file.tenant.clone()) else { return Ok(()) };
-        let plan = Plan { sources, tenant, tier, zstd, number, salt: "all".to_owned() };
+        let remove = sources.iter().copied().cloned().collect();
+        let sources = sources.into_iter().map(Arc::as_ref).collect();
+        let plan = Plan { sources, tenant, tier, number: self.newest().number + 1, salt: "all".to_owned() };
         let add = self.merge(&plan, &|_| true).await?;
-        self.commit_while_there(&Edit { remove, add, ..Edit::default() }, number, now_ms).await
+        self.commit_while_possible(&Edit { remove, add, ..Edit::default() }, now_ms).await
     }
 
-    /// Commits files that were written for the manifest `first`. Other writers can commit in the meantime, as long as they
-    /// do not change the files that are replaced.
-    pub(crate) async fn commit_while_there(&self, edit: &Edit, first: u64, now_ms: i64) -> Result<()> {
-        let mut number = first;
-        while number < first + KEPT {
+    /// Other writers can commit in the meantime, as long as they do not change the files that the edit replaces.
+    pub(crate) async fn commit_while_possible(&self, edit: &Edit, now_ms: i64) -> Result<()> {
+        for _ in 0..FRESH {
             let base = self.known();
-            let there: BTreeSet<&String> = base.manifest.files.iter().map(|file| &file.path).collect();
-            if !edit.remove.iter().all(|path| there.contains(path)) || self.commit(&base, edit, now_ms).await?.is_some()
-            {
-                return Ok(());
+            // Without a newer commit, it is the edit that has failed.
+            if self.commit(&base, edit, now_ms).await? || self.newest().number == base.commit.number {
+                break;
             }
-            number = number.max(self.manifest().number) + 1;
         }
         Ok(())
     }
 }
 
-type Group<'a> = (&'a str, i32, &'a str, Tier);
+/// Keeps an error that concerns only some objects. Others end the work.
+fn only_damage(done: Result<()>) -> Result<Result<()>> {
+    match done {
+        Err(error) if !error.is_damage() => Err(error),
+        done => Ok(done),
+    }
+}
 
-fn groups(manifest: &Manifest, wanted: impl Fn(&File) -> bool) -> BTreeMap<Group<'_>, Vec<&File>> {
-    let mut groups: BTreeMap<Group<'_>, Vec<&File>> = BTreeMap::new();
-    for file in manifest.files.iter().filter(|file| wanted(file)) {
-        groups.entry((&file.tenant, file.day, &file.shape, file.tier)).or_default().push(file);
+/// The days whose manifests are to be written again as few: those that overlap, and closed neighbors that are small.
+fn to_combine(periods: &[Period], now_ms: i64) -> Vec<Days> {
+    struct Run {
+        days: Days,
+        files: u64,
+        manifests: usize,
+    }
+    let mut runs: Vec<Run> = Vec::new();
+    for period in periods {
+        let (files, manifests) = (period.files(), period.manifests().len());
+        match runs.last_mut() {
+            Some(run) if run.files + files <= FILES_MAX as u64 && older_than(period.days.1, CLOSED, now_ms) => {
+                run.days.1 = period.days.1;
+                run.files += files;
+                run.manifests += manifests;
+            }
+            _ => runs.push(Run { days: period.days, files, manifests }),
+        }
+    }
+    runs.into_iter().filter(|run| run.manifests > 1).map(|run| run.days).collect()
+}
+
+/// By day, shape and tier.
+type Groups<'a> = BTreeMap<(i32, &'a str, Tier), Vec<&'a Arc<File>>>;
+
+fn groups(files: &[Arc<File>], wanted: impl Fn(&File) -> bool) -> Groups<'_> {
+    let mut groups = Groups::new();
+    for file in files.iter().filter(|file| wanted(file)) {
+        groups.entry((file.day, &file.shape, file.tier)).or_default().push(file);
     }
     groups
 }
 
 /// Chooses the files to merge: the smallest ones, up to the first that is larger than all before it together.
-fn choose(mut small: Vec<&File>, closed: bool) -> Vec<&File> {
+fn choose(mut small: Vec<&Arc<File>>, closed: bool) -> Vec<&Arc<File>> {
     small.sort_by(|a, b| (a.bytes, &a.path).cmp(&(b.bytes, &b.path)));
     if closed {
         return small;

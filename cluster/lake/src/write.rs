@@ -10,6 +10,7 @@ use base64ct::{Base64, Encoding as _};
 use bytes::Bytes;
 use millpond_core::{
     batch::{Arena, Column, ColumnValues},
+    time::Timestamp,
     value::Value,
 };
 use parquet::{
@@ -20,9 +21,9 @@ use parquet::{
 };
 
 use crate::{
+    File, Names, Source, SpanOf, Tier, Unit,
     directory::Directory,
     hours::{self, hours_of, sums_of},
-    manifest::{NewFile, Source, Tier, Unit},
     partial::Sums,
     rows::{Head, Rows},
     shape::{self, Columns, METRICS},
@@ -239,25 +240,29 @@ impl Seen {
 }
 
 impl Finished {
-    pub fn into_file(self, path: String, tier: Tier, tenant: Arc<str>, day: i32) -> NewFile {
-        let (min_time, max_time) = self.seen.times.unwrap_or_default();
-        NewFile {
+    pub fn into_file(self, path: String, tier: Tier, tenant: Arc<str>, day: i32) -> Arc<File> {
+        let Seen { rows, times, devices, spans } = self.seen;
+        let (min_time, max_time) = times.unwrap_or_default();
+        Arc::new(File {
             path,
             tier,
             tenant,
             day,
             shape: self.columns.id.clone(),
-            metrics: self.columns.metrics.clone(),
             unit: Unit::Us,
-            rows: self.seen.rows,
+            rows,
             bytes: self.bytes,
             tail: self.tail,
             tail_crc: self.tail_crc,
-            min_time,
-            max_time,
-            devices: self.seen.devices,
-            spans: self.seen.spans,
-        }
+            min_time: Timestamp(min_time),
+            max_time: Timestamp(max_time),
+            min_device: devices.first().cloned().unwrap_or_default(),
+            max_device: devices.last().cloned().unwrap_or_default(),
+            added: 0,
+            metrics: self.columns.metrics.as_slice().into(),
+            devices: Some(Names::new(devices)),
+            spans: Some(spans.into_iter().map(|(source, (first, last))| SpanOf { source, first, last }).collect()),
+        })
     }
 }
 

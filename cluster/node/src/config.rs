@@ -323,10 +323,11 @@ impl Default for CloudSettings {
 }
 
 impl CloudSettings {
-    pub(crate) fn settings(&self, tenants: Arc<Tenants>) -> millpond_cloud::Settings {
-        let CloudSettings { region, archive_every, hot, warm, cold, sinks, .. } = self.clone();
+    pub(crate) fn settings(&self, tenants: Arc<Tenants>, location: String) -> millpond_cloud::Settings {
+        let CloudSettings { region, archive_every, hot, warm, cold, sinks, iceberg, .. } = self.clone();
+        let location = iceberg.location.unwrap_or(location);
         let sinks = sinks.into_iter().map(|sink| sink.name).collect();
-        millpond_cloud::Settings { region, archive_every, hot, warm, cold, tenants, sinks }
+        millpond_cloud::Settings { region, archive_every, location, hot, warm, cold, tenants, sinks }
     }
 
     /// The entry of a site, or the defaults.

@@ -323,12 +323,11 @@ impl Parts {
         let mesh = self.mesh.insert(MeshHandle::start(plane, &merged.config.site, parts).await?);
         let mut of_cloud = None;
         if let Role::Cloud { parts, location } = role {
-            let settings = config.cloud.settings(plane.site.tenants.clone());
+            let settings = config.cloud.settings(plane.site.tenants.clone(), location);
             let cloud = Cloud::start(settings, replicas.clone(), plane, mesh, keys, parts).await?;
             of_cloud = cloud.lake().map(|lake| millpond_connectors::Cloud {
                 sites: Arc::new(cloud.clone()),
                 lake,
-                location,
                 region: config.cloud.region.clone(),
             });
             self.cloud = Some(cloud);
@@ -393,6 +392,7 @@ impl Parts {
         env.spawn(async { _ = watching.await });
         let status = Arc::new(Status {
             plane: plane.clone(),
+            cloud: self.cloud.clone(),
             backups: backups.clone(),
             floor: floor.clone(),
             unheard,

@@ -54,6 +54,7 @@ pub struct Examination {
 
 pub struct Status {
     pub plane: DataPlaneHandle,
+    pub cloud: Option<millpond_cloud::Cloud>,
     pub backups: Arc<Backups>,
     pub trail: Trail,
     pub floor: Arc<crate::plant::Floor>,
@@ -96,6 +97,7 @@ impl StatusApi for Status {
         let entries = self.configuration.problems.lock().clone().into_iter();
         let entries = entries.map(|problem| format!("an entry of the configuration is not in effect: {problem}"));
         health
+            .degraded_by(Topic::Archive, self.cloud.iter().flat_map(millpond_cloud::Cloud::problems))
             .degraded_by(Topic::Backup, self.backups.problem())
             .degraded_by(Topic::Audit, self.trail.problem())
             .degraded_by(Topic::Configuration, entries)

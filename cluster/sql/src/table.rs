@@ -1,4 +1,4 @@
-//! The table `readings`. It reads archived records from the lake and all others from the replicas, as the manifest
+//! The table `readings`. It reads archived records from the lake and all others from the replicas, as the ledger
 //! says.
 
 use std::{fmt, ops::ControlFlow, sync::Arc};
@@ -22,7 +22,7 @@ use millpond_actors::journal::{
     search::Journal,
 };
 use millpond_core::time::Timestamp;
-use millpond_lake::{Filter, Lake, LakeError, Manifest, Row, Scan};
+use millpond_lake::{Commit, Filter, Lake, LakeError, Row, Scan};
 use millpond_query::ApiError;
 use tokio::sync::mpsc;
 
@@ -42,7 +42,7 @@ pub struct Readings {
     pub tenant: String,
     /// Snapshots of the replicas without their archived records, each with the name of its site.
     pub journals: Vec<(String, Journal)>,
-    pub archived: Option<(Lake, Arc<Manifest>)>,
+    pub archived: Option<(Lake, Arc<Commit>)>,
     pub corrections: Arc<Corrections>,
     /// Runs a job off the executor.
     pub unblock: Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>,
@@ -111,7 +111,7 @@ impl PartitionStream for Part {
         let rows = Rows::new(self.schema.clone(), &self.columns);
         let flow = Flow {
             recent: Some(self.recent()),
-            archived: self.readings.archived.as_ref().map(|(lake, manifest)| lake.rows(manifest, self.filter())),
+            archived: self.readings.archived.as_ref().map(|(lake, commit)| lake.rows(commit, self.filter())),
             metric: self.bounds.metric.clone(),
             corrections: self.readings.corrections.clone(),
             rows,

@@ -37,7 +37,7 @@ pub fn answer(
     match question {
         Question::Query { query } => {
             let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
-            Ok(values(query, find(&readers, query)?))
+            Ok(values(query, find(&readers, query)?, Vec::new()))
         }
         Question::Panes { window, key, start, end, limit } => {
             let wanted = |pane: &Pane| {
@@ -57,11 +57,14 @@ pub fn answer(
     }
 }
 
-pub(super) fn values(query: &Query, found: PartialResult) -> Json {
+pub(super) fn values(query: &Query, found: PartialResult, warnings: Vec<query::warnings::Warning>) -> Json {
     let answer = query::answer(query, found);
     let whole = |ms: f64| if ms.fract() == 0.0 { json!(ms as i64) } else { json!(ms) };
     let points: Vec<Json> = answer.points.iter().map(|(ms, value)| json!([whole(*ms), value])).collect();
     let mut json = json!({ "device_id": answer.device_id, "metric": answer.metric, "points": points });
+    if !warnings.is_empty() {
+        json["warnings"] = json!(warnings);
+    }
     if answer.truncated {
         json["truncated"] = json!(true);
     }

@@ -19,6 +19,8 @@ pub(super) struct OpenFiles {
     disk: Arc<dyn Disk>,
     /// In the order of their opening.
     open: Mutex<VecDeque<Weak<Mutex<Slot>>>>,
+    /// How often each path was retired.
+    retired: Mutex<BTreeMap<String, u32>>,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +34,8 @@ struct Slot {
 struct File {
     files: Arc<OpenFiles>,
     path: String,
+    /// How often its path had been retired when it was opened.
+    generation: u32,
     slot: Arc<Mutex<Slot>>,
     /// Writes that wait for the next sync, by offset. They do not overlap. redb writes a few pages after each sync,
     /// which would keep every file open.
@@ -46,19 +50,30 @@ fn overlaps(writes: &Writes, offset: u64, len: usize) -> bool {
 
 impl OpenFiles {
     pub fn new(disk: Arc<dyn Disk>) -> Arc<OpenFiles> {
-        Arc::new(OpenFiles { disk, open: Mutex::default() })
+        Arc::new(OpenFiles { disk, open: Mutex::default(), retired: Mutex::default() })
     }
 
     pub fn device(self: &Arc<Self>, path: String) -> OpenDevice {
         let files = self.clone();
+        let generation = self.generation(&path);
         Box::new(move || {
             Ok(Box::new(File {
                 files: files.clone(),
                 path: path.clone(),
+                generation,
                 slot: Arc::default(),
                 waiting: Mutex::default(),
             }))
         })
+    }
+
+    /// The devices that exist for this path fail from now on, so that they cannot touch the next file with its name.
+    pub fn retire(&self, path: &str) {
+        *self.retired.lock().entry(path.to_owned()).or_default() += 1;
+    }
+
+    fn generation(&self, path: &str) -> u32 {
+        self.retired.lock().get(path).copied().unwrap_or_default()
     }
 
     fn add(&self, slot: &Arc<Mutex<Slot>>) {
@@ -79,6 +94,10 @@ impl OpenFiles {
 impl File {
     fn device(&self, writes: bool) -> io::Result<Arc<dyn BlockDevice>> {
         let mut slot = self.slot.lock();
+        if self.generation != self.files.generation(&self.path) {
+            *slot = Slot::default();
+            return Err(io::Error::other("the file was replaced"));
+        }
         slot.is_unsynced |= writes;
         if let Some(device) = &slot.device {
             return Ok(device.clone());

@@ -46,6 +46,8 @@ pub struct SiteReplicas {
     /// A cloud has none: its archive is its history.
     sealing: Option<Arc<Sealing>>,
     sites: Mutex<BTreeMap<String, Held>>,
+    /// The replicas that could not be opened, by path, with the cause.
+    unopened: Mutex<BTreeMap<String, String>>,
 }
 
 #[derive(Default)]
@@ -55,7 +57,7 @@ struct Held {
 }
 
 impl SiteReplicas {
-    /// Opens the replicas that are on disk. Replicas that cannot be opened are skipped and logged. Blocks.
+    /// Opens the replicas that are on disk. Those that cannot be opened are skipped, and damaged ones begin again. Blocks.
     ///
     /// # Errors
     /// When the folder cannot be listed.
@@ -66,7 +68,16 @@ impl SiteReplicas {
         sealing: Option<Arc<Sealing>>,
     ) -> io::Result<SiteReplicas> {
         let (files, opened, sites) = (OpenFiles::new(env.disk.clone()), AtomicUsize::new(0), Mutex::default());
-        let all = SiteReplicas { env: env.clone(), ages, retention, sealing, sites, files, opened };
+        let all = SiteReplicas {
+            env: env.clone(),
+            ages,
+            retention,
+            sealing,
+            sites,
+            files,
+            opened,
+            unopened: Mutex::default(),
+        };
         for site in env.disk.list(FOLDER)?.into_iter().filter(|site| is_file_name(site)) {
             let mut held = Held::default();
             for journal_id in env.disk.list(&format!("{FOLDER}/{site}"))?.iter().filter_map(|name| journal_of(name)) {
@@ -83,7 +94,42 @@ impl SiteReplicas {
         Ok(all)
     }
 
+    /// The reasons for health.
+    pub fn problems(&self) -> Vec<String> {
+        let unopened = self.unopened.lock();
+        let text =
+            |(path, why)| format!("{} replicas of sites cannot be opened, such as {path}: {why}", unopened.len());
+        Vec::from_iter(unopened.first_key_value().map(text))
+    }
+
+    /// Renames a damaged replica, because it may have the only copy of some records. Blocks.
+    pub fn set_aside(&self, site: &str, journal_id: JournalId, why: &str) {
+        let path = path_of(site, journal_id);
+        let renamed = format!("{path}.damaged");
+        error!(renamed, why, "a replica of another site is damaged (MP0402); copying it again");
+        self.files.retire(&path);
+        let closed = self.sites.lock().get_mut(site).and_then(|held| held.copies.remove(&journal_id));
+        drop(closed);
+        if let Err(error) = self.env.disk.rename(&path, &renamed) {
+            error!(path, %error, "a damaged replica could not be renamed");
+        }
+    }
+
     fn open_file(&self, site: &str, journal_id: JournalId) -> Result<replicas::Open, OpenError> {
+        let mut opened = self.try_open(site, journal_id);
+        if let Err(OpenError::Corrupt { detail }) = &opened {
+            self.set_aside(site, journal_id, detail);
+            opened = self.try_open(site, journal_id);
+        }
+        let (path, mut unopened) = (path_of(site, journal_id), self.unopened.lock());
+        match &opened {
+            Ok(_) => unopened.remove(&path),
+            Err(error) => unopened.insert(path, error.to_string()),
+        };
+        opened
+    }
+
+    fn try_open(&self, site: &str, journal_id: JournalId) -> Result<replicas::Open, OpenError> {
         let options = if self.opened.fetch_add(1, Ordering::Relaxed) < CACHED_MAX {
             Options { cache_bytes: replicas::CACHE_BYTES, ..Options::default() }
         } else {

@@ -1,6 +1,6 @@
-//! Publishes each state of the archive as Iceberg tables, and commits them to a REST catalog.
+//! Mirrors the tables of the archive in a REST catalog.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
@@ -11,7 +11,7 @@ use millpond_lake::iceberg::{self, Table};
 use millpond_query::Json;
 use serde_json::json;
 
-use super::IcebergSettings;
+use super::{IcebergSettings, signing};
 use crate::{
     Cloud, Node, login,
     supervisor::{Connector, Plan, Role, Status},
@@ -33,19 +33,19 @@ impl Connector for Publisher {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let env = &Env { proxies: self.0.proxies.clone(), ..self.0.env.clone() };
         let (settings, lake) = (&self.0.settings.iceberg, &self.1.lake);
-        let mut published = 0;
+        // By tenant: the snapshot that the catalog has.
+        let mut mirrored = BTreeMap::new();
         loop {
-            let manifest = lake.manifest();
-            if manifest.number > published {
-                let tables =
-                    lake.publish_tables(&manifest, settings.location.as_ref().unwrap_or(&self.1.location)).await?;
-                if let Some(url) = &settings.catalog {
-                    let catalog = Catalog::open(env, settings, url).await.context("the catalog cannot be used")?;
-                    for table in &tables {
-                        catalog.commit(table).await.with_context(|| format!("the catalog's table {}", table.tenant))?;
-                    }
+            let commit = lake.newest();
+            let mut due = commit.snapshots();
+            due.retain(|tenant, number| mirrored.get(tenant) != Some(&*number));
+            if let Some(url) = settings.catalog.as_ref().filter(|_| !due.is_empty()) {
+                let catalog = Catalog::open(env, settings, url).await.context("the catalog cannot be used")?;
+                for (tenant, number) in due {
+                    let Some(table) = lake.table(&commit, &tenant).await? else { continue };
+                    catalog.commit(&table).await.with_context(|| format!("the catalog's table {tenant}"))?;
+                    mirrored.insert(tenant, number);
                 }
-                published = manifest.number;
             }
             status.up().await;
             env.sleep(Span::from_secs(1)).await;
@@ -57,6 +57,7 @@ struct Catalog<'a> {
     client: Client,
     settings: &'a IcebergSettings,
     base: String,
+    /// The token, or the secret of the access key.
     token: Option<String>,
 }
 
@@ -65,12 +66,9 @@ impl<'a> Catalog<'a> {
         let (base, token) = (format!("{}/v1", url.trim_end_matches('/')), login::password(env, &settings.login).await?);
         let client = login::http_client(env, &settings.login, url, TIMEOUT).await?;
         let mut catalog = Catalog { client, settings, base, token };
-        if let Some(client) = &settings.login.user {
-            let (client, secret) = (escape(client), escape(&catalog.token.take().unwrap_or_default()));
-            let form = format!("grant_type=client_credentials&scope=catalog&client_id={client}&client_secret={secret}");
-            let granted =
-                document(catalog.call("POST", "oauth/tokens", "application/x-www-form-urlencoded", form).await?)?;
-            catalog.token = granted["access_token"].as_str().map(Into::into);
+        if let (Some(client), None) = (&settings.login.user, &settings.signing) {
+            let secret = catalog.token.take().unwrap_or_default();
+            catalog.token = Some(catalog.ask_for_token(env, client, &secret).await.context("no token was granted")?);
         }
         let config = document(
             catalog.get(&format!("config{}", query_string(&[("warehouse", settings.warehouse.clone())]))).await?,
@@ -81,19 +79,34 @@ impl<'a> Catalog<'a> {
         Ok(catalog)
     }
 
-    async fn call(&self, method: &'static str, path: &str, content: &str, body: String) -> Result<Response> {
-        let mut headers = vec![("Content-Type".to_owned(), content.to_owned())];
-        headers.extend(self.token.iter().map(|token| ("Authorization".to_owned(), format!("Bearer {token}"))));
-        let call = Call { method, url: format!("{}/{path}", self.base), headers, body: body.into() };
+    async fn ask_for_token(&self, env: &Env, client: &str, secret: &str) -> Result<String> {
+        let url = self.settings.token_url.clone().unwrap_or_else(|| format!("{}/oauth/tokens", self.base));
+        let [scope, client, secret] = [self.settings.scope.as_deref().unwrap_or("catalog"), client, secret].map(escape);
+        let form = format!("grant_type=client_credentials&scope={scope}&client_id={client}&client_secret={secret}");
+        let headers = vec![("Content-Type".to_owned(), "application/x-www-form-urlencoded".to_owned())];
+        let server = login::http_client(env, &self.settings.login, &url, TIMEOUT).await?;
+        let call = Call { method: "POST", url, headers, body: form.into() };
+        let granted = document(server.fetch(&call, login::RESPONSE_BYTES_MAX).await?)?;
+        Ok(granted["access_token"].as_str().context("the response has no `access_token`")?.to_owned())
+    }
+
+    async fn call(&self, method: &'static str, path: &str, body: String) -> Result<Response> {
+        let headers = vec![("Content-Type".to_owned(), "application/json".to_owned())];
+        let mut call = Call { method, url: format!("{}/{path}", self.base), headers, body: body.into() };
+        match (&self.settings.signing, &self.settings.login.user, &self.token) {
+            (Some(of), Some(key), Some(secret)) => signing::sign(&mut call, of, [key, secret], self.client.env.wall())?,
+            (_, _, Some(token)) => call.headers.push(("Authorization".to_owned(), format!("Bearer {token}"))),
+            (_, _, None) => {}
+        }
         Ok(self.client.fetch(&call, login::RESPONSE_BYTES_MAX).await?)
     }
 
     async fn get(&self, path: &str) -> Result<Response> {
-        self.call("GET", path, "application/json", String::new()).await
+        self.call("GET", path, String::new()).await
     }
 
     async fn post(&self, path: &str, body: Json) -> Result<Response> {
-        self.call("POST", path, "application/json", body.to_string()).await
+        self.call("POST", path, body.to_string()).await
     }
 
     /// Adds the snapshots that the catalog lacks, and removes those that have expired.
@@ -105,12 +118,12 @@ impl<'a> Catalog<'a> {
         if loaded.status == 404 {
             // It fails if the namespace exists.
             self.post("namespaces", json!({ "namespace": [namespace] })).await?;
-            loaded = self.post(&tables, json!({ "name": table.tenant, "schema": iceberg::first_schema() })).await?;
+            loaded = self.post(&tables, json!({ "name": *table.tenant, "schema": iceberg::first_schema() })).await?;
         }
         let (theirs, ours) = (&document(loaded)?["metadata"], &table.metadata);
         let earlier = theirs["snapshots"].as_array().map_or(&[][..], Vec::as_slice);
         ensure!(
-            earlier.iter().all(|snapshot| snapshot["summary"][iceberg::MANIFEST_KEY].is_string()),
+            earlier.iter().all(|snapshot| snapshot["summary"][iceberg::COMMIT_KEY].is_string()),
             "another program has written to it"
         );
         if theirs["last-sequence-number"].as_u64() >= ours["last-sequence-number"].as_u64() {

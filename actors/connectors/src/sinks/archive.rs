@@ -2,7 +2,7 @@
 //!
 //! Files are sorted by device. So each read passes all files that have the next records, and keeps as many of those as fit.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::Result;
 use millpond_actors::journal::feed::Ready;
@@ -11,7 +11,7 @@ use millpond_core::{
     ids::Seq,
     time::Timestamp,
 };
-use millpond_lake::{File, Lake, Manifest, Row, Source};
+use millpond_lake::{Commit, File, Lake, Row, Source};
 
 const BYTES_MAX: usize = 64 << 20;
 /// Estimates of the memory for a record, a row and a value.
@@ -31,28 +31,28 @@ fn source_of(journal: &Ready) -> Source {
 }
 
 /// The files that may have events of a journal, each with the first and the last record that it may have.
-fn files<'m>(manifest: &'m Manifest, source: &Source) -> Vec<(u64, u64, &'m File)> {
-    let of_file = |file: &'m File| match &file.spans {
-        Some(spans) => spans.iter().find(|span| span.source == *source).map(|span| (span.first, span.last, file)),
-        None => Some((1, u64::MAX, file)),
-    };
-    let mut files = Vec::from_iter(manifest.files.iter().filter_map(of_file));
+async fn files(lake: &Lake, commit: &Commit, source: &Source) -> Result<Vec<(u64, u64, Arc<File>)>> {
+    let mut files = Vec::new();
+    for period in commit.periods(None) {
+        if period.may_have_site(&source.site) {
+            let of_file = |file: Arc<File>| file.span_of(source).map(|(first, last)| (first, last, file));
+            files.extend(lake.files(&period).await?.into_iter().filter_map(of_file));
+        }
+    }
     files.sort_by_key(|(first, ..)| *first);
-    files
+    Ok(files)
 }
 
 /// A cursor before all archived events from a time on.
-pub fn before(lake: &Lake, journal: &Ready, time: Timestamp) -> Option<Seq> {
-    let manifest = lake.manifest();
-    files(&manifest, &source_of(journal))
-        .iter()
-        .find(|(.., file)| file.max_time >= time)
-        .map(|(first, ..)| Seq(first - 1))
+pub async fn before(lake: &Lake, journal: &Ready, time: Timestamp) -> Result<Option<Seq>> {
+    let files = files(lake, &lake.newest(), &source_of(journal)).await?;
+    Ok(files.iter().find(|(.., file)| file.max_time >= time).map(|(first, ..)| Seq(first - 1)))
 }
 
 pub async fn read(lake: &Lake, journal: &Ready, Seq(after): Seq, Seq(mut last): Seq) -> Result<Archived> {
-    let (manifest, source) = (lake.manifest(), source_of(journal));
-    let (files, mut records, mut bytes) = (files(&manifest, &source), BTreeMap::<u64, (BatchBuilder, usize)>::new(), 0);
+    let (commit, source) = (lake.newest(), source_of(journal));
+    let files = files(lake, &commit, &source).await?;
+    let (mut records, mut bytes) = (BTreeMap::<u64, (BatchBuilder, usize)>::new(), 0);
     let missing = files.first().map_or(last, |(first, ..)| last.min(first - 1)).saturating_sub(after);
     for (first, end, file) in files {
         if end <= after || first > last {
@@ -78,11 +78,11 @@ pub async fn read(lake: &Lake, journal: &Ready, Seq(after): Seq, Seq(mut last): 
                 (last, bytes) = (record - 1, bytes - size);
             }
         };
-        let mut rows = lake.all_rows_of(file);
+        let mut rows = lake.all_rows_of(&file);
         while rows.some(&mut keep).await? {
             millpond_env::yield_now().await;
         }
     }
     let records = records.into_iter().map(|(record, (mut builder, _))| (record, builder.finish())).collect();
-    Ok(Archived { records, last: Seq(last), gone: if manifest.dropped.is_empty() { 0 } else { missing } })
+    Ok(Archived { records, last: Seq(last), gone: if commit.dropped.is_empty() { 0 } else { missing } })
 }

@@ -37,7 +37,7 @@ impl NodeSource {
 impl Pages for NodeSource {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let Some(site) = &self.site else { return self.node.queries.query(query).await };
-        // Its response is JSON, which has only points.
+        // Its response is JSON, which has only points and warnings.
         let query = Query { purpose: None, ..query };
         let device_id = query.device_id.clone();
         let metric = query.metric.clone();
@@ -52,6 +52,7 @@ impl Pages for NodeSource {
             points,
             truncated: found["truncated"] == true,
             next: found["next_ns"].as_i64().map(Timestamp),
+            warnings: serde_json::from_value(found["warnings"].clone()).unwrap_or_default(),
             ..QueryAnswer::default()
         })
     }

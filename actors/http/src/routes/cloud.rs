@@ -1,6 +1,6 @@
 //! Routes: what a cloud node has received from the sites that deliver to it.
 
-use millpond_api::cloud::{Sites, SqlQuery};
+use millpond_api::cloud::{Repair, Sites, SqlQuery};
 use serde::Deserialize;
 
 use crate::{
@@ -80,6 +80,13 @@ pub(super) fn routes() -> Vec<Route> {
         Admin,
         "Immediately archives all events for which deduplication is final, and merges and deletes files that are due.",
         |call| async move { Ok(call.cloud()?.archive_now().await?) },
+    ));
+    routes.push(endpoint_with_body(
+        "post",
+        "/v1/cloud/lake/repair",
+        Admin,
+        "Checks and mends the metadata of the archive, and takes back files that are intact again.",
+        |call, JsonBody(repair): JsonBody<Repair>| async move { Ok(call.cloud()?.repair_archive(repair).await?) },
     ));
     routes
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use millpond_api::{
     SiteApi,
-    cloud::{Archive, CloudApi, Forgotten, SiteLedger, Sites, SqlQuery},
+    cloud::{Archive, CloudApi, Forgotten, Repair, Repaired, SiteLedger, Sites, SqlQuery},
     commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
     definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
     devices::{Device, Fields, RegistryApi, Revocation},
@@ -188,6 +188,10 @@ impl CloudApi for MemorySite {
     }
 
     async fn archive_now(&self) -> Result<Archive, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn repair_archive(&self, _: Repair) -> Result<Repaired, ApiError> {
         Err(ApiError::Unavailable)
     }
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::ids::device_hash;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{Manifest, MetricOf, names};
+use crate::{MetricOf, names, shape::Columns};
 
 /// Their identifiers count from 1. Those without a type are not in the table: Iceberg has no unsigned integers, and its
 /// times have microseconds.
@@ -50,58 +51,125 @@ pub fn metric_id(metric: &MetricOf) -> i32 {
     ID_MIN + (device_hash(&format!("{}\0{}", metric.name, metric.value_type.name())) % (ID_MAX - ID_MIN) as u64) as i32
 }
 
-fn field(id: i32, name: &str, kind: &str) -> Value {
-    json!({ "id": id, "name": name, "required": false, "type": kind })
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Field {
+    id: i32,
+    name: String,
+    required: bool,
+    #[serde(rename = "type")]
+    kind: String,
 }
 
-/// The schema without metrics. A catalog numbers the columns of a new table in the same way.
+impl Field {
+    fn new(id: i32, name: &str, kind: &str) -> Field {
+        Field { id, name: name.to_owned(), required: false, kind: kind.to_owned() }
+    }
+}
+
+fn fixed_fields() -> Vec<Field> {
+    FIXED.iter().zip(1..).filter_map(|((name, kind), id)| Some(Field::new(id, name, (*kind)?))).collect()
+}
+
+/// The schema without metrics and units. A catalog numbers the columns of a new table in the same way.
 pub fn first_schema() -> Value {
-    let fixed = FIXED.iter().zip(1..).filter_map(|((name, kind), id)| Some(field(id, name, (*kind)?)));
-    json!({ "type": "struct", "schema-id": 0, "fields": Vec::from_iter(fixed) })
+    json!({ "type": "struct", "schema-id": 0, "fields": fixed_fields() })
 }
 
-/// The `earlier` schema with the new columns of some shapes at its end, and the mapping of names to identifiers.
-pub fn extended(earlier: Option<&Value>, manifest: &Manifest, shapes: &BTreeSet<&String>) -> (Value, Value) {
-    let (mut metrics, mut by_column) = (BTreeMap::new(), BTreeMap::<String, BTreeSet<i32>>::new());
-    for shape in shapes.iter().filter_map(|shape| manifest.shapes.get(*shape)) {
-        let columns = crate::shape::Columns::new(shape.clone());
-        for (metric, column) in columns.metrics.into_iter().zip(columns.names) {
-            let id = metric_id(&metric);
-            by_column.entry(column).or_default().insert(id);
-            metrics.insert((metric.value_type, metric.name), id);
+/// The columns that partitions and bounds refer to.
+pub fn without_metrics() -> Value {
+    Schema::default().to_json()
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Schema {
+    pub id: u64,
+    fields: Vec<Field>,
+    /// By identifier: the names of a metric's column in files without identifiers, which version 0.1.0 has written.
+    old_names: BTreeMap<i32, Vec<String>>,
+}
+
+impl Default for Schema {
+    fn default() -> Schema {
+        let mut fields = fixed_fields();
+        fields.push(Field::new(UNITS_ID, UNITS, "string"));
+        Schema { id: 0, fields, old_names: BTreeMap::new() }
+    }
+}
+
+impl Schema {
+    /// Continues the schema in the `metadata` of an earlier version, if there is any, whose files have these `shapes`.
+    pub fn after(metadata: &Value, shapes: impl Iterator<Item = Vec<MetricOf>>) -> Schema {
+        let mut schema = Schema::default();
+        let last = metadata["schemas"].as_array().and_then(|all| all.last()).unwrap_or(&Value::Null);
+        if let Ok(fields) = Vec::<Field>::deserialize(&last["fields"]) {
+            let of_metrics = fields.into_iter().filter(|field| field.id >= ID_MIN && field.name != UNITS);
+            schema.fields.extend(of_metrics);
+            schema.id = last["schema-id"].as_u64().map_or(0, |id| id + 1);
+        }
+        let mut by_column = BTreeMap::<String, BTreeSet<i32>>::new();
+        for columns in shapes.map(Columns::new) {
+            for (metric, column) in columns.metrics.iter().zip(columns.names) {
+                by_column.entry(column).or_default().insert(metric_id(metric));
+            }
+        }
+        for ((column, ids), unused) in by_column.into_iter().zip(10_000..) {
+            // Without identifiers, the type of a column that has several is not known.
+            let id = ids.first().copied().filter(|_| ids.len() == 1).unwrap_or(unused);
+            schema.old_names.entry(id).or_default().push(column);
+        }
+        schema
+    }
+
+    /// Adds the missing columns at the end. `metrics` are all that the table has ever had.
+    pub fn extend(&mut self, metrics: &[MetricOf]) {
+        let ids: BTreeMap<_, i32> = metrics.iter().map(|of| ((of.value_type, &*of.name), metric_id(of))).collect();
+        let mut users = BTreeMap::<i32, usize>::new();
+        let mut spellings = BTreeMap::<String, BTreeSet<&str>>::new();
+        for ((_, name), id) in &ids {
+            *users.entry(*id).or_default() += 1;
+            spellings.entry(name.to_lowercase()).or_default().insert(name);
+        }
+        let mut fields = self.fields.clone();
+        // Two metrics with one hash would be mixed, so the table has neither.
+        fields.retain(|field| users.get(&field.id) <= Some(&1));
+        let known: BTreeMap<i32, usize> = fields.iter().enumerate().map(|(at, field)| (field.id, at)).collect();
+        let mut taken = BTreeSet::from_iter(fields.iter().map(|field| field.name.to_lowercase()));
+        for ((value_type, metric), id) in ids.iter().filter(|(_, id)| users[id] == 1) {
+            let mut name = names::column_of(metric);
+            // Most engines ignore case. A query with either spelling must fail, and not get the other metric.
+            let is_ambiguous = spellings[&metric.to_lowercase()].len() > 1;
+            if is_ambiguous {
+                name = format!("{name}_{id}");
+            }
+            let existing = known.get(id).copied();
+            if existing.is_some_and(|at| !is_ambiguous || fields[at].name.starts_with(&name)) {
+                continue;
+            }
+            while !taken.insert(name.to_lowercase()) {
+                name = format!("{name}_{}", value_type.name());
+            }
+            let kind = ["double", "long", "boolean", "string", "binary"][*value_type as usize];
+            match existing {
+                Some(at) => fields[at].name = name,
+                None => fields.push(Field::new(*id, &name, kind)),
+            }
+        }
+        if fields != self.fields {
+            self.id += 1;
+            self.fields = fields;
         }
     }
-    let mut users = BTreeMap::<i32, usize>::new();
-    metrics.values().for_each(|id| *users.entry(*id).or_default() += 1);
-    let mut schema = earlier.cloned().unwrap_or_else(first_schema);
-    let mut fields = schema["fields"].as_array().cloned().unwrap_or_default();
-    let id_of = |field: &Value| field["id"].as_i64().unwrap_or_default() as i32;
-    // Two metrics with one hash would be mixed, so the table has neither.
-    fields.retain(|field| users.get(&id_of(field)) <= Some(&1));
-    if !fields.iter().any(|field| id_of(field) == UNITS_ID) {
-        fields.retain(|field| field["name"] != UNITS);
-        fields.push(field(UNITS_ID, UNITS, "string"));
+
+    pub fn to_json(&self) -> Value {
+        json!({ "type": "struct", "schema-id": self.id, "fields": self.fields })
     }
-    let known = BTreeSet::from_iter(fields.iter().map(id_of));
-    let mut taken =
-        BTreeSet::from_iter(fields.iter().filter_map(|field| field["name"].as_str()).map(str::to_lowercase));
-    for ((value_type, name), id) in metrics.iter().filter(|(_, id)| users[id] == 1 && !known.contains(id)) {
-        let mut name = names::column_of(name);
-        while !taken.insert(name.to_lowercase()) {
-            name = format!("{name}_{}", value_type.name());
-        }
-        fields.push(field(*id, &name, ["double", "long", "boolean", "string", "binary"][*value_type as usize]));
+
+    /// From names to identifiers, as JSON.
+    pub fn mapping(&self) -> String {
+        let fixed = FIXED.iter().zip(1..).map(|((name, _), id)| json!({ "field-id": id, "names": [name] }));
+        let of_metrics = self.old_names.iter().map(|(id, names)| json!({ "field-id": id, "names": names }));
+        Value::from_iter(fixed.chain(of_metrics)).to_string()
     }
-    let mut names: BTreeMap<i32, Vec<&str>> = FIXED.iter().zip(1..).map(|((name, _), id)| (id, vec![*name])).collect();
-    for ((column, ids), unused) in by_column.iter().zip(10_000..) {
-        // Without identifiers, the type of a column that has several is not known.
-        names.entry(ids.first().copied().filter(|_| ids.len() == 1).unwrap_or(unused)).or_default().push(column);
-    }
-    if schema["fields"].as_array() != Some(&fields) {
-        schema["schema-id"] = (schema["schema-id"].as_i64().unwrap_or_default() + 1).into();
-        schema["fields"] = fields.into();
-    }
-    (schema, names.iter().map(|(id, names)| json!({ "field-id": id, "names": names })).collect())
 }
 
 #[cfg(test)]
@@ -114,5 +182,35 @@ mod tests {
     fn identifiers_never_change() {
         let metric = MetricOf { name: "temperature".into(), value_type: ValueType::F64, unit: "Cel".into() };
         assert_eq!((fixed_id("device"), fixed_id("time"), metric_id(&metric)), (Some(1), Some(2), 1_868_632_186));
+    }
+
+    /// The columns of the metrics after each of them has been added.
+    fn columns(metrics: &[(&str, ValueType)]) -> Vec<String> {
+        let metric = |(name, value_type): &(&str, ValueType)| MetricOf {
+            name: (*name).to_owned(),
+            value_type: *value_type,
+            unit: String::new(),
+        };
+        let (metrics, mut schema) = (Vec::from_iter(metrics.iter().map(metric)), Schema::default());
+        (1..=metrics.len()).for_each(|count| schema.extend(&metrics[..count]));
+        let settled = schema.clone();
+        schema.extend(&metrics);
+        assert_eq!(schema, settled);
+        schema.fields.into_iter().filter(|field| field.id >= ID_MIN).map(|field| field.name).collect()
+    }
+
+    #[test]
+    fn a_second_type_gets_a_column_of_its_own() {
+        assert_eq!(columns(&[("level", ValueType::Text), ("level", ValueType::F64)]), ["level", "level_f64"]);
+    }
+
+    #[test]
+    fn no_column_has_a_name_that_stands_for_two_spellings() {
+        for [first, second] in [["Temperature", "temperature"], ["temperature", "Temperature"]] {
+            let names = columns(&[(first, ValueType::F64), ("Force", ValueType::F64), (second, ValueType::F64)]);
+            assert!(names[0].starts_with(&format!("{first}_")) && names[2].starts_with(&format!("{second}_")));
+            assert!(names.contains(&"temperature_1868632186".to_owned()), "{names:?}");
+            assert_eq!(names[1], "Force");
+        }
     }
 }

@@ -112,8 +112,9 @@ impl Fetched<'_> {
 
     /// The order of rows that need no records: the first record of their source in the file.
     fn order_of(&self, part: &Part<'_>) -> u64 {
-        let mut spans = self.group.file.spans.iter().flatten();
-        spans.find(|span| Some(&span.source) == part.source).map_or(0, |span| span.first)
+        let file = self.group.file;
+        let listed = part.source.filter(|_| file.spans.is_some());
+        listed.and_then(|source| file.span_of(source)).map_or(0, |(first, _)| first)
     }
 }
 

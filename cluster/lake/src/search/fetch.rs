@@ -8,13 +8,13 @@ use parquet::file::reader::ChunkReader as _;
 
 use super::Search;
 use crate::{
+    File, MetricOf, Source,
     directory::DeviceRows,
     error::{LakeError, Result},
     footer::{Footer, Pieces},
     group::{bounds_of, may_hold, rows_in_time, rows_of_devices, times_of},
     hours::{self, HOUR_NS, Hour},
     lake::Lake,
-    manifest::{File, MetricOf, Source},
     partial::Partial,
     shape::{DEVICE, METRICS, QUALITY, RECORD, SEQ, SOURCE, TIME, quality_of},
 };
@@ -110,7 +110,7 @@ impl<'a> Group<'a> {
             columns.extend(parts.iter().any(|part| part.needs_sources).then_some(SOURCE).into_iter().flatten());
             let rows = first.rows.start..last.rows.end;
             let places: Vec<_> = columns.iter().flat_map(|at| self.footer.parts(self.number, *at, &rows)).collect();
-            pieces = lake.read(self.file.tier, self.footer, &places).await?;
+            pieces = lake.read(self.file, self.footer, &places).await?;
         }
         Ok(Fetched { group: self, metrics, parts, sums, pieces })
     }
@@ -226,7 +226,7 @@ impl<'a> Group<'a> {
 
     async fn hours(self, lake: &Lake, place: Range<u64>) -> Result<Vec<Hour>> {
         let Group { file, footer, number, .. } = self;
-        let pieces = lake.read(file.tier, footer, std::slice::from_ref(&place)).await?;
+        let pieces = lake.read(file, footer, std::slice::from_ref(&place)).await?;
         let bytes = pieces.get_bytes(place.start, (place.end - place.start) as usize);
         hours::decode(
             &bytes.map_err(LakeError::parquet(&footer.path))?,

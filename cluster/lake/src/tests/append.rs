@@ -19,11 +19,11 @@ fn what_was_appended_is_there_also_for_others() {
         assert_rows(&lake, &pieces).await;
         let other = open(&store).await;
         assert_rows(&other, &pieces).await;
-        assert_eq!(other.manifest(), lake.manifest());
+        assert_eq!(other.newest(), lake.newest());
         let source = crate::Source::of(&"north".into(), &record(1));
-        assert!(other.manifest().ledger.covers(&source, 1, 33) && !other.manifest().ledger.has(&source, 34));
+        assert!(other.newest().ledger.covers(&source, 1, 33) && !other.newest().ledger.has(&source, 34));
         let devices: Vec<String> =
-            other.devices(&other.manifest(), TENANT).await.unwrap().iter().map(|d| d.to_string()).collect();
+            other.devices(&other.newest(), TENANT).await.unwrap().iter().map(|d| d.to_string()).collect();
         assert_eq!(devices, ["press-0", "press-1", "press-2", "press-3", "press-4"]);
     });
 }
@@ -39,7 +39,7 @@ fn what_the_ledger_has_is_passed_over() {
         lake.append(&pieces[5..], &[taken(6, 20)], T0).await.unwrap();
         lake.append(&pieces, &[taken(1, 20)], T0).await.unwrap();
         assert_rows(&lake, &pieces).await;
-        assert_eq!(lake.manifest().number, 2);
+        assert_eq!(lake.newest().number, 2);
     });
 }
 
@@ -51,7 +51,7 @@ fn a_piece_that_no_range_accounts_for_is_not_taken() {
         assert!(matches!(refused, Err(LakeError::NotTaken { .. })));
         let refused = lake.append(&[records(1, 1), records(1, 1)].concat(), &[taken(1, 1)], T0).await;
         assert!(matches!(refused, Err(LakeError::Twice { .. })));
-        assert_eq!(lake.manifest().number, 0);
+        assert_eq!(lake.newest().number, 0);
     });
 }
 
@@ -76,8 +76,8 @@ fn events_that_count_elsewhere_are_not_taken() {
 fn records_without_events_are_in_the_ledger_all_the_same() {
     block_on(async {
         let lake = open(&memory()).await;
-        let manifest = lake.append(&[], &[taken(5, 9)], T0).await.unwrap();
-        assert_eq!((manifest.number, manifest.files.len()), (1, 0));
+        let commit = lake.append(&[], &[taken(5, 9)], T0).await.unwrap();
+        assert_eq!((commit.number, commit.files()), (1, 0));
     });
 }
 

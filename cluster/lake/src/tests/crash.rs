@@ -5,23 +5,35 @@ use super::{
     faulty::{FAULTS, Faulty},
     *,
 };
-use crate::{LeftOut, Lifecycle, Manifest, Result};
+use crate::{LeftOut, Lifecycle, Result};
 
 /// Runs an action that fails at the k-th operation of the store, for all k and all kinds of faults, and then repeats
 /// it.
-fn check<F>(before: impl AsyncFn(&Lake), act: impl Fn(Lake) -> F, after: impl AsyncFn(&Lake))
+pub fn check<F>(before: impl AsyncFn(&Lake), act: impl Fn(Lake) -> F, after: impl AsyncFn(&Lake))
 where
-    F: Future<Output = Result<Arc<Manifest>>>,
+    F: Future<Output = Result<Arc<Commit>>>,
+{
+    check_in(async || memory(), before, act, after);
+}
+
+/// The same in a store that has something already.
+pub fn check_in<F>(
+    store: impl AsyncFn() -> Arc<dyn ObjectStore>,
+    before: impl AsyncFn(&Lake),
+    act: impl Fn(Lake) -> F,
+    after: impl AsyncFn(&Lake),
+) where
+    F: Future<Output = Result<Arc<Commit>>>,
 {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         let mut faults = 0;
         for fault in FAULTS {
             for at in 1.. {
-                let store = memory();
+                let store = store().await;
                 let lake = open(&store).await;
                 before(&lake).await;
-                let old = lake.manifest();
+                let old = lake.newest();
                 let old_rows = rows(&lake).await;
                 let faulty = Faulty::new(store.clone(), at, fault);
                 let result = match Lake::open(Arc::new(faulty.clone()), small()).await {
@@ -32,7 +44,7 @@ where
                 faults += usize::from(hit);
                 // Another reader sees the old or the new state, and nothing in between.
                 let lake = open(&store).await;
-                if lake.manifest().number == old.number {
+                if lake.newest().number == old.number {
                     assert_eq!(rows(&lake).await, old_rows, "{fault:?} at {at}");
                 }
                 act(lake.clone()).await.unwrap();
@@ -77,7 +89,7 @@ fn a_merge_that_fails_anywhere_loses_and_doubles_nothing() {
         |lake| async move { lake.compact(T0 + 10 * DAY_MS).await },
         async |lake| {
             assert_rows(lake, &pieces).await;
-            assert!(files_by_day(lake).values().all(|files| *files == 1), "{:?}", files_by_day(lake));
+            assert!(files_by_day(lake).await.values().all(|files| *files == 1), "{:?}", files_by_day(lake).await);
         },
     );
 }
@@ -124,8 +136,8 @@ fn days_that_age_by_a_call_that_fails_anywhere_stay_or_go_whole() {
             let (old, young): (Vec<_>, Vec<_>) = all.into_iter().partition(|said| said.2 < (T0 + DAY_MS) * 1_000_000);
             assert!(!old.is_empty() && !young.is_empty());
             assert_eq!(rows(lake).await, young);
-            assert_eq!(lake.manifest().dropped.iter().map(|dropped| dropped.rows).sum::<u64>(), old.len() as u64);
-            assert!(lake.manifest().files.iter().all(|file| file.tier == crate::Tier::Cold));
+            assert_eq!(lake.newest().dropped.iter().map(|dropped| dropped.rows).sum::<u64>(), old.len() as u64);
+            assert!(files(lake).await.iter().all(|file| file.tier == crate::Tier::Cold));
         },
     );
 }
@@ -139,13 +151,11 @@ fn a_sweep_that_fails_anywhere_removes_nothing_that_is_needed() {
                 lake.append(&pieces[at..at + 1], &[taken(at as u64 + 1, at as u64 + 1)], T0).await.unwrap();
             }
             lake.compact(T0 + 10 * DAY_MS).await.unwrap();
-            for number in 100..100 + crate::manifest::KEPT {
-                lake.append(&[], &[taken(number * 2, number * 2)], T0 + 10 * DAY_MS).await.unwrap();
-            }
+            pass_commits(lake, T0 + 10 * DAY_MS).await;
         },
         |lake| async move {
             lake.sweep(T0 + 20 * DAY_MS).await?;
-            Ok(lake.manifest())
+            Ok(lake.newest())
         },
         async |lake| {
             assert_rows(lake, &pieces).await;

@@ -1,6 +1,6 @@
 //! Damaged bytes are detected.
 
-use object_store::{ObjectStoreExt, PutPayload, path::Path};
+use object_store::PutPayload;
 use proptest::prelude::*;
 
 use super::*;
@@ -10,7 +10,7 @@ async fn read_all(store: &Arc<dyn ObjectStore>) -> Result<(usize, Vec<Json>, Vec
     let lake = Lake::open(store.clone(), small()).await?;
     let hourly = Query { aggregate: Some(QueryAggregate::Sum), step: Some(Span::from_secs(3600)), ..temperatures() };
     let (points, steps, mut seen) = (values(&lake, &temperatures()).await?, values(&lake, &hourly).await?, 0);
-    lake.scan(&lake.manifest(), &Filter::default(), &mut |_| seen += 1).await?;
+    lake.scan(&lake.newest(), &Filter::default(), &mut |_| seen += 1).await?;
     Ok((seen, points, steps))
 }
 
@@ -25,8 +25,8 @@ proptest! {
             let lake = open(&store).await;
             lake.append(&records(1, 20), &[taken(1, 20)], T0).await.unwrap();
             let whole = read_all(&store).await.unwrap();
-            let mut paths: Vec<String> = lake.manifest().files.iter().map(|file| file.path.clone()).collect();
-            paths.push(lake.manifest().path());
+            lake.publish().await.unwrap();
+            let paths = objects(&store, "").await;
             let path = &paths[object.index(paths.len())];
             let place = Path::parse(path).unwrap();
             let mut bytes = store.get(&place).await.unwrap().bytes().await.unwrap().to_vec();
@@ -38,7 +38,8 @@ proptest! {
             }
             store.put(&place, PutPayload::from(bytes)).await.unwrap();
             match read_all(&store).await {
-                Err(error) => assert!(error.to_string().contains(path), "{error}"),
+                // All other objects have a copy.
+                Err(error) => assert!(error.to_string().contains(path) && path.ends_with(".parquet"), "{error}"),
                 // Damage in bytes that are not needed may remain undetected.
                 Ok(read) => assert_eq!(read, whole),
             }
@@ -52,7 +53,7 @@ fn a_file_that_is_gone_is_an_error() {
         let store = memory();
         let lake = open(&store).await;
         lake.append(&records(1, 20), &[taken(1, 20)], T0).await.unwrap();
-        let path = lake.manifest().files[0].path.clone();
+        let path = files(&lake).await[0].path.clone();
         store.delete(&Path::parse(&path).unwrap()).await.unwrap();
         assert!(matches!(read_all(&store).await, Err(ApiError::Failed(why)) if why.contains(&path)));
     });

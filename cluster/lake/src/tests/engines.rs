@@ -7,15 +7,15 @@ use parquet::basic::Encoding;
 
 use super::*;
 
-/// Counts and sums by DuckDB, over all files in the newest manifest.
+/// Counts and sums by DuckDB, over the files of the table, and over all files.
 const DUCKDB: &str = r#"
 import duckdb, json, sys
+from pyiceberg.table import StaticTable
 folder = sys.argv[1]
 db = duckdb.connect()
 db.execute("SET TimeZone = 'UTC'")
-manifest = db.execute(f"SELECT max(file) FROM glob('{folder}/events/_manifests/*.json.zst')").fetchone()[0]
-db.execute(f"SET VARIABLE files = (SELECT list('{folder}/' || f.path) FROM (SELECT unnest(files) AS f FROM read_json('{manifest}', maximum_object_size=100000000)))")
-for files in ["getvariable('files')", f"'{folder}/events/**/*.parquet'"]:
+listed = [task.file.file_path for task in StaticTable.from_metadata(f"{folder}/iceberg/acme").scan().plan_files()]
+for files in [listed, f"'{folder}/events/**/*.parquet'"]:
     table = f"read_parquet({files}, union_by_name=true, hive_partitioning=true)"
     row = db.execute(f"""SELECT count(*), sum(temperature), count(DISTINCT device), count(seq), sum(record), count(quality),
         count(*) FILTER (running), min(epoch_us("time") * 1000 + coalesce(time_nanosecond, 0)), max(epoch_us("time") * 1000 + coalesce(time_nanosecond, 0)), count(DISTINCT day), min(tenant) FROM {table}""").fetchone()
@@ -59,10 +59,12 @@ fn filled(folder: &Path) -> Vec<Piece> {
         }
     }
     block_on(async {
-        let lake = open(&crate::folder(folder).unwrap()).await;
+        let options = Options { location: folder.display().to_string(), ..small() };
+        let lake = Lake::open(crate::folder(folder).unwrap(), options).await.unwrap();
         for at in 0..30 {
             lake.append(&pieces[at..at + 1], &[taken(at as u64 + 1, at as u64 + 1)], T0).await.unwrap();
         }
+        lake.publish().await.unwrap();
     });
     pieces
 }
@@ -121,7 +123,7 @@ fn files_have_no_encoding_or_unit_that_other_programs_refuse() {
     block_on(async {
         let lake = open(&crate::folder(folder.path()).unwrap()).await;
         let mut finer = 0;
-        for file in &lake.manifest().files {
+        for file in &files(&lake).await {
             let footer = lake.footer(file).await.unwrap();
             finer += usize::from(footer.nanosecond.is_some());
             assert_eq!(file.unit, crate::Unit::Us);

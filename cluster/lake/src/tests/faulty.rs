@@ -41,6 +41,7 @@ struct Plan {
     at: u64,
     fault: Fault,
     done: AtomicU64,
+    bytes: AtomicU64,
 }
 
 #[derive(Clone, Debug)]
@@ -52,12 +53,17 @@ pub struct Faulty {
 impl Faulty {
     /// Fails at operation number `at`, starting from 1.
     pub fn new(store: Arc<dyn ObjectStore>, at: u64, fault: Fault) -> Faulty {
-        Faulty { store, plan: Arc::new(Plan { at, fault, done: AtomicU64::new(0) }) }
+        Faulty { store, plan: Arc::new(Plan { at, fault, done: AtomicU64::new(0), bytes: AtomicU64::new(0) }) }
     }
 
     /// The number of operations so far.
     pub fn operations(&self) -> u64 {
         self.plan.done.load(Ordering::SeqCst)
+    }
+
+    /// The bytes of the whole objects that were written and read so far.
+    pub fn bytes(&self) -> u64 {
+        self.plan.bytes.load(Ordering::SeqCst)
     }
 }
 
@@ -103,6 +109,7 @@ impl ObjectStore for Faulty {
         if self.plan.fault == Fault::Overwrites {
             options.mode = PutMode::Overwrite;
         }
+        self.plan.bytes.fetch_add(payload.content_length() as u64, Ordering::SeqCst);
         self.plan.run(self.store.put_opts(location, payload, options)).await
     }
 
@@ -116,7 +123,9 @@ impl ObjectStore for Faulty {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.plan.run(self.store.get_opts(location, options)).await
+        let found = self.plan.run(self.store.get_opts(location, options)).await?;
+        self.plan.bytes.fetch_add(found.meta.size, Ordering::SeqCst);
+        Ok(found)
     }
 
     async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {

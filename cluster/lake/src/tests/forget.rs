@@ -18,13 +18,12 @@ fn a_forgotten_device_is_nowhere_after_a_sweep() {
         // The device is still in the old files, and the result says so.
         let remains = lake.prove_forgotten(TENANT, "press-1").await.unwrap();
         assert!(!remains.is_empty() && remains.iter().all(|remains| !remains.counts));
-        for number in 0..crate::manifest::KEPT {
-            lake.append(&[], &[taken(1000 + number * 2, 1000 + number * 2)], now).await.unwrap();
-        }
+        pass_commits(&lake, now).await;
         lake.sweep(now + DAY_MS).await.unwrap();
         assert_eq!(lake.prove_forgotten(TENANT, "press-1").await.unwrap(), []);
-        assert!(!lake.devices(&lake.manifest(), TENANT).await.unwrap().contains("press-1"));
-        assert!(!lake.manifest().devices[TENANT].iter().any(|name| **name == *"press-1"));
+        assert!(!lake.devices(&lake.newest(), TENANT).await.unwrap().contains("press-1"));
+        let listed = files(&lake).await;
+        assert!(listed.iter().flat_map(|file| &file.devices).all(|names| !names.all.contains(&"press-1".into())));
         assert_eq!(rows(&lake).await, expected);
     });
 }
@@ -47,7 +46,7 @@ fn old_events_of_a_forgotten_device_do_not_come_back_but_new_ones_do() {
         assert_eq!(rows(&lake).await.len(), 5);
         // Later events need another call.
         lake.forget(TENANT, "press-1", T0 + DAY_MS).await.unwrap();
-        assert_eq!((rows(&lake).await.len(), lake.manifest().forgotten.len()), (4, 1));
+        assert_eq!((rows(&lake).await.len(), lake.newest().forgotten.len()), (4, 1));
         let remains = lake.prove_forgotten(TENANT, "press-1").await.unwrap();
         assert!(remains.iter().all(|remains| !remains.counts && !remains.path.contains("other")), "{remains:?}");
     });

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use object_store::{ObjectStoreExt, path::Path as Place};
+use object_store::path::Path as Place;
 
 use super::*;
 use crate::{Lifecycle, Tier, Unit};
@@ -19,8 +19,13 @@ fn released() -> Vec<Piece> {
     pieces
 }
 
-async fn golden() -> Lake {
-    let (store, root) = (memory(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/lake"));
+async fn golden_store() -> Arc<dyn ObjectStore> {
+    with_folder(memory(), "lake").await
+}
+
+/// Adds the files of a folder in `tests/golden`.
+async fn with_folder(store: Arc<dyn ObjectStore>, name: &str) -> Arc<dyn ObjectStore> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(name);
     let mut folders = vec![root.clone()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).unwrap() {
@@ -33,22 +38,78 @@ async fn golden() -> Lake {
             store.put(&place, std::fs::read(&path).unwrap().into()).await.unwrap();
         }
     }
-    open(&store).await
+    store
 }
 
-fn units(lake: &Lake) -> BTreeSet<Unit> {
-    lake.manifest().files.iter().map(|file| file.unit).collect()
+async fn golden() -> Lake {
+    let lake = open(&golden_store().await).await;
+    lake.renew(T0).await.unwrap();
+    lake
+}
+
+async fn units(lake: &Lake) -> BTreeSet<Unit> {
+    files(lake).await.iter().map(|file| file.unit).collect()
 }
 
 #[test]
 fn a_released_archive_is_read_as_it_was_written() {
     block_on(async {
-        let lake = golden().await;
-        assert_eq!(units(&lake), BTreeSet::from([Unit::Ms, Unit::Us, Unit::Ns]));
-        assert_rows(&lake, &released()).await;
-        for query in queries::kinds(&temperatures(), Some(Span::from_secs(3600))) {
-            queries::check(&lake, &released(), None, &query).await;
+        for lake in [open(&golden_store().await).await, golden().await] {
+            assert_eq!(units(&lake).await, BTreeSet::from([Unit::Ms, Unit::Us, Unit::Ns]));
+            assert_rows(&lake, &released()).await;
+            for query in queries::kinds(&temperatures(), Some(Span::from_secs(3600))) {
+                queries::check(&lake, &released(), None, &query).await;
+            }
         }
+    });
+}
+
+/// `lake-2` has the objects that the conversion of `lake` to format 2 has added, without their copies.
+#[test]
+fn a_catalog_of_format_2_is_read_as_it_was_written() {
+    block_on(async {
+        let lake = open(&with_folder(golden_store().await, "lake-2").await).await;
+        assert_eq!((lake.newest().number, lake.newest().format), (4, 2));
+        assert_rows(&lake, &released()).await;
+        let spans =
+            |file: &Arc<File>| (file.path.clone(), file.spans.clone(), file.devices.clone(), file.metrics.clone());
+        assert!(files(&lake).await.iter().map(spans).eq(files(&golden().await).await.iter().map(spans)));
+    });
+}
+
+#[test]
+fn a_released_archive_is_not_changed_before_it_is_converted() {
+    block_on(async {
+        let lake = open(&golden_store().await).await;
+        let refused = lake.append(&records(7, 7), &[taken(7, 7)], T0).await;
+        assert!(matches!(refused, Err(crate::LakeError::Earlier)), "{refused:?}");
+        assert!(lake.refresh().await.unwrap().is_earlier());
+    });
+}
+
+#[test]
+fn a_conversion_that_fails_anywhere_is_done_once_and_copies_nothing() {
+    let convert = |lake: Lake| async move {
+        lake.renew(T0).await?;
+        lake.publish().await?;
+        Ok(lake.newest())
+    };
+    let is_converted = async |lake: &Lake| {
+        assert_eq!((lake.newest().number, lake.newest().is_earlier()), (4, false));
+        assert_rows(lake, &released()).await;
+        assert_eq!(objects(&lake.inner().store, ".parquet").await.len(), 6);
+        assert_eq!(tables::published(lake).await["current-snapshot-id"], 4);
+    };
+    crash::check_in(golden_store, async |_| {}, convert, is_converted);
+}
+
+#[test]
+fn the_old_catalog_is_swept_and_its_files_stay() {
+    block_on(async {
+        let lake = golden().await;
+        pass_commits(&lake, T0).await;
+        assert!(lake.sweep(T0 + 10_000 * DAY_MS).await.unwrap().commits >= 3);
+        assert_rows(&open(&lake.inner().store).await, &released()).await;
     });
 }
 
@@ -63,11 +124,11 @@ fn a_released_archive_goes_on_with_new_files() {
         assert_rows(&lake, &pieces).await;
         lake.compact(T0 + 10 * DAY_MS).await.unwrap();
         assert_rows(&lake, &pieces).await;
-        assert!(files_by_day(&lake).values().all(|files| *files == 1));
-        assert_eq!(units(&lake), BTreeSet::from([Unit::Us]));
+        assert!(files_by_day(&lake).await.values().all(|files| *files == 1));
+        assert_eq!(units(&lake).await, BTreeSet::from([Unit::Us]));
         let lifecycle = Lifecycle { warm: Span::from_secs(86_400), cold: Span::from_secs(1000 * 86_400) };
         lake.age(T0 + 10 * DAY_MS, lifecycle).await.unwrap();
-        assert!(lake.manifest().files.iter().all(|file| file.tier == Tier::Cold));
+        assert!(files(&lake).await.iter().all(|file| file.tier == Tier::Cold));
         assert_rows(&lake, &pieces).await;
     });
 }

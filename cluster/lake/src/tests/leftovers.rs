@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use object_store::{ObjectStoreExt, PutPayload};
+use object_store::PutPayload;
 
 use super::*;
 
-/// A lake in a folder with drafts of a warm file, a cold file and a manifest.
+/// A lake in a folder with drafts of a warm file, a cold file and a commit.
 async fn interrupted(folder: &Path) -> (Lake, [std::path::PathBuf; 3]) {
     let lake = Lake::open(crate::folder(folder).unwrap(), small()).await.unwrap();
     lake.append(&records(1, 4), &[taken(1, 4)], T0).await.unwrap();
@@ -22,11 +22,11 @@ async fn interrupted(folder: &Path) -> (Lake, [std::path::PathBuf; 3]) {
 }
 
 #[test]
-fn a_sweep_removes_what_is_left_of_uploads() {
+fn what_is_left_of_uploads_is_removed() {
     let folder = tempfile::tempdir().unwrap();
     block_on(async {
         let (lake, drafts) = interrupted(folder.path()).await;
-        assert_eq!(lake.sweep(T0).await.unwrap().files, 3);
+        assert_eq!(lake.remove_drafts().await.unwrap(), 3);
         assert!(drafts.iter().all(|draft| !draft.exists()));
         assert_rows(&lake, &records(1, 4)).await;
     });
@@ -52,7 +52,7 @@ fn the_draft_of_an_upload_under_way_stays() {
         let place = object_store::path::Path::from("events/tenant=acme/day=2026-11-19/00-1-b.parquet");
         let mut upload = other.put_multipart(&place).await.unwrap();
         upload.put_part(PutPayload::from_static(b"half ")).await.unwrap();
-        lake.sweep(T0).await.unwrap();
+        lake.remove_drafts().await.unwrap();
         lake.forget(TENANT, "press-1", T0 + 10 * DAY_MS).await.unwrap();
         assert!(
             drafts.iter().all(|draft| draft.exists()),
@@ -62,7 +62,7 @@ fn the_draft_of_an_upload_under_way_stays() {
         upload.complete().await.unwrap();
         drop(upload);
         assert_eq!(other.get(&place).await.unwrap().bytes().await.unwrap(), "half done");
-        assert_eq!(lake.sweep(T0).await.unwrap().files, 3);
+        assert_eq!(lake.remove_drafts().await.unwrap(), 3);
         assert!(drafts.iter().all(|draft| !draft.exists()));
     });
 }

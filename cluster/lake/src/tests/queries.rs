@@ -167,7 +167,7 @@ async fn stored_sums_come_to_the_same_as_their_values() {
     let events = seconds.map(|s| event("press-1", T0 + s * 1000, s as u64, (s * 7919 % 1013) as f64 / 10.0));
     let ((lake, store), pieces) = (counted(&memory()).await, [piece(1, &Vec::from_iter(events))]);
     append(&lake, &pieces).await;
-    assert!(lake.footer(&lake.manifest().files[0]).await.unwrap().hours(0).is_some());
+    assert!(lake.footer(&files(&lake).await[0]).await.unwrap().hours(0).is_some());
     let before = store.operations();
     check(&lake, &pieces, None, &Query { aggregate: Some(QueryAggregate::Sum), ..temperatures() }).await;
     assert_eq!(store.operations(), before, "the footer has the sum of the day");

@@ -29,8 +29,8 @@ fn of_two_writers_of_the_same_records_one_is_heard() {
         let pieces = records(1, 9);
         a.append(&pieces[..6], &[taken(1, 6)], T0).await.unwrap();
         // This handle does not know of the other one's commit, and adds some of the same records.
-        let manifest = b.append(&pieces[3..], &[taken(4, 9)], T0 + 1).await.unwrap();
-        assert_eq!(manifest.number, 2);
+        let commit = b.append(&pieces[3..], &[taken(4, 9)], T0 + 1).await.unwrap();
+        assert_eq!(commit.number, 2);
         assert_rows(&b, &pieces).await;
         // Both make the same call. The second one finds identical bytes.
         let (c, d) = (open(&store).await, open(&store).await);
@@ -50,7 +50,7 @@ fn a_store_that_cannot_keep_two_writers_apart_is_not_written_to() {
         let lake = open(&careless).await;
         let refused = lake.append(&records(1, 4), &[taken(1, 4)], T0).await;
         assert!(matches!(refused, Err(crate::LakeError::Overwrites)), "{refused:?}");
-        assert_eq!(open(&store).await.manifest().number, 0);
+        assert_eq!(open(&store).await.newest().number, 0);
     });
 }
 
@@ -112,14 +112,14 @@ fn a_writer_that_wakes_up_after_a_sweep_is_not_believed() {
     block_on(async {
         let store = memory();
         let (a, late) = (open(&store).await, open(&store).await);
-        let all = crate::manifest::KEPT + 10;
+        let all = LAG + 10;
         let pieces = records(1, all);
         for number in 1..all {
             let at = number as usize;
             a.append(&pieces[at - 1..at], &[taken(number, number)], T0).await.unwrap();
         }
-        assert!(a.sweep(T0 + DAY_MS).await.unwrap().manifests > 0);
-        // The number 1 of a manifest is free again.
+        assert!(a.sweep(T0 + DAY_MS).await.unwrap().commits > 0);
+        // The number 1 of a commit is free again.
         late.append(&pieces[all as usize - 1..], &[taken(all, all)], T0).await.unwrap();
         a.refresh().await.unwrap();
         assert_rows(&a, &pieces).await;

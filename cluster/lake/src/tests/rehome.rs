@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Manifest, manifest::SPANS_MAX};
+use crate::edit::Edit;
 
 fn tenant_of(site: &str) -> Arc<str> {
     if site == "plant-1" { "other" } else { TENANT }.into()
@@ -15,30 +15,37 @@ async fn lake_of(sites: usize) -> Lake {
     lake
 }
 
-fn rows(manifest: &Manifest, tenant: &str) -> u64 {
-    manifest.files.iter().filter(|file| *file.tenant == *tenant).map(|file| file.rows).sum()
+async fn rows(lake: &Lake, tenant: &str) -> u64 {
+    lake.all_files(&lake.newest(), Some(tenant)).await.unwrap().iter().map(|file| file.rows).sum()
 }
 
 #[test]
 fn the_events_of_a_site_follow_it_to_its_tenant() {
-    for sites in [2, 2 * SPANS_MAX] {
+    for sites in [2, 128] {
         block_on(async {
             let lake = lake_of(sites).await;
-            let before = lake.manifest().misplaced(&tenant_of);
+            let before = lake.newest().misplaced(&tenant_of);
             assert!(before.is_certain && before.tenants.len() == 2, "{before:?}");
             while lake.rehome(&tenant_of, T0).await.unwrap() {}
-            let manifest = lake.manifest();
-            assert_eq!([rows(&manifest, "other"), rows(&manifest, TENANT)], [12, 12 * (sites as u64 - 1)]);
-            assert_eq!(manifest.misplaced(&tenant_of), Default::default());
+            assert_eq!([rows(&lake, "other").await, rows(&lake, TENANT).await], [12, 12 * (sites as u64 - 1)]);
+            assert!(lake.newest().misplaced(&tenant_of).tenants.is_empty());
         });
     }
 }
 
 #[test]
-fn a_file_that_lists_no_sites_is_in_doubt_only_with_several_tenants() {
-    let mut manifest = (*block_on(lake_of(2 * SPANS_MAX)).manifest()).clone();
-    manifest.files.iter_mut().for_each(|file| file.sites = None);
-    assert_eq!(manifest.misplaced(&|_| TENANT.into()), Default::default());
-    let in_doubt = manifest.misplaced(&tenant_of);
-    assert_eq!((in_doubt.files.len(), in_doubt.is_certain), (manifest.files.len(), false));
+fn a_file_that_lists_no_sites_is_in_doubt_only_with_several_tenants_and_until_it_is_read() {
+    block_on(async {
+        let lake = lake_of(1).await;
+        let listed = files(&lake).await;
+        let amend = listed.iter().map(|file| Arc::new(File { spans: None, ..File::clone(file) })).collect();
+        assert!(lake.commit(&lake.known(), &Edit { amend, ..Edit::default() }, T0).await.unwrap());
+        assert!(lake.newest().misplaced(&tenant_of).tenants.is_empty());
+
+        lake.append(&[], &[Taken { site: "plant-1".into(), ..taken(1, 1) }], T0).await.unwrap();
+        let in_doubt = lake.newest().misplaced(&tenant_of);
+        assert_eq!((in_doubt.tenants.len(), in_doubt.is_certain), (2, false));
+        while lake.rehome(&tenant_of, T0).await.unwrap() {}
+        assert_eq!(files(&lake).await, listed);
+    });
 }

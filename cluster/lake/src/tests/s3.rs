@@ -96,9 +96,7 @@ fn a_lake_in_a_bucket_is_the_same() {
         assert_rows(&b, &pieces).await;
         assert_rows(&open(store()).await, &pieces).await;
         b.forget(TENANT, "press-1", T0 + 10 * DAY_MS).await.unwrap();
-        for number in 0..crate::manifest::KEPT {
-            b.append(&[], &[taken(1000 + number * 2, 1000 + number * 2)], T0 + 10 * DAY_MS).await.unwrap();
-        }
+        pass_commits(&b, T0 + 10 * DAY_MS).await;
         assert!(b.sweep(T0 + 20 * DAY_MS).await.unwrap().files > 0);
         assert_eq!(b.prove_forgotten(TENANT, "press-1").await.unwrap(), []);
     });
@@ -124,7 +122,7 @@ fn a_large_file_goes_to_a_bucket_in_parts() {
         let lake = Lake::open(bucket(&endpoint), Options::default()).await.unwrap();
         let pieces = [piece(1, &events)];
         lake.append(&pieces, &[taken(1, 1)], T0).await.unwrap();
-        let file = &lake.manifest().files[0];
+        let file = &files(&lake).await[0];
         assert!(file.bytes > Cut::default().part as u64, "{} bytes are one part", file.bytes);
         assert_rows(&Lake::open(bucket(&endpoint), Options::default()).await.unwrap(), &pieces).await;
     });

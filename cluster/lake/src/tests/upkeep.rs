@@ -11,22 +11,22 @@ fn many_small_files_become_one_and_nothing_else_changes() {
         for at in 0..40 {
             lake.append(&pieces[at..at + 1], &[taken(at as u64 + 1, at as u64 + 1)], T0).await.unwrap();
         }
-        let old = lake.manifest();
+        let old = lake.newest();
         lake.compact(T0 + 10 * DAY_MS).await.unwrap();
-        assert!(files_by_day(&lake).values().all(|files| *files == 1), "{:?}", files_by_day(&lake));
+        assert!(files_by_day(&lake).await.values().all(|files| *files == 1), "{:?}", files_by_day(&lake).await);
         assert_rows(&lake, &pieces).await;
-        assert_eq!(lake.manifest().ledger, old.ledger);
+        assert_eq!(lake.newest().ledger, old.ledger);
         // The rows of a file are sorted.
-        let manifest = lake.manifest();
+        let commit = lake.newest();
         let mut last: Option<(i32, String, i64)> = None;
         let mut see = |row: &crate::Row<'_>| {
             let next = (crate::names::day_of(row.time.0), row.device.to_owned(), row.time.0);
             assert!(last.as_ref().is_none_or(|last| *last <= next), "{last:?} before {next:?}");
             last = Some(next);
         };
-        lake.scan(&manifest, &Filter::default(), &mut see).await.unwrap();
+        lake.scan(&commit, &Filter::default(), &mut see).await.unwrap();
         // There is nothing left to do.
-        assert_eq!(lake.compact(T0 + 10 * DAY_MS).await.unwrap().number, manifest.number);
+        assert_eq!(lake.compact(T0 + 10 * DAY_MS).await.unwrap().number, commit.number);
     });
 }
 
@@ -38,7 +38,7 @@ fn an_open_day_is_merged_when_it_pays() {
         for number in 1..=60 {
             lake.append(&records(number, number), &[taken(number, number)], T0).await.unwrap();
             lake.compact(T0).await.unwrap();
-            most = most.max(files_by_day(&lake).values().copied().max().unwrap());
+            most = most.max(files_by_day(&lake).await.values().copied().max().unwrap());
         }
         assert!(most <= 16, "{most} files of a day");
         assert_rows(&lake, &records(1, 60)).await;
@@ -58,7 +58,11 @@ fn merging_goes_on_in_rounds_where_memory_is_small() {
             lake.compact(T0 + 10 * DAY_MS).await.unwrap();
         }
         assert_rows(&lake, &pieces).await;
-        assert!(files_by_day(&lake).values().all(|files| (1..20).contains(files)), "{:?}", files_by_day(&lake));
+        assert!(
+            files_by_day(&lake).await.values().all(|files| (1..20).contains(files)),
+            "{:?}",
+            files_by_day(&lake).await
+        );
     });
 }
 
@@ -72,22 +76,22 @@ fn old_days_move_to_another_store_and_are_read_from_there() {
         let lifecycle = Lifecycle { warm: Span::from_secs(86_400), cold: Span::from_secs(30 * 86_400) };
         lake.age(T0 + 2 * DAY_MS + DAY_MS / 2, lifecycle).await.unwrap();
         assert_rows(&lake, &pieces).await;
-        let tiers: Vec<Tier> = lake.manifest().files.iter().map(|file| file.tier).collect();
+        let tiers: Vec<Tier> = files(&lake).await.iter().map(|file| file.tier).collect();
         assert_eq!(tiers, [Tier::Cold, Tier::Warm]);
         lake.age(T0 + 20 * DAY_MS, lifecycle).await.unwrap();
         assert_rows(&lake, &pieces).await;
         lake.age(T0 + 60 * DAY_MS, lifecycle).await.unwrap();
-        assert_eq!(lake.manifest().files, []);
-        let dropped = &lake.manifest().dropped;
+        assert_eq!(files(&lake).await, []);
+        let dropped = &lake.newest().dropped;
         assert_eq!((dropped[0].rows, dropped[0].files), (said(&pieces).len() as u64, 2));
         // Deleted records are not added again.
         lake.append(&pieces, &[taken(1, 20)], T0).await.unwrap();
-        assert_eq!(lake.manifest().rows(), 0);
+        assert_eq!(lake.newest().rows(), 0);
     });
 }
 
 #[test]
-fn a_sweep_leaves_what_readers_of_kept_manifests_need() {
+fn a_sweep_leaves_what_readers_of_kept_commits_need() {
     block_on(async {
         let store = memory();
         let lake = open(&store).await;
@@ -98,15 +102,13 @@ fn a_sweep_leaves_what_readers_of_kept_manifests_need() {
         lake.compact(T0 + 10 * DAY_MS).await.unwrap();
         assert_eq!(lake.sweep(T0 + 10 * DAY_MS).await.unwrap(), crate::Swept::default());
         assert_rows(&reader, &pieces).await;
-        for number in 0..crate::manifest::KEPT {
-            lake.append(&[], &[taken(1000 + number * 2, 1000 + number * 2)], T0 + 10 * DAY_MS).await.unwrap();
-        }
-        // Manifests that are old enough by number but not by time remain.
+        pass_commits(&lake, T0 + 10 * DAY_MS).await;
+        // Commits that are old enough by number but not by time remain.
         assert_eq!(lake.sweep(T0).await.unwrap(), crate::Swept::default());
         let swept = lake.sweep(T0 + 20 * DAY_MS).await.unwrap();
-        assert!(swept.files >= 4 && swept.manifests >= 3, "{swept:?}");
+        assert!(swept.files >= 4 && swept.commits >= 3, "{swept:?}");
         assert_rows(&lake, &pieces).await;
         let fresh = Lake::open(store, small()).await.unwrap();
-        assert!(fresh.scan(&reader.manifest(), &Filter::default(), &mut |_| {}).await.is_err());
+        assert!(fresh.scan(&reader.newest(), &Filter::default(), &mut |_| {}).await.is_err());
     });
 }

@@ -1,4 +1,4 @@
-//! Each event that the cloud has accepted counts once: in the lake if the manifest's ledger has its record, otherwise
+//! Each event that the cloud has accepted counts once: in the lake if the commit's ledger has its record, otherwise
 //! in the replica. Excluded events count in neither.
 //!
 //! At the end, the lake's own reader reads it from the object store. The result is compared with the site's journals,
@@ -11,7 +11,7 @@ use std::{
 
 use millpond_cloud::account_of;
 use millpond_core::record::{Class, Track};
-use millpond_lake::{Filter, Manifest, Source};
+use millpond_lake::{Commit, Filter, Source};
 use millpond_proto::RangeSet;
 
 use super::Delivered;
@@ -30,7 +30,7 @@ const MOVES_MS: i64 = 60_000;
 
 /// What a cloud has archived.
 pub struct Archived {
-    manifest: Arc<Manifest>,
+    commit: Arc<Commit>,
     /// Rows of readings by record and device, with the count of each.
     rows: BTreeMap<(String, JournalId), BTreeMap<(u64, Reading), u32>>,
 }
@@ -40,10 +40,10 @@ impl Archived {
     pub fn read(cloud: &NodeEvidence, evidence: &Evidence) -> Result<Option<Archived>, String> {
         let Some(archive) = &cloud.lake else { return Ok(None) };
         let lake = archive.lake.as_ref().map_err(|why| format!("the lake cannot be opened: {why}"))?;
-        let (manifest, by_name) = (lake.manifest(), &evidence.witness.by_name);
+        let (commit, by_name) = (lake.newest(), &evidence.witness.by_name);
         let mut rows: BTreeMap<(String, JournalId), BTreeMap<(u64, Reading), u32>> = BTreeMap::new();
         let (filter, mut counted) = (Filter::default(), 0);
-        let scanned = at_once(lake.scan(&manifest, &filter, &mut |row| {
+        let scanned = at_once(lake.scan(&commit, &filter, &mut |row| {
             counted += 1;
             let Some(device) = by_name.get(row.device) else { return };
             let Some(seq) = evidence.witness.number(*device, row.seq, row.time) else { return };
@@ -51,20 +51,20 @@ impl Archived {
             *rows.entry(source).or_default().entry((row.record, (*device, seq))).or_default() += 1;
         }));
         scanned.map_err(|error| format!("the lake cannot be read: {error}"))?;
-        if counted != manifest.rows() {
-            return Err(format!("the lake has {counted} rows, and its manifest says {}", manifest.rows()));
+        if counted != commit.rows() {
+            return Err(format!("the lake has {counted} rows, and its commit says {}", commit.rows()));
         }
-        Ok(Some(Archived { manifest, rows }))
+        Ok(Some(Archived { commit, rows }))
     }
 
     pub fn rows(&self) -> u64 {
-        self.manifest.rows()
+        self.commit.rows()
     }
 
     /// Sequence numbers of the event records that count in the lake.
     pub fn ledger(&self, site: &str, (origin, incarnation): JournalId) -> RangeSet {
         let source = Source { site: site.into(), origin, incarnation };
-        self.manifest.ledger.of(&source).cloned().unwrap_or_default()
+        self.commit.ledger.of(&source).cloned().unwrap_or_default()
     }
 
     /// Rows of a site: journal, record, reading, and count.
@@ -128,7 +128,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
 
 fn journal_ids(delivered: &Delivered<'_>, lake: &Archived) -> BTreeSet<JournalId> {
     let copied = delivered.copies.keys().copied();
-    let archived = lake.manifest.ledger.iter().filter(|(source, _)| *source.site == *delivered.name);
+    let archived = lake.commit.ledger.iter().filter(|(source, _)| *source.site == *delivered.name);
     let rows = lake.rows.keys().filter(|(site, _)| site == delivered.name).map(|(_, journal_id)| *journal_id);
     copied.chain(archived.map(|(source, _)| (source.origin, source.incarnation))).chain(rows).collect()
 }

@@ -2,6 +2,8 @@
 //!
 //! `sinks/NAME` has the floor of its lanes. `sinks/NAME.lanes` has the rest, and is written only when that changes.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use millpond_actors::journal::feed::Ready;
 use millpond_core::{
@@ -93,6 +95,12 @@ pub async fn position(of: &Forwarder, start: Start) -> Result<Cursors> {
         return Ok(Cursors::new());
     }
     let (journals, lake) = (of.feed.journals().await, of.lake.clone());
+    let mut archived = BTreeMap::new();
+    if let (Some(lake), Start::At(time)) = (&lake, start) {
+        for journal in &journals {
+            archived.insert((journal.origin, journal.incarnation), archive::before(lake, journal, time).await?);
+        }
+    }
     let find = move |journal: &Ready| -> Result<[Seq; 2]> {
         let head = Seq(journal.reader.stats()?.next_seq.0 - 1);
         // A cloud may still get records below its last one.
@@ -103,10 +111,8 @@ pub async fn position(of: &Forwarder, start: Start) -> Result<Cursors> {
             Start::At(time) => {
                 for class in [Class::Alert, Class::Pane, Class::Raw] {
                     let stored = journal.reader.first_since(class, time)?.map(|first| Seq(first.0 - 1));
-                    let archived = lake
-                        .as_ref()
-                        .filter(|_| class.track() == Track::Raw)
-                        .and_then(|lake| archive::before(lake, journal, time));
+                    let archived = archived.get(&(journal.origin, journal.incarnation)).copied().flatten();
+                    let archived = archived.filter(|_| class.track() == Track::Raw);
                     let at = &mut cursor[class.track() as usize];
                     *at = stored.into_iter().chain(archived).fold(*at, Seq::min);
                 }

@@ -28,7 +28,7 @@ impl Source {
     }
 }
 
-/// The records of events, by source.
+/// Records of events, by source.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ledger(BTreeMap<Source, RangeSet>);
 
@@ -58,8 +58,20 @@ impl Ledger {
         self.0.iter()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(crate) fn take(&mut self, source: &Source, first: u64, last: u64) {
         self.0.entry(source.clone()).or_default().insert(first, last);
+    }
+
+    pub(crate) fn remove(&mut self, source: &Source, first: u64, last: u64) {
+        let Some(taken) = self.0.get_mut(source) else { return };
+        taken.remove(first, last);
+        if taken.is_empty() {
+            self.0.remove(source);
+        }
     }
 }
 

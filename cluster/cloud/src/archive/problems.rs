@@ -1,0 +1,117 @@
+//! Says what is wrong with the archive: to health, and to the queries that it concerns.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millpond_core::time::{Span, Timestamp};
+use millpond_env::Mono;
+use millpond_lake::{LakeError, Loss};
+use millpond_store::ReadError;
+
+use super::Archive;
+
+/// Work that fails for this long is a problem. Damage is one at once.
+const PATIENCE: Span = Span::from_secs(300);
+/// Further sites are only counted.
+const NAMED_MAX: usize = 5;
+
+pub(crate) struct Failure {
+    pub why: String,
+    is_damage: bool,
+}
+
+impl From<LakeError> for Failure {
+    fn from(error: LakeError) -> Failure {
+        Failure { why: error.to_string(), is_damage: error.is_damage() }
+    }
+}
+
+impl From<ReadError> for Failure {
+    fn from(error: ReadError) -> Failure {
+        Failure { why: error.to_string(), is_damage: matches!(error, ReadError::Corrupt { .. }) }
+    }
+}
+
+impl From<&str> for Failure {
+    fn from(why: &str) -> Failure {
+        Failure { why: why.to_owned(), is_damage: false }
+    }
+}
+
+impl Failure {
+    pub fn of_site(self, site: &str) -> Failure {
+        Failure { why: format!("the replica of {site}: {}", self.why), ..self }
+    }
+}
+
+/// By what could not be done: since when, and the last cause.
+pub(super) type Failing = BTreeMap<&'static str, (Mono, Failure)>;
+
+impl Archive {
+    /// Notes the outcome of some work. Returns whether it has succeeded.
+    pub(super) fn report(&self, what: &'static str, outcome: Result<(), Failure>) -> bool {
+        let mut failing = self.failing.lock();
+        let since = failing.remove(what).map_or(self.env.now(), |(since, _)| since);
+        let Err(failure) = outcome else { return true };
+        self.metrics.failures.inc();
+        tracing::warn!(why = failure.why, "{what}; retrying");
+        failing.insert(what, (since, failure));
+        false
+    }
+
+    /// The reasons for health.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (what, (since, Failure { why, is_damage })) in self.failing.lock().iter() {
+            if *is_damage {
+                problems.push(format!("{what} (MP0406): {why}"));
+            } else if self.env.now().since(*since) >= PATIENCE {
+                problems.push(format!("{what}: {why}"));
+            }
+        }
+        if let Some(path) = self.lake.unreadable_manifests().first() {
+            problems
+                .push(format!("both copies of {path} in the archive are damaged (MP0406): run `millpond lake repair`"));
+        }
+        let commit = self.lake.newest();
+        let open = Vec::from_iter(commit.losses.iter().filter(|loss| !loss.is_accepted));
+        problems.extend(open.iter().take(NAMED_MAX).map(|loss| format!("{} (MP0406)", describe(loss))));
+        if open.len() > NAMED_MAX {
+            problems.push(format!("the archive has {} further losses", open.len() - NAMED_MAX));
+        }
+        problems.extend(self.awaited_sites(&|_| true).map(|text| format!("{text} (MP0406)")));
+        problems
+    }
+
+    /// What a query of a tenant, or of one of its sites, may lack between two times. With `is_open`, only what no one
+    /// has accepted.
+    pub(crate) fn lacks(&self, tenant: &str, site: Option<&str>, times: [Timestamp; 2], is_open: bool) -> Vec<String> {
+        let concerns = |loss: &&Loss| {
+            *loss.tenant == *tenant
+                && loss.min_time < times[1]
+                && times[0] <= loss.max_time
+                && !(is_open && loss.is_accepted)
+        };
+        let mut texts = Vec::from_iter(self.lake.newest().losses.iter().filter(concerns).take(NAMED_MAX).map(describe));
+        let is_asked = |of: &str| site.is_none_or(|site| site == of) && *self.tenant_of(of) == *tenant;
+        texts.extend(self.awaited_sites(&is_asked));
+        texts
+    }
+
+    fn awaited_sites(&self, is_asked: &dyn Fn(&str) -> bool) -> Option<String> {
+        let lacking = self.refill.lock().lacking(&self.lake.newest());
+        let sites = BTreeSet::from_iter(lacking.keys().map(|source| &*source.site).filter(|site| is_asked(site)));
+        let mut names = Vec::from_iter(sites.iter().copied().take(NAMED_MAX)).join(", ");
+        if sites.len() > NAMED_MAX {
+            names = format!("{names} and {} further sites", sites.len() - NAMED_MAX);
+        }
+        (!sites.is_empty())
+            .then(|| format!("the archive has lost older events of {names}, which are being fetched again"))
+    }
+}
+
+fn describe(loss: &Loss) -> String {
+    let events = loss.rows.map_or("archived events".to_owned(), |rows| format!("{rows} archived events"));
+    let from = if loss.min_time == Timestamp::MIN { "up".to_owned() } else { format!("from {}", loss.min_time) };
+    let state = if loss.wanted.is_empty() { "are missing" } else { "are being fetched again" };
+    format!("{events} of the tenant {} {from} to {} {state}: {}", loss.tenant, loss.max_time, loss.cause)
+}
