@@ -11,7 +11,8 @@
 //! key can imitate another tenant's.
 //!
 //! **Limits.** For each window and tenant, panes are stored as long as they end at most `keep` before the newest closed
-//! pane. Older ones are dropped, and contributions to them are counted ([`Counters::late`]). A pane that ends after the
+//! pane. Older ones are dropped. Contributions to them are noted ([`take_late`](Merged::take_late)), so that they can be
+//! merged again from all records ([`again`](Merged::again)). A pane that ends after the
 //! current time ([`clock`](Merged::clock)) does not count as newest: a node with a wrong date does not close the
 //! windows of the others. At most [`MERGED_PANES_MAX`] panes are stored.
 //!
@@ -41,6 +42,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     window::{self, Pane, WindowSpec, decode_panes},
 };
+use serde::{Deserialize, Serialize};
 
 pub use self::published::{Said, published};
 use super::partial_panes::{self, PaneShares};
@@ -62,7 +64,26 @@ pub struct Merged {
     /// Panes in which other nodes have published a partial pane on behalf of a store.
     spoken: BTreeMap<Store, BTreeSet<(At, Name)>>,
     changed: BTreeSet<(At, Name)>,
+    late: BTreeMap<At, (Timestamp, Timestamp)>,
+    /// All other panes are ignored.
+    only: Option<Late>,
     counters: Counters,
+}
+
+/// Panes of a window and a tenant that got contributions after they were dropped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Late {
+    pub window: String,
+    pub tenant: String,
+    /// The earliest and the latest of their ends.
+    pub first: Timestamp,
+    pub last: Timestamp,
+}
+
+impl Late {
+    fn has(&self, window: &str, tenant: &str, end: Timestamp) -> bool {
+        self.window == window && self.tenant == tenant && (self.first..=self.last).contains(&end)
+    }
 }
 
 /// Panes that were not merged.
@@ -124,8 +145,34 @@ impl Merged {
             left_out: BTreeMap::new(),
             spoken: BTreeMap::new(),
             changed: BTreeSet::new(),
+            late: BTreeMap::new(),
+            only: None,
             counters: Counters::default(),
         }
+    }
+
+    /// The panes that have got late contributions since the last call.
+    pub fn take_late(&mut self) -> Vec<Late> {
+        let late = |((window, tenant), (first, last)): (At, _)| Late {
+            window: window.to_string(),
+            tenant: tenant.to_string(),
+            first,
+            last,
+        };
+        std::mem::take(&mut self.late).into_iter().map(late).collect()
+    }
+
+    /// An empty state that merges only those of these panes that this one has dropped. It is filled as after a restart.
+    pub fn again(&self, late: &Late) -> Merged {
+        let group = self.groups.get(&(late.window.as_str().into(), late.tenant.as_str().into()));
+        let last = late.last.min(Timestamp(group.map_or(Timestamp::MIN, |group| group.horizon).0.saturating_sub(1)));
+        let only = Some(Late { last, ..late.clone() });
+        Merged { windows: self.windows.clone(), now: self.now, only, ..Merged::new(&[], &[], Span(i64::MAX)) }
+    }
+
+    /// Whether panes were dropped because there were too many.
+    pub fn is_overfull(&self) -> bool {
+        self.counters.folded_early > 0
     }
 
     /// Sets the current time. Before the first call every end of a pane is accepted.
@@ -195,6 +242,9 @@ impl Merged {
         for Said { window, key, start, end, revision, digest, open } in said {
             let Some((name, spec)) = self.windows.get_key_value(&*window) else { continue };
             let Some((tenant, key)) = split(spec, &key) else { continue };
+            if self.only.as_ref().is_some_and(|only| !only.has(name, tenant, end)) {
+                continue;
+            }
             let group = self.groups.entry((name.clone(), tenant.into())).or_default();
             if !open {
                 group.newest = group.newest.max(end);
@@ -217,7 +267,7 @@ impl Merged {
         (origin, incarnation, seq): (Origin, Incarnation, Seq),
         pane: Pane,
     ) {
-        if pane.merged {
+        if pane.merged || self.only.as_ref().is_some_and(|only| !only.has(&pane.window, tenant, pane.end)) {
             return;
         }
         let Some((window, spec)) = self.windows.get_key_value(&*pane.window) else { return };
@@ -232,6 +282,8 @@ impl Merged {
         let group = self.groups.entry(place.clone()).or_default();
         if pane.end < group.horizon {
             self.counters.late += 1;
+            let (first, last) = self.late.entry(place).or_insert((pane.end, pane.end));
+            (*first, *last) = (pane.end.min(*first), pane.end.max(*last));
             return;
         }
         if !pane.open && pane.end <= self.now.saturating_add(AHEAD) {

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 use async_trait::async_trait;
 use millpond_actors::{
     DataPlaneHandle,
-    panes::cross_site_windows::{Merged, published},
+    panes::cross_site_windows::{Late, Merged, published},
     settings::Settings as Definitions,
 };
 use millpond_cluster::sites::SiteReplicas;
@@ -14,17 +14,19 @@ use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
     record::{Class, RecordKind},
-    time::Span,
+    time::{Span, Timestamp},
 };
-use millpond_env::Env;
+use millpond_env::{Encoding, Env, StateFile};
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
 use parking_lot::Mutex;
 
 use crate::{Consumer, Settings};
 
-/// How long after its end a pane still accepts results of sites.
+/// How long after its end a pane stays in memory. For later results of sites, it is merged again from the replicas.
 const KEEP: Span = Span::from_secs(7 * 86_400);
+/// That reads the panes of all sites, so late results are collected for this long.
+const LATE_PAUSE: Span = Span::from_secs(3);
 
 /// The merged panes, and the settings from which they were computed.
 struct Defined {
@@ -41,6 +43,9 @@ pub(super) struct Windows {
     node: DataPlaneHandle,
     replicas: Arc<SiteReplicas>,
     merged: Mutex<Defined>,
+    /// What is to be merged again. It is saved before the results count as applied.
+    late: tokio::sync::Mutex<Vec<Late>>,
+    has_late: tokio::sync::Notify,
 }
 
 impl Windows {
@@ -58,7 +63,79 @@ impl Windows {
             node: running.clone(),
             replicas: replicas.clone(),
             merged,
+            late: late_file(env).read().unwrap_or_else(unreadable).unwrap_or_default().into(),
+            has_late: tokio::sync::Notify::new(),
         })
+    }
+
+    async fn note_late(&self, more: Vec<Late>) {
+        let mut all = self.late.lock().await;
+        for late in more {
+            match all.iter_mut().find(|known| (&known.window, &known.tenant) == (&late.window, &late.tenant)) {
+                Some(known) => (known.first, known.last) = (known.first.min(late.first), known.last.max(late.last)),
+                None => all.push(late),
+            }
+        }
+        self.save(&all).await;
+        self.has_late.notify_one();
+    }
+
+    async fn save(&self, late: &[Late]) {
+        if let Err(error) = late_file(&self.env).save(late.to_vec()).await {
+            tracing::warn!(%error, "the list of panes with late results could not be saved");
+        }
+    }
+
+    /// Runs until the node stops.
+    pub async fn merge_late(self: Arc<Self>) {
+        loop {
+            self.env.sleep(LATE_PAUSE).await;
+            // Sites with further late results wait meanwhile, so that none is taken for merged.
+            let mut all = self.late.lock().await;
+            let had_some = !all.is_empty();
+            while let Some(late) = all.last().cloned() {
+                let Some(halves) = self.clone().merge_again(late).await else { break };
+                all.pop();
+                all.extend(halves);
+            }
+            if had_some {
+                self.save(&all).await;
+            }
+            let is_done = all.is_empty();
+            drop(all);
+            if is_done {
+                self.has_late.notified().await;
+            }
+        }
+    }
+
+    /// Returns the two halves of panes that are too many for the memory, and `None` after a failure.
+    async fn merge_again(self: Arc<Self>, late: Late) -> Option<Vec<Late>> {
+        let (mut again, windows, of) = (self.merged.lock().merged.again(&late), self.clone(), late.clone());
+        let read = self.env.unblock(move || {
+            again.seed(published(&windows.node.reader, of.first)?);
+            for (site, journal_ids) in windows.replicas.all() {
+                if windows.settings.tenants.belongs_to(&site, &of.tenant) {
+                    for (journal_id, open) in journal_ids {
+                        learn(&mut again, (&of.tenant, &site), journal_id, &open.reader, Some(of.first))?;
+                    }
+                }
+            }
+            Ok::<_, ReadError>(again)
+        });
+        let mut again = read
+            .await?
+            .inspect_err(|error| tracing::warn!(%error, "late results could not be merged; retrying"))
+            .ok()?;
+        if again.is_overfull() && late.first < late.last {
+            let middle = late.first.0 + (late.last.0 - late.first.0) / 2;
+            return Some(vec![
+                Late { first: Timestamp(middle + 1), ..late.clone() },
+                Late { last: Timestamp(middle), ..late },
+            ]);
+        }
+        let news = again.news();
+        (news.is_empty() || self.node.merge(news).await).then(Vec::new)
     }
 
     /// Rebuilds the merged panes when the cloud's windows or rules have changed, or a site has moved to another tenant. This
@@ -97,7 +174,7 @@ impl Consumer for Windows {
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
         let of = (journal_id.origin, journal_id.incarnation);
         self.follow();
-        {
+        let late = {
             let Defined { merged, tenants, .. } = &mut *self.merged.lock();
             let tenant = tenants.0.entry(site.to_owned()).or_insert_with(|| self.settings.site(site).tenant);
             merged.clock(self.env.wall());
@@ -106,9 +183,22 @@ impl Consumer for Windows {
                 let from = twice.as_deref().unwrap_or(site);
                 merged.learn(tenant, from, of, record.seq, record.kind, &record.payload);
             }
-        }
+            merged.take_late()
+        };
         self.say().await;
+        if !late.is_empty() {
+            self.note_late(late).await;
+        }
     }
+}
+
+fn late_file(env: &Env) -> StateFile<Vec<Late>> {
+    StateFile::new(env, "control/late-panes.json", Encoding::Json)
+}
+
+fn unreadable<T>(error: impl std::fmt::Display) -> Option<T> {
+    tracing::warn!(%error, "the list of panes with late results cannot be read; their totals may lack a site");
+    None
 }
 
 /// Restores the panes that were published before, and adds all panes of the sites since.
@@ -127,10 +217,12 @@ fn begin(
     for (site, journal_ids) in replicas.all() {
         let tenant = settings.site(&site).tenant;
         for (journal_id, open) in journal_ids {
-            learn(&mut merged, &tenant, &site, journal_id, &open.reader)?;
+            learn(&mut merged, (&tenant, &site), journal_id, &open.reader, None)?;
         }
         tenants.0.insert(site, tenant);
     }
+    // These were merged when they arrived, or will be when they are applied.
+    merged.take_late();
     Ok(Defined { of: now, merged, tenants })
 }
 
@@ -138,15 +230,15 @@ fn is_of_windows(kind: RecordKind) -> bool {
     matches!(kind, RecordKind::Panes | RecordKind::LeftOut)
 }
 
-/// Adds the panes of a replica that may still change, in order.
+/// Adds the panes of a replica that may still change, or those that end at `since` or later, in order.
 fn learn(
     merged: &mut Merged,
-    tenant: &str,
-    site: &str,
+    (tenant, site): (&str, &str),
     journal_id: JournalId,
     reader: &Reader,
+    since: Option<Timestamp>,
 ) -> Result<(), ReadError> {
-    let (of, horizon) = ((journal_id.origin, journal_id.incarnation), merged.horizon());
+    let (of, horizon) = ((journal_id.origin, journal_id.incarnation), since.unwrap_or(merged.horizon()));
     let mut left_out = Seq(0);
     reader.scan(Class::State, Seq(1), |row| {
         if row.kind == RecordKind::LeftOut {

@@ -272,7 +272,7 @@ impl Cloud {
             let Parts { store, mut consumers } = parts;
             let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
             windows.say().await;
-            consumers.push(windows);
+            consumers.push(windows.clone());
             let facts = Arc::new(Facts::open(&replicas)?);
             consumers.push(facts.clone());
             let reports = peers::reports_file(&env)
@@ -347,6 +347,7 @@ impl Cloud {
             if let Some(archive) = &cloud.inner.archive {
                 cloud.inner.env.spawn(archive.clone().run(cloud.clone()));
             }
+            cloud.spawn(windows.merge_late());
             cloud.spawn(cloud.clone().adopt_earlier_wishes());
             cloud.join_peers(cloud.alerts(Arc::new(running.clone())));
             Ok(cloud)

@@ -355,6 +355,22 @@ fn a_window_of_each_node_comes_out_only_for_a_rule_and_by_its_node() {
 }
 
 #[test]
+fn a_pane_with_a_late_contribution_is_merged_again_and_no_other() {
+    let mut merged = Merged::new(&windows(), &[], Span::from_secs(100));
+    take(&mut merged, DEFAULT_TENANT, 0, 1, closed("d", 10));
+    take(&mut merged, DEFAULT_TENANT, 0, 2, closed("d", 111));
+    take(&mut merged, DEFAULT_TENANT, 2, 1, closed("d", 10));
+    let [late] = merged.take_late().try_into().expect("one window is late");
+    assert_eq!(merged.take_late(), []);
+
+    let mut again = merged.again(&late);
+    assert_eq!(take(&mut again, DEFAULT_TENANT, 0, 1, closed("d", 10)), ["d r0"]);
+    assert_eq!(take(&mut again, DEFAULT_TENANT, 0, 2, closed("d", 111)), [""; 0]);
+    assert_eq!(take(&mut again, "acme", 1, 1, closed("d", 10)), [""; 0]);
+    assert_eq!(take(&mut again, DEFAULT_TENANT, 2, 1, closed("d", 10)), ["d r1"]);
+}
+
+#[test]
 fn what_is_folded_away_takes_nothing_more_and_that_is_counted() {
     let mut merged = Merged::new(&windows(), &[], Span::from_secs(100));
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 0, 1, closed("d", 10)).len(), 1);
