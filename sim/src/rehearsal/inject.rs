@@ -134,6 +134,12 @@ impl Rehearsal {
                     store.set(StoreSpec { refused, lied, duplicate, latency: (latency.0, latency.1) });
                 }
             }
+            Fault::Rot { files, others, .. } => {
+                if let Some(store) = at.and_then(|at| self.nodes[at].store.as_ref()) {
+                    store.rot(files, |path| path.ends_with(".parquet"));
+                    store.rot(others, |path| !path.ends_with(".parquet") && !path.starts_with("copies/"));
+                }
+            }
             Fault::Repair { .. } => {
                 let Some(at) = at else { return };
                 self.kill(at, Span::from_secs(1));

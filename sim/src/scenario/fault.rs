@@ -157,6 +157,14 @@ pub enum Fault {
         latency: Range,
         lasts: Range,
     },
+    /// A bit flips in so many Parquet `files` of a cloud node's object store, and in so many `others` that are no copies.
+    Rot {
+        node: String,
+        #[serde(default)]
+        files: usize,
+        #[serde(default)]
+        others: usize,
+    },
     /// An operator stops the process, repairs its journal and restarts it.
     Repair { node: String },
     /// An actor of the node panics.
@@ -210,6 +218,7 @@ impl Fault {
             | Fault::FlipBits { node, .. }
             | Fault::FailingSyncs { node, .. }
             | Fault::PoorStore { node, .. }
+            | Fault::Rot { node, .. }
             | Fault::Repair { node }
             | Fault::Panic { node, .. }
             | Fault::Poison { node, .. } => Some(node),

@@ -305,6 +305,32 @@ down = "1s"
     }
 }
 
+/// The replicas have deleted the events when the node finds the damage, so the site sends them again.
+#[test]
+#[ignore = "slow: a long simulation"]
+fn objects_that_rot_are_replaced() {
+    let faults = r#"
+[[fault]]
+at = "60s"
+kind = "rot"
+node = "above"
+files = 4
+others = 20
+
+[[fault]]
+at = "70s"
+kind = "kill"
+node = "above"
+down = "1s"
+"#;
+    let text = archiving(&text("", SOUTH, faults), ", hot = \"10s\"").replace("settle = \"90s\"", "settle = \"12m\"");
+    for seed in 1..=2 {
+        let outcome = run(&text, seed);
+        assert!(outcome.report.kept(), "seed {seed}: {:#?}", outcome.report.broken);
+        assert!(outcome.report.counts.archived > 1000, "{:#?}", outcome.report.counts);
+    }
+}
+
 /// Three nodes with `replicas = 1`: each peer of a failed node has a part of its events, or one peer has all.
 #[test]
 #[ignore = "slow: a long simulation"]

@@ -128,6 +128,18 @@ impl Bucket {
         self.0.state.lock().spec = spec;
     }
 
+    /// Flips a bit in so many of the objects whose paths match.
+    pub fn rot(&self, count: usize, matches: impl Fn(&str) -> bool) {
+        let State { objects, rng, .. } = &mut *self.0.state.lock();
+        let mut contents = objects.contents(matches);
+        for _ in 0..count.min(contents.len()) {
+            let content = contents.swap_remove(rng.random_range(0..contents.len()));
+            let mut bytes = content.to_vec();
+            bytes[rng.random_range(0..content.len())] ^= 1 << rng.random_range(0..8);
+            *content = bytes.into();
+        }
+    }
+
     pub fn stats(&self) -> StoreStats {
         self.0.state.lock().stats
     }

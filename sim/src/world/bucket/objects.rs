@@ -37,6 +37,12 @@ impl Objects {
         Ok(PutResult { e_tag: Some(tag(self.written)), version: None, extensions: Default::default() })
     }
 
+    /// Those that are not empty, and whose paths match.
+    pub fn contents(&mut self, matches: impl Fn(&str) -> bool) -> Vec<&mut Bytes> {
+        let found = self.held.iter_mut().filter(|(path, object)| matches(path.as_ref()) && !object.bytes.is_empty());
+        found.map(|(_, object)| &mut object.bytes).collect()
+    }
+
     /// The whole object, with its metadata.
     pub fn get(&self, path: &Path, options: &GetOptions) -> Result<(ObjectMeta, Bytes)> {
         let object = self.held.get(path).ok_or_else(|| missing(path))?;
