@@ -4,22 +4,33 @@
 
 It prints a line of JSON for each window of the last day. Unlike the cloud's windows, these include late events, and the
 last digits of sums with fractions depend on the order in which Spark adds them.
+
+With --follow it goes on, and prints a window again whenever a new snapshot has changed it. The last line of a window
+counts. It computes such a window from all its events, so merged files and a restart count nothing twice.
 """
 
 import argparse
 import functools
+import json
 import time
+from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 from pyspark.sql.types import DoubleType, StringType, StructField, StructType, TimestampType
 
+DAY_S = 86_400
+TIME_ID = 2
 
-def from_folder(spark: SparkSession, folder: str, metric: str, start_s: int) -> DataFrame:
-    """For a Spark without Iceberg's runtime: pyiceberg finds the files, and Spark their columns by identifier."""
+
+def load(folder: str) -> Any:
     from pyiceberg.table import StaticTable
 
-    table = StaticTable.from_metadata(folder)
+    return StaticTable.from_metadata(folder)
+
+
+def read(spark: SparkSession, table: Any, metric: str, start_s: int) -> DataFrame:
+    """For a Spark without Iceberg's runtime: pyiceberg finds the files, and Spark their columns by identifier."""
     files = [task.file.file_path for task in table.scan(row_filter=f"time >= {start_s * 10**6}").plan_files()]
     types = {"time": TimestampType(), "quality": StringType(), metric: DoubleType()}
     ids = {field.name: {"parquet.field.id": field.field_id} for field in table.schema().fields}
@@ -27,21 +38,63 @@ def from_folder(spark: SparkSession, folder: str, metric: str, start_s: int) -> 
     return spark.read.schema(StructType([StructField(name, kind, metadata=ids[name]) for name, kind in types.items()])).parquet(*files)
 
 
+def changed_from(table: Any, seen: int | None) -> float:
+    """The earliest second whose events may differ from those in the snapshot `seen`."""
+    earliest, snapshot = float("inf"), table.current_snapshot()
+    while snapshot and snapshot.snapshot_id != seen:
+        operation = snapshot.summary.operation.value
+        if operation == "append":
+            for manifest in (of for of in snapshot.manifests(table.io) if of.added_snapshot_id == snapshot.snapshot_id):
+                for entry in manifest.fetch_manifest_entry(table.io):
+                    earliest = min(earliest, int.from_bytes(entry.data_file.lower_bounds[TIME_ID], "little", signed=True) / 10**6)
+        elif operation != "replace":
+            return 0
+        snapshot = table.snapshot_by_id(snapshot.parent_snapshot_id)
+    return earliest if snapshot else 0
+
+
+def windows(tables: list[DataFrame], metric: str, start_s: int, seconds: int) -> dict[int, str]:
+    """As JSON, by their start in milliseconds."""
+    value = f.col("`" + metric.replace("`", "``") + "`")
+    events = functools.reduce(DataFrame.union, (table.select("time", "quality", value) for table in tables))
+    counted = events.where(
+        (f.col("time") >= f.timestamp_seconds(f.lit(start_s))) & ~f.col("quality").eqNullSafe("bad") & (f.abs(value) < float("inf"))
+    )
+    grouped = counted.groupBy(f.unix_millis(f.window("time", f"{seconds} seconds").start).alias("start"))
+    panes = grouped.agg(*(getattr(f, name)(value).alias(name) for name in ("count", "sum", "min", "max", "mean")))
+    return {row[0]: row[1] for row in panes.select("start", f.to_json(f.struct("*"))).collect()}
+
+
+def main(args: argparse.Namespace) -> None:
+    spark = SparkSession.builder.appName("millpond-global-windows").getOrCreate()
+    seen: dict[str, int] = {}
+    printed: dict[int, str] = {}
+    while True:
+        loaded = {name: load(name) for name in args.tables if "/" in name}
+        changed = min(changed_from(table, seen.get(name)) for name, table in loaded.items()) if seen else 0
+        seen = {name: table.current_snapshot().snapshot_id for name, table in loaded.items()}
+        oldest = time.time() - DAY_S
+        if changed < float("inf"):
+            start = int(max(changed, oldest)) // args.seconds * args.seconds
+            tables = [read(spark, loaded[name], args.metric, start) if name in loaded else spark.table(name) for name in args.tables]
+            emptied = {at: json.dumps({"start": at, "count": 0}) for at in printed if at >= start * 1000}
+            for at, line in sorted((emptied | windows(tables, args.metric, start, args.seconds)).items()):
+                if printed.get(at) != line:
+                    printed[at] = line
+                    print(line, flush=True)
+        if not args.follow:
+            return
+        printed = {at: line for at, line in printed.items() if at >= (oldest - args.seconds) * 1000}
+        time.sleep(args.pause)
+
+
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-parser.add_argument("tables", nargs="+", help="their folders, or their names in a catalog of Spark")
+parser.add_argument("tables", nargs="+", help="their folders or addresses, or their names in a catalog of Spark")
 parser.add_argument("metric")
 parser.add_argument("--seconds", type=int, default=60, help="size of the windows (default: 60)")
-args = parser.parse_args()
-
-session = SparkSession.builder.appName("millpond-global-windows").getOrCreate()
-start = (int(time.time()) - 86_400) // args.seconds * args.seconds
-tables = [from_folder(session, table, args.metric, start) if "/" in table else session.table(table) for table in args.tables]
-value = f.col("`" + args.metric.replace("`", "``") + "`")
-events = functools.reduce(DataFrame.union, (table.select("time", "quality", value) for table in tables))
-counted = events.where(
-    (f.col("time") >= f.timestamp_seconds(f.lit(start))) & ~f.col("quality").eqNullSafe("bad") & (f.abs(value) < float("inf"))
-)
-windows = counted.groupBy(f.unix_millis(f.window("time", f"{args.seconds} seconds").start).alias("start"))
-panes = windows.agg(*(getattr(f, name)(value).alias(name) for name in ("count", "sum", "min", "max", "mean")))
-for row in panes.orderBy("start").select(f.to_json(f.struct("*"))).collect():
-    print(row[0])
+parser.add_argument("--follow", action="store_true", help="go on with new snapshots")
+parser.add_argument("--pause", type=float, default=10, help="seconds between two looks for new snapshots (default: 10)")
+arguments = parser.parse_args()
+if arguments.follow and not all("/" in name for name in arguments.tables):
+    parser.error("--follow needs the addresses of the tables, such as s3://BUCKET/lake/iceberg/default")
+main(arguments)

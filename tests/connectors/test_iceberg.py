@@ -3,12 +3,14 @@
 Needs Python with tests/requirements.txt, SeaweedFS and Java.
 """
 
+import http.server
 import json
 import os
 import pathlib
 import shutil
 import sys
 import sysconfig
+import threading
 from typing import Any
 
 import duckdb
@@ -16,7 +18,7 @@ import pyarrow.dataset
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import StaticTable
 from servers import Seaweed
-from support import ALL, MILLPOND, ROOT, START, Case, Node, request, run, until
+from support import ALL, MILLPOND, ROOT, START, Case, Node, Process, request, run, until
 
 WINDOW = '[[windows]]\nname = "minute"\nsize = "1m"\nby = "type"\nidle_after = "1s"\nlateness = "1h"\nmetrics = ["n"]\n'
 WINDOW += 'aggregates = ["count", "sum", "min", "max", "mean"]\n[[device_types]]\nname = "press"\ndevices = ["*"]\n'
@@ -70,13 +72,22 @@ class Iceberg(Case):
             "SPARK_LOCAL_IP": "127.0.0.1",
             "PYSPARK_SUBMIT_ARGS": "--master local[1] -c spark.ui.enabled=false pyspark-shell",
         }
-        lines = run(sys.executable, ROOT / "deploy/scale/global_windows.py", self.table, "n", env=local, cwd=self.folder)
-        self.assertEqual({row.pop("start"): row for row in map(json.loads, lines.splitlines())}, panes())
+        job = Process(self, [sys.executable, ROOT / "deploy/scale/global_windows.py", self.table, "n", "--follow", "--pause=0.2"], None, env=local)
+
+        def of_spark() -> dict[int, Any]:
+            lines = [line for line in job.log.read_text().splitlines() if line.startswith("{") and line.endswith("}")]
+            return {row.pop("start"): row for row in map(json.loads, lines)}
+
+        until("Spark's windows", lambda: of_spark() == panes())
 
         # Merging files and forgetting a device are commits.
         self.cloud.call("/v1/cloud/archive", b"")
         run(MILLPOND, "device", "forget", "press-3", "--url", self.cloud.url, "--data", self.cloud.data)
         until("the deletion", lambda: numbers(self.load()) == [n for n in ALL if n % 10 != 3])
+        until("Spark's revision", lambda: sum(row["count"] for row in of_spark().values()) == 2700)
+        mill.send(range(3000, 3003))
+        total = sum(n for n in range(3003) if n % 10 != 3)
+        until("Spark's next window", lambda: sum(row["sum"] for row in of_spark().values()) == total)
 
     def test_columns_stay_snapshots_append_and_rows_have_their_units(self) -> None:
         self.start()
@@ -84,18 +95,53 @@ class Iceberg(Case):
         mill.call("/v1/telemetry", {"device": "a", "ts": START - 86_400_000, "n": {"value": 21.5, "unit": "Cel"}, "state": "on"})
         first = until("a snapshot", self.load)
         self.cloud.restart()
-        mill.call("/v1/telemetry", {"device": "b", "ts": START, "n": {"value": 70.5, "unit": "[degF]"}, "N": 1.5, "state": 1})
+        mill.call("/v1/telemetry", {"device": "b", "ts": START, "n": {"value": 70.5, "unit": "[degF]"}, "m": 1.5, "state": 1})
         until("both events", lambda: numbers(self.load()) == [21.5, 70.5])
         table = self.load()
         last = table.current_snapshot()
         assert table.schema().fields[:-2] == first.schema().fields
         assert (last.summary.operation.value, last.parent_snapshot_id) == ("append", first.current_snapshot().snapshot_id)
-        assert [(of.added_rows_count, of.existing_rows_count) for of in last.manifests(table.io)] == [(1, 1)]
+        assert [(of.added_rows_count, of.existing_rows_count) for of in last.manifests(table.io)] == [(1, 0), (1, 0)]
         assert numbers(table, snapshot_id=last.parent_snapshot_id) == [21.5]
         assert [task.file.partition[0] for task in table.scan(f"time >= {START * 1000}").plan_files()] == [START // 86_400_000]
         units = ['{"n":"Cel"}', '{"n":"[degF]"}']
         assert table.scan().to_arrow().sort_by("device")["metric_units"].to_pylist() == units
         assert sql(f"SELECT list(metric_units ORDER BY device) FROM iceberg_scan('{self.table}')") == (units,)
+
+    def test_a_name_with_two_spellings_finds_no_column(self) -> None:
+        self.start()
+        mill = self.site("mill")
+        mill.call("/v1/telemetry", {"device": "plug", "ts": START, "Level": 1})
+        until("a snapshot", self.load)
+        mill.call("/v1/telemetry", {"device": "press", "ts": START, "level": 2})
+        until("both events", lambda: self.load().scan().to_arrow().num_rows == 2)
+        upper, lower = (field.name for field in self.load().schema().fields[-2:])
+        assert upper.startswith("Level_") and lower.startswith("level_")
+        assert sql(f"SELECT sum({upper}), sum({lower}) FROM iceberg_scan('{self.table}')") == (1, 2)
+        self.assertRaises(duckdb.BinderException, sql, f"SELECT level FROM iceberg_scan('{self.table}')")
+
+    def test_a_token_comes_from_its_own_address_with_its_scope(self) -> None:
+        requests: list[tuple[str, str | None, bytes]] = []
+
+        class Server(http.server.BaseHTTPRequestHandler):
+            def respond(self) -> None:
+                requests.append((self.path, self.headers["Authorization"], self.rfile.read(int(self.headers["Content-Length"] or 0))))
+                self.send_response(200 if self.path == "/token" else 503)
+                self.end_headers()
+                self.wfile.write(b'{"access_token": "granted"}')
+
+            do_GET = do_POST = respond
+
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Server))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        keys = f'catalog = "{url}/catalog", token_url = "{url}/token", scope = "ROLE:ALL", login = {{ user = "id", password = "secret" }}'
+        self.start(f"cloud.iceberg = {{ {keys} }}")
+        self.site("mill").send(range(1))
+        until("two requests", lambda: len(requests) >= 2)
+        server.shutdown()
+        form = b"grant_type=client_credentials&scope=ROLE%3AALL&client_id=id&client_secret=secret"
+        assert requests[:2] == [("/token", None, form), ("/catalog/v1/config", "Bearer granted", b"")]
 
     def test_a_catalog_gets_new_files_and_columns(self) -> None:
         server = Seaweed(self, with_login=False)
@@ -116,7 +162,7 @@ class Iceberg(Case):
 
     def test_the_archive_of_an_earlier_version_is_a_table(self) -> None:
         shutil.copytree(ROOT / "tests/golden/lake", self.folder / "old")
-        self.start(f'cloud.lake = "{self.folder}/old"')
+        self.start(f'cloud.lake = "{self.folder}/old"\ncloud.sites = [{{ site = "north", tenant = "acme" }}]')
         files = self.cloud.call("/v1/cloud/lake")["files"]
         assert files
         for tenant in {file["tenant"] for file in files}:
