@@ -72,7 +72,7 @@ fi
 if [ -z "$program" ]; then
   linker=CARGO_TARGET_$(tr a-z- A-Z_ <<<"$target")_LINKER
   [ "$arch" = "$native" ] || export "$linker=$gnu-gcc" "CC_${target//-/_}=$gnu-gcc"
-  cargo build --profile dist --locked --features dtls,opcua --target "$target" --bin millpond
+  cargo build --profile dist --locked --features dtls,opcua,s3 --target "$target" --bin millpond
   program=${CARGO_TARGET_DIR:-target}/$target/dist/millpond
 fi
 
@@ -99,7 +99,7 @@ install -m 0755 "$program" "$files/millpond"
 printf '#!/bin/sh\nexec %s "$@"\n' "${run[*]} $files/millpond" >"$work/millpond"
 chmod +x "$work/millpond"
 help2man --no-info --name "edge data mesh in one program" --version-string "$version" --output "$files/millpond.1" "$work/millpond"
-cargo metadata --format-version 1 --locked --features dtls,opcua --filter-platform "$target" |
+cargo metadata --format-version 1 --locked --features dtls,opcua,s3 --filter-platform "$target" |
   deploy/dependencies.py "$work/sbom.json" "$files/third-party-licenses.txt"
 # ONNX Runtime for models, from its makers' Python package. They have none for 32 bits. Later versions contain a telemetry client.
 runtime=$files/libonnxruntime.so

@@ -3,9 +3,11 @@
 FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --features opcua --bin millpond
+RUN cargo build --release --locked --features dtls,opcua,s3 --bin millpond
 
 FROM debian:trixie-slim
+# For an archive in S3.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 RUN useradd --system --uid 10001 --home-dir /var/lib/millpond --shell /usr/sbin/nologin millpond \
     && install -d -o millpond -g millpond -m 0700 /var/lib/millpond \
     && install -d -m 0755 /etc/millpond
