@@ -291,7 +291,8 @@ impl Archive {
                 journals.push((site.clone(), journal));
             }
         }
-        let (mut moved, mut repeats) = (self.move_once(cloud, &journals).await, 0);
+        let mut moved = self.move_once(cloud, &journals).await;
+        let mut repeats = 0;
         while matches!(moved, Ok(false)) && repeats < REPEATS_MAX {
             moved = self.move_once(cloud, &journals).await;
             repeats += 1;
@@ -303,9 +304,13 @@ impl Archive {
 
     /// Returns whether all that was read is committed.
     async fn move_once(&self, cloud: &Cloud, journals: &[(String, Archivable)]) -> Result<bool, Failure> {
-        let (mut load, mut round, mut is_complete, mut unread) = (Load::default(), Round::default(), true, Ok(()));
+        let mut load = Load::default();
+        let mut round = Round::default();
+        let mut is_complete = true;
+        let mut unread = Ok(());
         for (site, journal) in journals {
-            let (commit, source) = (self.lake.newest(), source_of(site, journal.journal_id));
+            let commit = self.lake.newest();
+            let source = source_of(site, journal.journal_id);
             let mut due = commit.ledger.of(&source).map_or(journal.sure.clone(), |taken| journal.sure.without(taken));
             while !due.is_empty() && !self.ended.is_cancelled() {
                 let had = load.taken.len();
@@ -360,8 +365,11 @@ impl Archive {
         due: &RangeSet,
         load: &mut Load,
     ) -> Result<u64, Failure> {
-        let (source, tenant) = (source_of(site, journal.journal_id), self.tenant_of(site));
-        let (reader, mut due, mut filled) = (journal.reader.clone(), due.clone(), std::mem::take(load));
+        let source = source_of(site, journal.journal_id);
+        let tenant = self.tenant_of(site);
+        let reader = journal.reader.clone();
+        let mut due = due.clone();
+        let mut filled = std::mem::take(load);
         let read = self.env.unblock(move || {
             let floor = filled.all_or_nothing(|load| {
                 let Seq(floor) = reader.floors()?[Class::Raw as usize];

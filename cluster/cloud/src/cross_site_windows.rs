@@ -111,7 +111,9 @@ impl Windows {
 
     /// Returns the two halves of panes that are too many for the memory, and `None` after a failure.
     async fn merge_again(self: Arc<Self>, late: Late) -> Option<Vec<Late>> {
-        let (mut again, windows, of) = (self.merged.lock().merged.again(&late), self.clone(), late.clone());
+        let mut again = self.merged.lock().merged.again(&late);
+        let windows = self.clone();
+        let of = late.clone();
         let read = self.env.unblock(move || {
             again.seed(published(&windows.node.reader, of.first)?);
             for (site, journal_ids) in windows.replicas.all() {
@@ -238,7 +240,8 @@ fn learn(
     reader: &Reader,
     since: Option<Timestamp>,
 ) -> Result<(), ReadError> {
-    let (of, horizon) = ((journal_id.origin, journal_id.incarnation), since.unwrap_or(merged.horizon()));
+    let of = (journal_id.origin, journal_id.incarnation);
+    let horizon = since.unwrap_or(merged.horizon());
     let mut left_out = Seq(0);
     reader.scan(Class::State, Seq(1), |row| {
         if row.kind == RecordKind::LeftOut {

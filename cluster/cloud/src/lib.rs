@@ -217,7 +217,8 @@ impl Inner {
     /// The forgotten devices of a site's tenant.
     fn forgotten(&self, site: &str) -> Forgotten {
         let Some(archive) = &self.archive else { return Forgotten::new() };
-        let (commit, tenant) = (archive.lake().newest(), self.settings.site(site).tenant);
+        let commit = archive.lake().newest();
+        let tenant = self.settings.site(site).tenant;
         let of_tenant = commit.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant);
         of_tenant.map(|tombstone| (tombstone.device.clone(), tombstone.until)).collect()
     }

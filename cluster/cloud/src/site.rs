@@ -449,7 +449,8 @@ impl State {
         let Some(entry) = self.journals.remove(&journal_id) else { return };
         entry.intake.abandon().for_each(|sender| sender.refuse(&why));
         self.streams.retain(|_, (of, _)| *of != journal_id);
-        let (replicas, site) = (self.cloud.replicas.clone(), self.site.clone());
+        let replicas = self.cloud.replicas.clone();
+        let site = self.site.clone();
         self.cloud.write(journal_id, move || replicas.set_aside(&site, journal_id, &why));
         self.open(journal_id);
         self.journals.entry(journal_id).and_modify(|entry| entry.must_reconnect = true);

@@ -84,7 +84,8 @@ impl Lake {
     /// # Errors
     /// When the store fails. Nothing is written when a piece is in no range of `taken`, or twice among the pieces.
     pub async fn stage(&self, pieces: &[Piece], taken: &[Taken]) -> Result<Staged> {
-        let (base, mut edit) = (self.newest(), Edit::default());
+        let base = self.newest();
+        let mut edit = Edit::default();
         for (source, ranges) in check(pieces, taken)? {
             let gaps = ranges.iter().flat_map(|(first, last)| base.ledger.gaps(&source, first, last));
             edit.take.extend(gaps.map(|(first, last)| (source.clone(), first, last)));
@@ -101,7 +102,9 @@ impl Lake {
     /// After an error of the store, the records may or may not be committed.
     pub async fn add(&self, staged: &[Staged], now_ms: i64) -> Result<bool> {
         for _ in 0..ATTEMPTS {
-            let (base, mut edit, mut is_complete) = (self.known(), Edit::default(), true);
+            let base = self.known();
+            let mut edit = Edit::default();
+            let mut is_complete = true;
             for one in staged.iter().filter(|one| !one.edit.is_empty()) {
                 if one.forgotten == base.commit.forgotten && one.edit.fits(&base.commit) {
                     edit.add.extend_from_slice(&one.edit.add);
@@ -154,7 +157,8 @@ pub(crate) fn check(pieces: &[Piece], taken: &[Taken]) -> Result<BTreeMap<Source
     taken.iter().for_each(|taken| ranges.entry(taken.source()).or_default().insert(taken.first, taken.last));
     let mut seen = BTreeSet::new();
     for piece in pieces {
-        let (site, source) = (piece.site.to_string(), piece.source());
+        let site = piece.site.to_string();
+        let source = piece.source();
         if !ranges.get(&source).is_some_and(|ranges| ranges.contains(piece.record.seq.0)) {
             return Err(LakeError::NotTaken { site, record: piece.record });
         }

@@ -51,7 +51,8 @@ pub fn block(count: usize, records: &[u8], out: &mut Vec<u8>) {
 pub(crate) fn metadata<'a>(file: &'a [u8], key: &str) -> Option<&'a [u8]> {
     let rest = &mut file.strip_prefix(b"Obj\x01")?;
     for _ in 0..read_count(rest)? {
-        let (name, value) = (read_bytes(rest)?, read_bytes(rest)?);
+        let name = read_bytes(rest)?;
+        let value = read_bytes(rest)?;
         if name == key.as_bytes() {
             return Some(value);
         }

@@ -112,7 +112,8 @@ impl Lake {
     }
 
     pub(crate) async fn read_with_tables(&self, number: u64) -> Result<Known> {
-        let ((mut commit, hash), known) = (self.read_commit(number).await?, self.newest());
+        let (mut commit, hash) = self.read_commit(number).await?;
+        let known = self.newest();
         let mut unread = Vec::new();
         for (tenant, path) in &commit.lists {
             match known.tables.get(tenant).filter(|_| known.lists.get(tenant) == Some(path)) {
@@ -135,7 +136,8 @@ impl Lake {
 
     /// Writes a manifest or a manifest list for the commit `number`. Returns its path.
     pub(crate) async fn write_avro(&self, tenant: &str, number: u64, kind: &str, bytes: Vec<u8>) -> Result<String> {
-        let (path, bytes) = (names::avro_path(tenant, number, kind, &hash_of(&bytes)), Bytes::from(bytes));
+        let path = names::avro_path(tenant, number, kind, &hash_of(&bytes));
+        let bytes = Bytes::from(bytes);
         put(&self.inner().store, &path, bytes.clone()).await?;
         put(&self.inner().store, &names::copy_of(&path), bytes).await?;
         Ok(path)
@@ -156,7 +158,8 @@ impl Lake {
     }
 
     pub(crate) async fn check_both<T>(&self, path: &str, decode: Decode<T>) -> Result<()> {
-        let ((_, bytes), copy) = (self.read_either(path, decode).await?, names::copy_of(path));
+        let (_, bytes) = self.read_either(path, decode).await?;
+        let copy = names::copy_of(path);
         if self.find(&copy).await?.is_none_or(|stored| stored != bytes) {
             put(&self.inner().store, &copy, bytes).await?;
         }

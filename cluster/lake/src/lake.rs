@@ -195,7 +195,9 @@ impl Lake {
             self.refresh().await?;
             return Ok(false);
         };
-        let (number, path, bytes) = (next.number, next.path(), Bytes::from(packed::pack(&next)));
+        let number = next.number;
+        let path = next.path();
+        let bytes = Bytes::from(packed::pack(&next));
         let hash = hash_of(&bytes);
         let (place, payload) = (parse(&path)?, PutPayload::from_bytes(bytes.clone()));
         if let Err(error) = self.0.store.put_opts(&place, payload, PutMode::Create.into()).await {
@@ -243,7 +245,8 @@ impl Lake {
     }
 
     pub(crate) async fn read_footer(&self, file: &File) -> Result<Footer> {
-        let (place, tail) = (parse(&file.path)?, file.tail..file.bytes);
+        let place = parse(&file.path)?;
+        let tail = file.tail..file.bytes;
         let tail = self.store_of(file.tier).get_ranges(&place, std::slice::from_ref(&tail)).await;
         Footer::read(file, tail.map_err(LakeError::store(&file.path))?.pop().unwrap_or_default())
     }

@@ -85,7 +85,8 @@ pub(crate) type Present = BTreeSet<(Source, u64, Arc<str>)>;
 
 /// Notes the files that bring back rows of the loss at `at`, and removes it if none is left.
 pub(crate) fn count_restored(losses: &mut Vec<Loss>, at: usize, files: &[Arc<File>]) {
-    let (loss, rows) = (&mut losses[at], files.iter().map(|file| file.rows).sum());
+    let loss = &mut losses[at];
+    let rows = files.iter().map(|file| file.rows).sum();
     loss.rows = loss.rows.map(|missing| missing.saturating_sub(rows));
     if loss.rows == Some(0) {
         losses.remove(at);
@@ -101,7 +102,9 @@ impl Lake {
         let damaged = self.convict().await;
         for _ in 0..ATTEMPTS {
             let base = self.known();
-            let (mut remove, mut losses, mut causes) = (Vec::new(), base.commit.losses.clone(), Vec::new());
+            let mut remove = Vec::new();
+            let mut losses = base.commit.losses.clone();
+            let mut causes = Vec::new();
             for (suspect, error) in &damaged {
                 // A reader of an old commit may have failed because the file was swept.
                 let listed = self.files_of_day(&base.commit, Some(&suspect.tenant), suspect.day).await?;
@@ -145,7 +148,8 @@ impl Lake {
             };
             let present = self.present(&base.commit, loss, &is_offered).await?;
             let is_lost = |piece: &Piece, device: &str| {
-                let (source, record) = (piece.source(), piece.record.seq.0);
+                let source = piece.source();
+                let record = piece.record.seq.0;
                 loss.wanted.has(&source, record)
                     && loss.may_have_device(device)
                     && !present.contains(&(source, record, device.into()))

@@ -40,7 +40,8 @@ impl Lake {
 
     /// Repeats the newest commit that can be read, with the next number.
     async fn repair_commit(&self, now_ms: i64) -> Result<Option<String>> {
-        let (numbers, known) = (self.numbers().await?, self.known());
+        let numbers = self.numbers().await?;
+        let known = self.known();
         let highest = numbers.last().copied().unwrap_or_default().max(known.commit.number);
         if highest == 0 {
             return self.refresh().await.map(|_| None);
@@ -86,7 +87,9 @@ impl Lake {
 
     async fn abandon_manifests(&self, now_ms: i64) -> Result<Vec<String>> {
         let base = self.known();
-        let (mut edit, mut losses, mut done) = (Edit::default(), base.commit.losses.clone(), Vec::new());
+        let mut edit = Edit::default();
+        let mut losses = base.commit.losses.clone();
+        let mut done = Vec::new();
         for (tenant, list) in &base.commit.tables {
             for listed in self.check_manifests(&list.manifests).await? {
                 if locked(&self.inner().manifests).find(&listed.path).is_some() {
@@ -94,7 +97,8 @@ impl Lake {
                     edit.combine.push((tenant.clone(), listed.days));
                     continue;
                 }
-                let (first, last) = (names::bounds_of(listed.days.0).0, names::bounds_of(listed.days.1).1);
+                let first = names::bounds_of(listed.days.0).0;
+                let last = names::bounds_of(listed.days.1).1;
                 let cause = format!("both copies of {} are damaged", listed.path);
                 done.push(format!("{cause}; its {} events no longer count", listed.live().rows));
                 let loss = Loss::new(tenant.clone(), cause, Timestamp(first), Timestamp(last));
@@ -116,7 +120,8 @@ impl Lake {
             base.commit.forgotten_until(&file.tenant, head.device).is_none_or(|until| head.time > until.0)
                 && !present.contains(&(head.source.clone(), head.record, head.device.into()))
         };
-        let (tenant, number) = (file.tenant.clone(), base.commit.number + 1);
+        let tenant = file.tenant.clone();
+        let number = base.commit.number + 1;
         let plan = Plan { sources: vec![file], tenant, tier: file.tier, number, salt: "lost".to_owned() };
         let add = self.merge(&plan, &is_lost).await?;
         if add.is_empty() {

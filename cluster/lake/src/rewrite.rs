@@ -111,7 +111,9 @@ impl Lake {
     /// When a file cannot be read.
     pub async fn prove_forgotten(&self, tenant: &str, device: &str) -> Result<Vec<Remains>> {
         let mut next = self.refresh().await?.tables.get(tenant).cloned();
-        let (mut seen, mut remains, mut counts) = (BTreeSet::new(), Vec::new(), true);
+        let mut seen = BTreeSet::new();
+        let mut remains = Vec::new();
+        let mut counts = true;
         while let Some(list) = next.take() {
             for listed in &list.manifests {
                 if listed.held.is_none() && !seen.insert(listed.path.clone()) {

@@ -149,7 +149,8 @@ impl Lake {
 
     /// The same for all rows of one file.
     pub fn all_rows_of(&self, file: &Arc<File>) -> Scan {
-        let (periods, files) = (VecDeque::new(), [file.clone()].into());
+        let periods = VecDeque::new();
+        let files = [file.clone()].into();
         Scan { lake: self.clone(), filter: Filter::default(), periods, files, cursor: None }
     }
 

@@ -61,7 +61,8 @@ impl Lake {
 
     /// The paths of the newest commit's manifests that were found to be damaged in both copies.
     pub fn unreadable_manifests(&self) -> Vec<String> {
-        let (commit, unreadable) = (self.newest(), &mut locked(&self.inner().checks).unreadable);
+        let commit = self.newest();
+        let unreadable = &mut locked(&self.inner().checks).unreadable;
         let listed = || commit.tables.values().flat_map(|list| &list.manifests);
         unreadable.retain(|path| listed().any(|listed| listed.path == *path));
         unreadable.iter().cloned().collect()
@@ -88,7 +89,8 @@ impl Lake {
         }
         locked(&self.inner().published).clear();
 
-        let (end, mut bytes) = (locked(&self.inner().checks).scrubbed.take(), 0);
+        let end = locked(&self.inner().checks).scrubbed.take();
+        let mut bytes = 0;
         for period in commit.periods(None).into_iter().rev() {
             let tenant = &period.list.tenant;
             let is_due =
@@ -130,7 +132,8 @@ impl Lake {
 
     /// Takes the suspects, and returns those that are damaged when they are read again, with the cause.
     pub(crate) async fn convict(&self) -> Vec<(Arc<File>, LakeError)> {
-        let (suspects, mut damaged) = (std::mem::take(&mut locked(&self.inner().checks).suspects), Vec::new());
+        let suspects = std::mem::take(&mut locked(&self.inner().checks).suspects);
+        let mut damaged = Vec::new();
         for Suspect { file, has_shown_damage } in suspects.into_values() {
             let checked = if has_shown_damage { self.verify(&file).await } else { self.check_length(&file).await };
             damaged.extend(checked.err().filter(LakeError::is_damage).map(|error| (file, error)));

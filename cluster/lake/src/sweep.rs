@@ -40,7 +40,9 @@ impl Lake {
     /// # Errors
     /// Some objects may remain. The next sweep deletes them.
     pub async fn sweep(&self, now_ms: i64) -> Result<Swept> {
-        let (newest, numbers, mut swept) = (self.refresh().await?, self.numbers().await?, Swept::default());
+        let newest = self.refresh().await?;
+        let numbers = self.numbers().await?;
+        let mut swept = Swept::default();
         let Some(oldest) = self.oldest(&numbers, newest.number, now_ms).await? else { return Ok(swept) };
         let expired = Vec::from_iter(numbers.into_iter().filter(|number| is_too_old(Some(*number), &oldest)));
         let mut changed = one_day_of(&oldest);
@@ -70,7 +72,8 @@ impl Lake {
 
     /// `None` if it would free no commit.
     async fn oldest(&self, numbers: &[u64], newest: u64, now_ms: i64) -> Result<Option<Arc<Commit>>> {
-        let (grace, mut oldest) = (self.inner().options.grace.as_millis(), None);
+        let grace = self.inner().options.grace.as_millis();
+        let mut oldest = None;
         let lowest = numbers.first().copied().unwrap_or_default();
         for &number in numbers.iter().filter(|number| **number > lowest + FRESH && **number + KEPT <= newest + 1) {
             let Some((successor, _)) = unless_damaged(self.read_commit(number).await)? else { continue };
@@ -178,7 +181,8 @@ fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
 
 /// Another one for each commit. So the files of a writer that has crashed are found, even if their day never changes.
 fn one_day_of(commit: &Commit) -> Changed {
-    let (periods, choice) = (commit.periods(None), device_hash(&commit.number.to_string()));
+    let periods = commit.periods(None);
+    let choice = device_hash(&commit.number.to_string());
     let day_of = |period: &crate::Period| {
         let days = u64::from(period.days.1.abs_diff(period.days.0)) + 1;
         (period.list.tenant.clone(), BTreeSet::from([period.days.0 + ((choice >> 32) % days) as i32]))

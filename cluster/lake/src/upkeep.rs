@@ -163,7 +163,8 @@ fn to_combine(periods: &[Period], now_ms: i64) -> Vec<Days> {
     }
     let mut runs: Vec<Run> = Vec::new();
     for period in periods {
-        let (files, manifests) = (period.files(), period.manifests().len());
+        let files = period.files();
+        let manifests = period.manifests().len();
         match runs.last_mut() {
             Some(run) if run.files + files <= FILES_MAX as u64 && older_than(period.days.1, CLOSED, now_ms) => {
                 run.days.1 = period.days.1;

@@ -121,7 +121,8 @@ impl SiteReplicas {
             self.set_aside(site, journal_id, detail);
             opened = self.try_open(site, journal_id);
         }
-        let (path, mut unopened) = (path_of(site, journal_id), self.unopened.lock());
+        let path = path_of(site, journal_id);
+        let mut unopened = self.unopened.lock();
         match &opened {
             Ok(_) => unopened.remove(&path),
             Err(error) => unopened.insert(path, error.to_string()),

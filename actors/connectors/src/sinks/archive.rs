@@ -50,7 +50,8 @@ pub async fn before(lake: &Lake, journal: &Ready, time: Timestamp) -> Result<Opt
 }
 
 pub async fn read(lake: &Lake, journal: &Ready, Seq(after): Seq, Seq(mut last): Seq) -> Result<Archived> {
-    let (commit, source) = (lake.newest(), source_of(journal));
+    let commit = lake.newest();
+    let source = source_of(journal);
     let files = files(lake, &commit, &source).await?;
     let (mut records, mut bytes) = (BTreeMap::<u64, (BatchBuilder, usize)>::new(), 0);
     let missing = files.first().map_or(last, |(first, ..)| last.min(first - 1)).saturating_sub(after);

@@ -36,7 +36,8 @@ impl Load {
     /// Takes back what `add` has added, if it fails.
     pub fn all_or_nothing<T, E>(&mut self, add: impl FnOnce(&mut Load) -> Result<T, E>) -> Result<T, E> {
         let Load { events, bytes, unreadable, .. } = *self;
-        let (pieces, taken) = (self.pieces.len(), self.taken.len());
+        let pieces = self.pieces.len();
+        let taken = self.taken.len();
         add(self).inspect_err(|_| {
             self.pieces.truncate(pieces);
             self.taken.truncate(taken);
@@ -65,7 +66,8 @@ impl Reading {
         match self.decoder.decode(payload) {
             Ok(batch) => {
                 load.events += batch.rows();
-                let (record, left_out) = (RecordId { origin, incarnation, seq }, self.exclusions.rows(seq.0, &batch));
+                let record = RecordId { origin, incarnation, seq };
+                let left_out = self.exclusions.rows(seq.0, &batch);
                 load.pieces.push(Piece { tenant: self.tenant.clone(), site, record, batch, left_out });
             }
             // The record stays in the replica, so that it can still be examined.

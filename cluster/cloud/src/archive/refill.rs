@@ -93,7 +93,8 @@ impl Archive {
             floors
         });
         let floors = read.await.ok_or(STOPPING)?;
-        let (commit, mut refill) = (self.lake.newest(), self.refill.lock());
+        let commit = self.lake.newest();
+        let mut refill = self.refill.lock();
         floors.into_iter().for_each(|(source, floor)| refill.note_floor(&commit, source, floor));
         Ok(())
     }
@@ -175,10 +176,12 @@ impl Archive {
         resent.iter().for_each(|resent| numbers.merge(&resent.numbers));
         let commit = self.lake.newest();
         let lacking = commit.ledger.of(source).map_or(numbers.clone(), |archived| numbers.without(archived));
-        let (tenant, of) = (self.tenant_of(&source.site), source.clone());
+        let tenant = self.tenant_of(&source.site);
+        let of = source.clone();
         let read = self.env.unblock(move || {
             let records = BTreeMap::from_iter(resent.iter().flat_map(|of| &of.records).map(|of| (of.seq, &of.payload)));
-            let (mut reading, mut load) = (Reading::new(&reader, of, tenant, Seq(1))?, Load::default());
+            let mut reading = Reading::new(&reader, of, tenant, Seq(1))?;
+            let mut load = Load::default();
             records.into_iter().for_each(|(seq, payload)| reading.add(&mut load, seq, payload));
             Ok::<_, ReadError>((load.pieces, deleted_at(&reader, &lacking)?))
         });

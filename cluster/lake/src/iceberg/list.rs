@@ -133,7 +133,8 @@ impl List {
     pub fn describe(&mut self, entries: &[Entry], number: u64) -> Listed {
         let days = || entries.iter().map(|entry| entry.file.day);
         let mut sizes = BTreeMap::<_, Vec<u64>>::new();
-        let (mut sites, mut shapes) = (BTreeSet::new(), BTreeMap::new());
+        let mut sites = BTreeSet::new();
+        let mut shapes = BTreeMap::new();
         for file in live(entries) {
             sizes.entry((file.day, &file.shape, file.tier)).or_default().push(file.bytes);
             sites.extend(file.spans.iter().flat_map(|spans| spans.iter()).map(|span| &span.source.site));

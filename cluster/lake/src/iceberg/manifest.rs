@@ -48,7 +48,8 @@ pub fn live(entries: &[Entry]) -> impl Iterator<Item = &Arc<File>> {
 /// Divides entries among manifests, in order of time. A day is never divided.
 pub fn divide(mut entries: Vec<Entry>) -> Vec<Vec<Entry>> {
     entries.sort_by(|a, b| (a.file.day, &a.file.path).cmp(&(b.file.day, &b.file.path)));
-    let (mut manifests, mut files) = (Vec::<Vec<Entry>>::new(), 0);
+    let mut manifests = Vec::<Vec<Entry>>::new();
+    let mut files = 0;
     for day in entries.chunk_by(|a, b| a.file.day == b.file.day) {
         let more = live(day).count();
         files += more;

@@ -74,7 +74,8 @@ impl Lake {
     /// Leaves out the snapshots that were replaced up to the commit `oldest`.
     pub(crate) async fn publish_table(&self, commit: &Commit, tenant: &Arc<str>, oldest: u64) -> Result<()> {
         let Some(table) = self.table_from(commit, tenant, oldest).await? else { return Ok(()) };
-        let (store, mut ids) = (&self.inner().store, table.list("snapshots").iter().rev().map(id_of));
+        let store = &self.inner().store;
+        let mut ids = table.list("snapshots").iter().rev().map(id_of);
         let number = ids.next().unwrap_or_default();
         let objects = [
             (names::metadata_path(tenant, number), table.metadata.to_string()),
@@ -159,7 +160,8 @@ fn snapshot(path: &str, list: &List) -> Value {
 }
 
 fn document(list: &List, schemas: Vec<Value>, snapshots: Vec<Value>) -> Value {
-    let (home, number) = (home(&list.location, &list.tenant), list.snapshot.number);
+    let home = home(&list.location, &list.tenant);
+    let number = list.snapshot.number;
     let id = blake3::hash(home.as_bytes()).to_hex();
     let log =
         snapshots.iter().map(|of| json!({ "snapshot-id": of["snapshot-id"], "timestamp-ms": of["timestamp-ms"] }));

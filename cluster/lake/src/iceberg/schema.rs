@@ -191,7 +191,8 @@ mod tests {
             value_type: *value_type,
             unit: String::new(),
         };
-        let (metrics, mut schema) = (Vec::from_iter(metrics.iter().map(metric)), Schema::default());
+        let metrics = Vec::from_iter(metrics.iter().map(metric));
+        let mut schema = Schema::default();
         (1..=metrics.len()).for_each(|count| schema.extend(&metrics[..count]));
         let settled = schema.clone();
         schema.extend(&metrics);

@@ -78,7 +78,8 @@ fn closed_days_share_manifests_and_are_left_alone() {
 
         let counted = Faulty::new(store, u64::MAX, Fault::Refused);
         let lake = Lake::open(Arc::new(counted.clone()), small()).await.unwrap();
-        let (before, now) = (counted.operations(), T0 + 40 * DAY_MS);
+        let before = counted.operations();
+        let now = T0 + 40 * DAY_MS;
         lake.compact(now).await.unwrap();
         let year = Span::from_secs(365 * 86_400);
         lake.age(now, crate::Lifecycle { warm: year, cold: year }).await.unwrap();

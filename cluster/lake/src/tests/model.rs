@@ -46,7 +46,8 @@ impl Model {
     async fn act(&mut self, lake: &Lake, step: Step) -> crate::Result<()> {
         match step {
             Step::Append(new, old) => {
-                let (first, last) = (self.last + 1 - old.min(self.last), self.last + new);
+                let first = self.last + 1 - old.min(self.last);
+                let last = self.last + new;
                 lake.append(&records(first, last), &[taken(first, last)], NOW).await?;
                 self.last = last;
             }

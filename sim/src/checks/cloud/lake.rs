@@ -40,7 +40,8 @@ impl Archived {
     pub fn read(cloud: &NodeEvidence, evidence: &Evidence) -> Result<Option<Archived>, String> {
         let Some(archive) = &cloud.lake else { return Ok(None) };
         let lake = archive.lake.as_ref().map_err(|why| format!("the lake cannot be opened: {why}"))?;
-        let (commit, by_name) = (lake.newest(), &evidence.witness.by_name);
+        let commit = lake.newest();
+        let by_name = &evidence.witness.by_name;
         let mut rows: BTreeMap<(String, JournalId), BTreeMap<(u64, Reading), u32>> = BTreeMap::new();
         let (filter, mut counted) = (Filter::default(), 0);
         let scanned = at_once(lake.scan(&commit, &filter, &mut |row| {
