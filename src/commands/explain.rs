@@ -62,7 +62,7 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         // Nodes of earlier versions send this one.
         let mut used = BTreeSet::from(["MP0219".to_owned()]);
-        for dir in ["src", "actors", "cluster"] {
+        for dir in ["src", "actors", "cluster/node"] {
             collect(&root.join(dir), &mut used);
         }
         let pages: BTreeSet<String> = PAGES.iter().map(|(code, _)| (*code).to_owned()).collect();

@@ -9,7 +9,7 @@ use crate::{
         remote::Remote,
         table::{self, Column},
     },
-    exit,
+    exit::{self, UserError},
 };
 
 /// Show the files of the cloud's archive, run its maintenance, or repair it
@@ -59,12 +59,15 @@ async fn repair(remote: &Remote, accept_loss: bool) -> anyhow::Result<ExitCode> 
         println!("{answer}");
     } else {
         changes.iter().chain(&problems).for_each(|line| println!("{}", line.as_str().unwrap_or_default()));
-        match problems.is_empty() {
-            true => println!("The archive is in order."),
-            false => eprintln!("`millpond explain MP0406` says what to do about what is left"),
+        if problems.is_empty() {
+            println!("The archive is in order.");
         }
     }
-    Ok(if problems.is_empty() { exit::OK } else { exit::FAILED })
+    if !problems.is_empty() {
+        let hint = "wait for the sites, put the files back, or repeat this with --accept-loss";
+        return Err(UserError::new("the archive is not in order yet").code("MP0406").hint(hint).into());
+    }
+    Ok(exit::OK)
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
