@@ -23,11 +23,11 @@ mod forget;
 mod golden;
 mod growth;
 mod leftovers;
-mod mending;
 mod model;
 mod queries;
 mod races;
 mod rehome;
+mod repairs;
 #[cfg(feature = "s3")]
 mod s3;
 mod tables;
