@@ -320,6 +320,7 @@ impl Broker {
         let is_lasting = local.is_accepted() && local.fact.is_persistent() && is_alive;
         let is_latest = session.latest().is_some_and(|latest| latest.claim == local.fact.claim);
         if is_lasting {
+            self.take_back_deliveries(&mut local);
             self.write_last_cursor(&mut local);
         }
         if farewell.is_suspended && local.has_connack && (is_lasting || local.fact.will.is_some()) {

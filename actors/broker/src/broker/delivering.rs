@@ -194,6 +194,16 @@ impl Broker {
         }
     }
 
+    /// For a connection that ends. What it has not taken was never sent, so it waits like any other message, and can expire.
+    pub(super) fn take_back_deliveries(&mut self, local: &mut Local) {
+        for (_, sending) in std::mem::take(&mut local.deliveries) {
+            let Sending::Publish { id, is_resent: false, .. } = sending else { continue };
+            if let Some(Flight::Unreceived(stamp, _)) = local.flights.remove(&id) {
+                self.retract([stamp]);
+            }
+        }
+    }
+
     /// For a connection that ends.
     pub(super) fn write_last_cursor(&mut self, local: &mut Local) {
         let unacknowledged = |(id, flight): (&u16, &Flight)| match flight {

@@ -23,6 +23,8 @@ struct Bench {
     time: Time,
     /// The node whose links carry nothing.
     silent: Option<usize>,
+    /// The connection that takes no more packets.
+    closing: Option<u64>,
     writes: usize,
     frames: Vec<Bytes>,
     /// What the clients have got, by connection.
@@ -103,6 +105,7 @@ impl Bench {
             nodes,
             time,
             silent: None,
+            closing: None,
             writes: 0,
             frames: Vec::new(),
             answers: Vec::new(),
@@ -150,6 +153,7 @@ impl Bench {
             Effect::Forward(peer, forward) => return vec![(usize::from(peer.0[0]), Input::Forward(forward))],
             Effect::Answer(id, answer) => self.answers.push((id.0, answer)),
             Effect::Close(id, why) => self.closed.push((id.0, why)),
+            Effect::Wake(id) if self.closing == Some(id.0) => {}
             Effect::Wake(id) => {
                 let mut sendings = Vec::new();
                 self.nodes[node].take(self.time, id, usize::MAX, &mut sendings);

@@ -95,6 +95,27 @@ fn expired_messages_are_not_sent_and_do_not_stay_retained() {
 }
 
 #[test]
+fn a_message_that_arrives_while_its_subscriber_leaves_is_not_sent_and_can_expire() {
+    for qos in [1, 2] {
+        let mut bench = Bench::new(2);
+        bench.connect(0, 1, lasting("screen"));
+        bench.subscribe(0, 1, "#", at_qos(qos));
+        bench.connect(1, 2, clean("planner"));
+        bench.closing = Some(1);
+        for (topic, seconds) in [("short", 2), ("long", 9)] {
+            let expires = Some(Deadline::at(bench.time.now.after(Span::from_secs(seconds))));
+            bench.publish(1, 2, Message { expires, ..message(topic, "1", qos) });
+            bench.send(1, 2, FromClient::PubRel(1));
+        }
+        bench.lose(0, 1);
+        bench.wait(4);
+        bench.connect(0, 3, lasting("screen"));
+        let got = bench.got(3).into_iter().map(|(_, is_resent, outgoing)| (outgoing.message.topic, is_resent));
+        assert_eq!(Vec::from_iter(got), [("long".into(), false)], "QoS {qos}");
+    }
+}
+
+#[test]
 fn a_will_waits_for_its_delay_or_for_the_end_of_its_session() {
     for (delay, returns, due_after) in [(3, false, Some(3)), (3, true, None), (60, false, Some(10))] {
         let mut bench = Bench::new(2);
