@@ -22,6 +22,7 @@ use crate::{
 const UNANSWERED_MAX: usize = 4;
 /// A client ends a connection on which it has waited for so long.
 const PATIENCE: Ms = 6000;
+const LAST_ATTEMPTS: Ms = END - 6000;
 
 #[derive(Clone, Debug)]
 pub enum ToClient {
@@ -182,6 +183,10 @@ impl World {
         let habits = self.plan.clients[at].clone();
         if habits.roams || self.nodes[self.devices[at].node].is_destroyed {
             self.devices[at].node = self.rng.random_range(0..self.plan.nodes);
+        }
+        // Its last attempts must not all go to a node that no longer exists.
+        if self.now >= LAST_ATTEMPTS && self.nodes[self.devices[at].node].is_destroyed {
+            self.devices[at].node = (self.devices[at].node + 1) % self.plan.nodes;
         }
         let node = self.devices[at].node;
         if self.nodes[node].broker.is_none() {
