@@ -237,13 +237,17 @@ fn totals(cloud: &Node, device: &str) -> (f64, f64) {
     (ask("count"), ask("sum"))
 }
 
-/// Count and sum by device, as DuckDB reads them from the Parquet files.
-fn totals_in_the_lake(lake: &Path) -> BTreeMap<String, (f64, f64)> {
-    let script = format!(
-        "import duckdb, json; print(json.dumps(duckdb.sql(\"SELECT device, count(temperature)::DOUBLE, sum(temperature) FROM read_parquet('{}/events/**/*.parquet', union_by_name=true, hive_partitioning=true) GROUP BY device\").fetchall()))",
-        lake.display()
-    );
-    let said = run(Command::new("python3").args(["-c", &script]));
+/// Count and sum by device, as DuckDB reads them from the table. The folder can also have files that a killed node had
+/// written, but not committed.
+fn totals_in_the_lake(table: &Path) -> BTreeMap<String, (f64, f64)> {
+    let script = r#"
+import duckdb, json, sys, sysconfig
+extensions = sysconfig.get_path("purelib") + "/duckdb_ext/extensions"
+database = duckdb.connect(config={"extension_directory": extensions, "autoinstall_known_extensions": False})
+totals = f"SELECT device, count(temperature)::DOUBLE, sum(temperature) FROM iceberg_scan('{sys.argv[1]}') GROUP BY device"
+print(json.dumps(database.execute(f"LOAD avro; LOAD iceberg; {totals}").fetchall()))
+"#;
+    let said = run(Command::new("python3").args(["-c", script]).arg(table));
     let rows: Vec<(String, f64, f64)> = serde_json::from_str(&said).expect("rows");
     rows.into_iter().map(|(device, count, sum)| (device, (count, sum))).collect()
 }
@@ -318,8 +322,8 @@ fn three_sites_lose_nothing_whatever_is_cut_or_killed() {
     let all: BTreeMap<String, (f64, f64)> =
         publishers.iter().map(|(_, publisher)| (publisher.device.clone(), totals(&above, &publisher.device))).collect();
     above.wait_for("the same in the lake", |_| {
-        let files = cloud_data.join("lake/events");
-        (files.exists() && totals_in_the_lake(&cloud_data.join("lake")) == all).then_some(())
+        let table = cloud_data.join("lake/iceberg/default");
+        (table.join("metadata/version-hint.text").exists() && totals_in_the_lake(&table) == all).then_some(())
     });
     for plant in plants {
         plant.nodes.into_iter().flatten().for_each(Node::terminate);
