@@ -72,11 +72,15 @@ class Iceberg(Case):
             "SPARK_LOCAL_IP": "127.0.0.1",
             "PYSPARK_SUBMIT_ARGS": "--master local[1] -c spark.ui.enabled=false pyspark-shell",
         }
-        job = Process(self, [sys.executable, ROOT / "deploy/scale/global_windows.py", self.table, "n", "--follow", "--pause=0.2"], None, env=local)
+        command = [sys.executable, ROOT / "deploy/scale/global_windows.py", self.table, "n"]
+        job = Process(self, [*command, "--follow", "--pause=0.2"], None, env=local)
+
+        def windows_in(output: str) -> dict[int, Any]:
+            lines = [line for line in output.splitlines() if line.startswith("{") and line.endswith("}")]
+            return {row.pop("start"): row for row in map(json.loads, lines)}
 
         def of_spark() -> dict[int, Any]:
-            lines = [line for line in job.log.read_text().splitlines() if line.startswith("{") and line.endswith("}")]
-            return {row.pop("start"): row for row in map(json.loads, lines)}
+            return windows_in(job.log.read_text())
 
         until("Spark's windows", lambda: of_spark() == panes())
 
@@ -88,6 +92,7 @@ class Iceberg(Case):
         mill.send(range(3000, 3003))
         total = sum(n for n in range(3003) if n % 10 != 3)
         until("Spark's next window", lambda: sum(row["sum"] for row in of_spark().values()) == total)
+        assert windows_in(run(*command, env=local)) == of_spark()
 
     def test_columns_stay_snapshots_append_and_rows_have_their_units(self) -> None:
         self.start()
