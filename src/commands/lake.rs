@@ -21,7 +21,7 @@ use crate::{
   millpond lake files --data cloud-data
   millpond lake files --data cloud-data --json      list the files, for example for DuckDB
   millpond lake archive --data cloud-data           run the maintenance now
-  millpond lake repair --data cloud-data            mend it when health names MP0406")]
+  millpond lake repair --data cloud-data            repair it when health names MP0406")]
 pub struct Args {
     #[command(subcommand)]
     what: What,
@@ -39,7 +39,7 @@ enum What {
         #[command(flatten)]
         remote: Remote,
     },
-    /// Mend damaged metadata, and take back files that were restored in the store
+    /// Repair damaged metadata, and take back files that were restored in the store
     ///
     /// A node replaces damaged files by itself, as long as it or their sites still have the events. If the newest commit is
     /// damaged in both its copies, this returns to the one before it. The exit code is 1 while events are missing.

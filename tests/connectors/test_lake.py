@@ -1,4 +1,4 @@
-"""A cloud mends its archive from its replicas and its sites, and says what it cannot mend.
+"""A cloud repairs its archive from its replicas and its sites, and says what it cannot repair.
 
 Needs Python with tests/requirements.txt.
 """

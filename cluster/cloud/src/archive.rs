@@ -62,7 +62,7 @@ const STOPPING: &str = "the node is stopping";
 const READING: &str = "the archive could not be read";
 const ARCHIVING: &str = "events could not be archived";
 const MOVING: &str = "events could not be moved to their tenant";
-const MENDING: &str = "the archive could not be brought up to date";
+const TENDING: &str = "the archive could not be brought up to date";
 const UPKEEP: &str = "maintenance of the archive failed";
 const EXCLUDING: &str = "excluded events could not be removed from the archive";
 
@@ -159,7 +159,7 @@ impl Archive {
         let mut drafts_due = upkeep_due;
         let mut seen = Seen::new();
         loop {
-            self.report(MENDING, self.tend(&cloud).await);
+            self.report(TENDING, self.tend(&cloud).await);
             tokio::select! {
                 biased;
                 () = self.ended.cancelled() => return,
@@ -261,14 +261,14 @@ impl Archive {
         Ok(())
     }
 
-    /// Converts the lake, mends it, and shows it to other programs.
+    /// Converts the lake, refills it, and shows it to other programs.
     async fn tend(&self, cloud: &Cloud) -> Result<(), Failure> {
         let _writing = self.writing.lock().await;
         if self.lake.newest().number > 0 {
             self.prepare(cloud).await?;
         }
-        let mended = self.mend(cloud).await;
-        self.show().await.and(mended)
+        let refilled = self.refill(cloud).await;
+        self.show().await.and(refilled)
     }
 
     /// Moves all events that can be moved. With `seen`, those that were copied from a peer wait for two rounds, in which
@@ -427,10 +427,10 @@ impl Archive {
     /// A description, when the object store could not be read or written.
     pub async fn now(&self, cloud: &Cloud) -> Result<Arc<Commit>, String> {
         self.at_once(ARCHIVING, self.move_all(cloud, None).await)?;
-        self.at_once(MENDING, self.tend(cloud).await)?;
+        self.at_once(TENDING, self.tend(cloud).await)?;
         while self.rehome(cloud).await.map_err(|failure| failure.why)? {}
         self.at_once(UPKEEP, self.keep_in_order(true).await)?;
-        self.at_once(MENDING, self.tend(cloud).await)?;
+        self.at_once(TENDING, self.tend(cloud).await)?;
         Ok(self.lake.newest())
     }
 
@@ -441,7 +441,7 @@ impl Archive {
         why.map_or(Ok(()), Err)
     }
 
-    /// Mends the metadata of the lake, and fetches what is lost. Returns what it has changed.
+    /// Repairs the metadata of the lake, and fetches what is lost. Returns what it has changed.
     ///
     /// # Errors
     /// A description, when the object store could not be read or written, or no commit is intact.
@@ -452,7 +452,7 @@ impl Archive {
             self.find_lacking(cloud).await?;
             if accepts_losses {
                 self.prepare(cloud).await?;
-                self.mend(cloud).await?;
+                self.refill(cloud).await?;
                 self.accept_losses().await?;
             }
             Ok::<_, Failure>(changes)

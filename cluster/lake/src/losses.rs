@@ -39,7 +39,7 @@ pub struct Loss {
 }
 
 impl Loss {
-    /// A loss that nothing can mend.
+    /// A loss that nothing can repair.
     pub fn new(tenant: Arc<str>, cause: String, min_time: Timestamp, max_time: Timestamp) -> Loss {
         Loss {
             tenant,
@@ -213,7 +213,7 @@ impl Lake {
         self.change_losses(now_ms, &note).await
     }
 
-    /// Ends all attempts to mend losses, and lets a sweep delete the damaged files. The losses stay known.
+    /// Ends all attempts to repair losses, and lets a sweep delete the damaged files. The losses stay known.
     ///
     /// # Errors
     /// When the store fails. Repeat the call.

@@ -1,4 +1,4 @@
-//! Mends what the lake cannot decide by itself: metadata of which both copies are damaged, and files that someone has
+//! Repairs what the lake cannot decide by itself: metadata of which both copies are damaged, and files that someone has
 //! put back.
 
 use std::sync::Arc;

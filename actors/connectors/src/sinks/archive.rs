@@ -53,7 +53,8 @@ pub async fn read(lake: &Lake, journal: &Ready, Seq(after): Seq, Seq(mut last): 
     let commit = lake.newest();
     let source = source_of(journal);
     let files = files(lake, &commit, &source).await?;
-    let (mut records, mut bytes) = (BTreeMap::<u64, (BatchBuilder, usize)>::new(), 0);
+    let mut records = BTreeMap::<u64, (BatchBuilder, usize)>::new();
+    let mut bytes = 0;
     let missing = files.first().map_or(last, |(first, ..)| last.min(first - 1)).saturating_sub(after);
     for (first, end, file) in files {
         if end <= after || first > last {

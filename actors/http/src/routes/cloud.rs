@@ -85,7 +85,7 @@ pub(super) fn routes() -> Vec<Route> {
         "post",
         "/v1/cloud/lake/repair",
         Admin,
-        "Checks and mends the metadata of the archive, and takes back files that are intact again.",
+        "Checks and repairs the metadata of the archive, and takes back files that are intact again.",
         |call, JsonBody(repair): JsonBody<Repair>| async move { Ok(call.cloud()?.repair_archive(repair).await?) },
     ));
     routes

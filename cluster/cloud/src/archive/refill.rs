@@ -100,7 +100,7 @@ impl Archive {
     }
 
     /// Removes damaged files, restores what is at hand, and asks the sites for the rest.
-    pub(super) async fn mend(&self, cloud: &Cloud) -> Result<(), Failure> {
+    pub(super) async fn refill(&self, cloud: &Cloud) -> Result<(), Failure> {
         for why in self.lake.remove_damaged(self.now_ms()).await? {
             tracing::error!(why, "a file was removed from the archive (MP0406); fetching its events again");
         }

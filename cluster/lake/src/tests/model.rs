@@ -75,7 +75,7 @@ impl Model {
                 if let Some(path) = paths.get(which.index(paths.len().max(1))).filter(|path| *path != names::PROOF) {
                     rot(&self.store, path).await;
                 }
-                // Another object may rot when this one has been mended.
+                // Another object may rot when this one has been repaired.
                 let checker = open(&self.store).await;
                 checker.scrub().await?;
                 checker.remove_damaged(NOW).await?;
