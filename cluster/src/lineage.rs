@@ -81,7 +81,13 @@ where
     }
     match relation {
         Relation::Same => Some(None),
-        Relation::Ahead(head) => Some(Some(head)),
+        Relation::Ahead(head) => {
+            // The disk can only be replaced while the program is not running.
+            let last = head.min(progress.started_with());
+            let Some(beyond) = search.beyond() else { return Some(Some(last)) };
+            let reader = journal.clone();
+            env.unblock(move || last_before(&reader, search.same(), last, beyond)).await?.ok().map(Some)
+        }
         Relation::Parted { after, before } => {
             let reader = journal.clone();
             env.unblock(move || last_common(&reader, after, before)).await?.ok().map(Some)
@@ -141,6 +147,27 @@ fn clock_of(journal: &Reader, seq: Seq) -> Result<Option<Hlc>, ReadError> {
         }
     }
     Ok(None)
+}
+
+/// Finds the last record from `first` to `last` whose clock is before `clock`.
+fn last_before(journal: &Reader, mut first: Seq, mut last: Seq, clock: Hlc) -> Result<Seq, ReadError> {
+    while first < last {
+        let middle = Seq(first.0 + (last.0 - first.0).div_ceil(2));
+        let mut is_before = false;
+        for class in Class::ALL {
+            match journal.stamp_from(class, middle) {
+                // A damaged segment can be repaired only after the comparison.
+                Err(ReadError::Corrupt { .. }) => return Ok(last),
+                found => is_before |= found?.is_some_and(|(_, hlc)| hlc < clock),
+            }
+        }
+        if is_before {
+            first = middle;
+        } else {
+            last = Seq(middle.0 - 1);
+        }
+    }
+    Ok(last)
 }
 
 /// Finds the last common record between two numbers between which the replica has no record. The journals differ from

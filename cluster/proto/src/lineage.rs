@@ -29,7 +29,7 @@ pub struct Stamp {
 pub enum Relation {
     /// Everything in the replica is in the journal.
     Same,
-    /// The replica has the whole journal up to here, and more.
+    /// The replica has records after this last one of the journal, and no other ones before it. It may lack those that differ.
     Ahead(Seq),
     /// They have the same record at `after` and different ones at `before`. The replica has none between them.
     Parted { after: Seq, before: Seq },
@@ -46,13 +46,14 @@ pub struct Search {
     other: Option<Seq>,
     /// The replica has no record between `same` and this.
     empty_to: Seq,
-    has_more: bool,
+    /// The clock of a record that the replica has after `head`, and that is not the journal's.
+    beyond: Option<Hlc>,
 }
 
 impl Search {
     /// Starts a search for a journal that ends with `head`.
     pub fn new(head: Seq) -> Search {
-        Search { head, begun: false, same: Seq(0), other: None, empty_to: Seq(0), has_more: false }
+        Search { head, begun: false, same: Seq(0), other: None, empty_to: Seq(0), beyond: None }
     }
 
     /// The numbers to query. For each one, the response is the newest record in the replica up to that number. Empty
@@ -73,7 +74,11 @@ impl Search {
     pub fn learn(&mut self, asked: Seq, found: Option<Stamp>, own: impl FnOnce(Seq) -> Option<Hlc>) {
         match found {
             // The journal grows during the search, and other nodes may pass its new records on to the replica.
-            Some(stamp) if stamp.seq > self.head => self.has_more |= own(stamp.seq) != Some(stamp.hlc),
+            Some(stamp) if stamp.seq > self.head => {
+                if own(stamp.seq) != Some(stamp.hlc) {
+                    self.beyond = Some(stamp.hlc);
+                }
+            }
             Some(stamp) if stamp.seq > self.same => {
                 // Records that retention has deleted are older than any restore that has not been detected yet.
                 if own(stamp.seq).is_none_or(|hlc| hlc == stamp.hlc) {
@@ -92,11 +97,17 @@ impl Search {
         self.same
     }
 
+    /// A record of the journal with this clock or a later one was written after the restore: before it, clocks grew with
+    /// the numbers.
+    pub fn beyond(&self) -> Option<Hlc> {
+        self.beyond
+    }
+
     /// The result. Call it when there is nothing more to query.
     pub fn relation(&self) -> Relation {
         match self.other {
             Some(before) => Relation::Parted { after: self.same, before },
-            None if self.has_more => Relation::Ahead(self.head),
+            None if self.beyond.is_some() => Relation::Ahead(self.head),
             None => Relation::Same,
         }
     }

@@ -69,6 +69,14 @@ fn a_replica_that_cannot_be_read_shows_no_restore() {
 }
 
 #[test]
+fn what_a_restored_node_stores_before_it_reaches_its_cloud_arrives_there() {
+    let scenario = include_str!("../../regressions/restored_below_archive.toml");
+    let restart = "[[fault]]\nat = \"147s\"\nkind = \"power_loss\"\nnode = \"north\"\ndown = \"1s\"";
+    check(scenario, &[]);
+    check(&format!("{scenario}\n{restart}"), &[]);
+}
+
+#[test]
 fn a_site_that_is_reduced_to_one_node_acknowledges_like_one() {
     check(include_str!("../../regressions/pair_reduced.toml"), &[]);
 }
