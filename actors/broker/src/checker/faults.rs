@@ -76,9 +76,7 @@ impl World {
     fn replace_disk(&mut self, node: usize, disk: Disk, until: Ms) {
         self.stop_until(node, until);
         self.nodes[node].disk = disk;
-        // A node with peers need not know that.
-        let has_peers = (0..self.plan.nodes).any(|peer| peer != node && !self.nodes[peer].is_removed);
-        self.nodes[node].disk.is_restored = !has_peers;
+        self.nodes[node].has_other_disk = true;
         self.model.disk_lost(self.now, node);
     }
 

@@ -51,6 +51,8 @@ pub struct Node {
     pub life: u64,
     pub disk: Disk,
     pub backup: Disk,
+    /// Its disk was replaced since its last start.
+    pub has_other_disk: bool,
     pub skew_ms: i64,
     pub slow_until: Ms,
     pub full_until: Ms,
@@ -66,7 +68,7 @@ pub struct Disk {
     pub vector: Vector,
     floor: Vector,
     lineage: Option<u32>,
-    pub is_restored: bool,
+    is_restored: bool,
 }
 
 #[derive(Clone, Default)]
@@ -226,6 +228,11 @@ impl World {
         self.trace(|_| format!("N{node} starts"));
         if self.plan.is_skewed {
             self.nodes[node].skew_ms = super::plan::pick(&mut self.rng, &[0, 0, 900, -900, 86_400_000, -EPOCH_MS]);
+        }
+        // A node that starts with peers need not know that it was restored.
+        let has_peers = (0..self.plan.nodes).any(|peer| peer != node && !self.nodes[peer].is_removed);
+        if std::mem::take(&mut self.nodes[node].has_other_disk) {
+            self.nodes[node].disk.is_restored = !has_peers;
         }
         let Disk { facts, vector, floor, lineage, is_restored } = self.nodes[node].disk.clone();
         let without_body = |(stamp, (fact, _))| match fact {
