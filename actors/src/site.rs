@@ -1,6 +1,7 @@
 //! What the mesh and the data plane tell each other about the site, without waiting for each other.
 
 mod corrections;
+pub mod lacks;
 mod ledger;
 pub mod logbook;
 pub mod names;
@@ -24,7 +25,7 @@ use millpond_env::Env;
 use millpond_store::{Opened, ReadError, Reader};
 use parking_lot::{Mutex, RwLock};
 
-use self::{rows::SharedRows, tenants::Tenants};
+use self::{lacks::Lacks, rows::SharedRows, tenants::Tenants};
 use crate::{ingest::handover::Homes, journal::replica::Replica};
 
 /// An older view shows that the node has stalled. Its peers may have taken it for down.
@@ -50,6 +51,7 @@ pub struct Site {
     homes: OnceLock<Weak<dyn Homes>>,
     pub rows: SharedRows,
     pub tenants: Arc<Tenants>,
+    pub lacks: Lacks,
 }
 
 impl Site {
@@ -66,6 +68,7 @@ impl Site {
             homes: OnceLock::new(),
             rows: SharedRows::open(env, reader)?,
             tenants: Arc::default(),
+            lacks: Lacks::default(),
         })
     }
 
@@ -89,9 +92,13 @@ impl Site {
         }
     }
 
+    pub fn is_cloud(&self) -> bool {
+        self.is_cloud.load(Ordering::Acquire)
+    }
+
     /// Whether this node's panes are only parts of those of the site.
     pub(crate) fn merges_panes(&self) -> bool {
-        self.view.read().0.has_peers && !self.is_cloud.load(Ordering::Acquire)
+        self.view.read().0.has_peers && !self.is_cloud()
     }
 
     pub fn set_away(&self, device: &str, is_away: bool) {

@@ -17,7 +17,7 @@
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
 
-pub(crate) mod answer;
+pub mod answer;
 mod audit;
 mod cloud_links;
 mod cloud_nodes;
@@ -100,11 +100,8 @@ pub trait Intake: Send + Sync {
     /// Handles a request or a delivery of a site's node in its own task.
     fn asked(&self, site: &str, from: Origin, question: sites::Question, more: ReplyFrames, replies: Replies);
 
-    /// Searches the events that a site has delivered, archived or not. `None` if the site is unknown.
-    async fn find_in_site(&self, site: &str, query: &Query) -> Result<Option<PartialResult>, ApiError>;
-
-    /// What the archive has lost of the events that a query asks for, in all sites of its tenant or in one site.
-    fn warnings_of_loss(&self, site: Option<&str>, query: &Query) -> Vec<Warning>;
+    /// Runs a query on what a site has delivered, archived or not. `None` if the site is unknown.
+    async fn answer(&self, site: &str, question: Question) -> Option<Result<Json, ApiError>>;
 }
 
 /// What the exchange with other sites gets from the rest of its node.
@@ -346,15 +343,11 @@ impl Sites {
         site: &str,
         question: Question,
     ) -> Option<Result<Json, ApiError>> {
-        if let (Some(cloud), Question::Query { query }) = (intake, &question) {
-            let found = cloud.find_in_site(site, query).await.transpose()?;
-            return Some(
-                found.map(|found| other_sites::values(query, found, cloud.warnings_of_loss(Some(site), query))),
-            );
+        if let Some(cloud) = intake {
+            return cloud.answer(site, question).await;
         }
         let (copies, windows) = self.0.replicas.copies(site)?;
-        let ends = self.0.own.node.site.rows.wishes().ends(site).cloned().unwrap_or_default();
-        let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &ends, &question)).await;
+        let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question)).await;
         Some(answer.unwrap_or(Err(ApiError::Unavailable)))
     }
 

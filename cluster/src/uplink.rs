@@ -479,7 +479,8 @@ impl Feeding {
         };
         let settings = self.sites.settings.now();
         let terms = &self.trusted.terms;
-        let windows = settings.windows.iter().filter(|spec| lane == Lane::Results && terms.has_window(spec));
+        let has_panes = lane == Lane::Results && self.classes().contains(&Class::Pane);
+        let windows = settings.windows.iter().filter(|spec| has_panes && terms.has_window(spec));
         let question = Question::Deliver {
             origin: self.journal_id.origin,
             incarnation: self.journal_id.incarnation,
@@ -612,6 +613,13 @@ impl Feeding {
         }
     }
 
+    /// The totals of a cell have all its sites. So none may leave if the panes of one site are bound to the region.
+    fn classes(&self) -> &'static [Class] {
+        let site = &self.sites.own.node.site;
+        let is_bound = site.is_cloud() && site.tenants.binds(Class::Pane);
+        if is_bound { &[Class::Alert, Class::State, Class::Raw] } else { &Class::ALL }
+    }
+
     fn next_beat(&self) -> Mono {
         self.beat.lock().next(self.now())
     }
@@ -636,7 +644,7 @@ impl Feeding {
     async fn read(&self, track: Track, first: Seq, last: Seq, bytes_max: usize) -> Result<Sent, String> {
         let source = Source { journal_id: self.journal_id, track, version: wire::VERSION, reads_columns: false };
         let settings = self.sites.settings.now();
-        let filter = Filter::new(&self.trusted.terms, &Class::ALL, ByDevice::of(&settings.windows, &settings.rules));
+        let filter = Filter::new(&self.trusted.terms, self.classes(), ByDevice::of(&settings.windows, &settings.rules));
         let reader = self.reader.clone();
         let read = self.sites.env.unblock(move || read::next(&reader, source, (first, last), bytes_max, filter));
         read.await.ok_or("the node is stopping")?.map_err(|error| error.to_string())

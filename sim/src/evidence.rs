@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use millpond_cluster::rehearsal::Dialect;
 use millpond_core::{
     ids::{Incarnation, Origin},
+    record::Class,
     time::{Span, Timestamp},
 };
-use millpond_lake::{Lake, Source};
+use millpond_lake::{Lakes, Source};
 use millpond_node::config::Config;
 use millpond_proto::RangeSet;
 use millpond_store::{Reader, ReplicaStore, Store};
@@ -109,7 +110,7 @@ pub struct OtherSiteReplica {
 /// The archive of a cloud node, as it is in the object store.
 pub struct LakeEvidence {
     /// `Err`: why it could not be opened at the end.
-    pub lake: Result<Lake, String>,
+    pub lakes: Result<Lakes, String>,
     pub store: StoreStats,
 }
 
@@ -160,9 +161,9 @@ impl NodeEvidence {
         self.journal.as_ref().map(Store::reader).map_err(String::as_str)
     }
 
-    /// Sequence numbers of another site's event records that count in its archive.
-    pub fn archived(&self, site: &str, (origin, incarnation): JournalId) -> RangeSet {
-        let lake = self.lake.as_ref().and_then(|archive| archive.lake.as_ref().ok());
+    /// Sequence numbers of another site's records of a class that count in its archive.
+    pub fn archived(&self, class: Class, site: &str, (origin, incarnation): JournalId) -> RangeSet {
+        let lake = self.lake.as_ref().and_then(|archive| archive.lakes.as_ref().ok()).map(|lakes| lakes.of(class));
         let source = Source { site: site.into(), origin, incarnation };
         lake.and_then(|lake| lake.newest().ledger.of(&source).cloned()).unwrap_or_default()
     }

@@ -3,6 +3,7 @@
 //! Each is a task on one of the world's own hosts. It reaches nodes only through the network, with the protocols of
 //! real devices, and records its observations for the checkers.
 
+pub(crate) mod analyst;
 mod census;
 mod commander;
 mod corrector;
@@ -227,6 +228,12 @@ impl Floor {
             let plain: BTreeSet<String> = plain.map(|fleet| fleet.name.clone()).collect();
             let tenant_of = move |node: &str, fleet: &str| tenants.get(node).filter(|_| plain.contains(fleet)).cloned();
             env.spawn(census::count(env.clone(), self.clone(), (spec.name.clone(), addresses), tenant_of));
+        }
+        for spec in scenario.nodes.iter().filter(|_| scenario.has_cells()) {
+            addresses
+                .get(&spec.name)
+                .into_iter()
+                .for_each(|addresses| analyst::start(env, self, addresses, spec.cloud));
         }
         for (number, spec) in scenario.rollouts.iter().enumerate() {
             let Some(addresses) = addresses.get(&spec.node).cloned() else { continue };

@@ -143,7 +143,8 @@ impl Promise {
             }
             Promise::EdgeAndCloudAgree => {
                 "a site's nodes and the cloud return the same panes for the site's windows; a pane of the cloud's \
-                 own windows has the counts and sums of the sites' panes"
+                 own windows has the counts and sums of the sites' panes; with cells, a total has what the level \
+                 below had 15 s earlier or has a warning, and the cloud above has the alerts of all sites"
             }
             Promise::LiveFirst => {
                 "a reading is on the cloud's disk within 15 s after its node acknowledged it, however large the \
@@ -159,7 +160,7 @@ impl Promise {
                  has its record, otherwise in the replica; events that a site excluded count in neither; events \
                  move to the archive within a minute and two rounds of the archive after their deduplication is \
                  final; and the cloud node, queried for all readings of each device before the end, returns the \
-                 same number"
+                 same number; the tables of results have each pane, alert and report of their ledgers once"
             }
             Promise::InstructionsArrive => {
                 "each command that a node of a cloud accepted reaches its device, but not after its answer, and the cloud's \

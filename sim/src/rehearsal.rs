@@ -17,9 +17,9 @@ use std::{
 
 use millpond_actors::{LOG_FILE, STORE_FILE};
 use millpond_cluster::{identity::Trusted, mesh};
-use millpond_core::{ids::Origin, time::Span};
+use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Env;
-use millpond_lake::{Lake, Options as LakeOptions};
+use millpond_lake::{Lakes, Options as LakeOptions};
 use millpond_node::config::Config;
 use millpond_proto::sites::policy::SharingPolicy;
 use millpond_store::{OpenDevice, Options as StoreOptions, ReplicaStore, Store, with_log};
@@ -168,9 +168,13 @@ impl Rehearsal {
             receivers.insert(name.clone(), world.add(host(name, at as u8 + 100, None)));
         }
         // Each object store has its own host name, so that a node can be cut off from it alone.
-        for (at, node) in nodes.iter_mut().enumerate().filter(|(_, node)| node.cloud) {
-            let id = world.add(host(&format!("store-of-{}", node.name), at as u8 + 150, None));
-            node.store = Some(Bucket::new(world.core().clone(), world.network().clone(), id));
+        for (at, spec) in scenario.nodes.iter().enumerate().filter(|(_, spec)| spec.cloud) {
+            let shared = nodes.iter().find(|owner| Some(&owner.name) == spec.store_of.as_ref());
+            nodes[at].store = shared.and_then(|owner| owner.store.clone()).or_else(|| {
+                let id = world.add(host(&format!("store-of-{}", spec.name), at as u8 + 150, None));
+                Some(Bucket::new(world.core().clone(), world.network().clone(), id))
+            });
+            nodes[at].upkeep_every = spec.upkeep_every;
         }
         let injections = options.injections.unwrap_or_else(|| timeline(scenario, &mut world.core().rng("faults")));
         let mut rehearsal = Rehearsal {
@@ -492,8 +496,9 @@ fn at_rest(disk: &Disk, path: &str) -> OpenDevice {
 
 /// The archive as it is in its store after the end.
 fn open_lake(store: &Bucket) -> LakeEvidence {
-    let lake = bucket::at_once(Lake::open(store.at_rest(), LakeOptions::default()));
-    LakeEvidence { lake: lake.map_err(|error| with_cause(&error)), store: store.stats() }
+    let lakes = Lakes::unread(store.at_rest(), LakeOptions::default());
+    let read = Class::ALL.into_iter().try_for_each(|class| bucket::at_once(lakes.of(class).refresh()).map(drop));
+    LakeEvidence { lakes: read.map(|()| lakes).map_err(|error| with_cause(&error)), store: store.stats() }
 }
 
 /// A node's trust entry for another site.

@@ -140,6 +140,12 @@ pub struct NodeSpec {
     /// The node is a cloud node: it accepts deliveries from the sites that it trusts. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cloud: bool,
+    /// An earlier cloud node whose object store this one shares. Default: it has its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_of: Option<String>,
+    /// How often a cloud node checks and merges its archive. Default: 10m, as the program does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upkeep_every: Option<Span>,
     /// Other sites with which the node exchanges records. Its peers adopt them. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trusts: Vec<TrustSpec>,
@@ -521,6 +527,12 @@ impl Scenario {
         let wrong = |place: String, message: String| Err(BadScenario::Wrong { place, message });
         for (at, node) in self.nodes.iter().enumerate() {
             let place = |key: &str| format!("node[{at}].{key}");
+            let mut earlier = self.nodes.iter().take_while(|other| other.name != node.name);
+            if let Some(owner) = &node.store_of
+                && !earlier.any(|other| other.cloud && other.name == *owner)
+            {
+                return wrong(place("store_of"), format!("no cloud node `{owner}` comes before this one"));
+            }
             if node.cloud && node.site.is_none() {
                 return wrong(place("cloud"), "a node of a cloud belongs to a site: give it a `site`".to_owned());
             }
@@ -570,6 +582,11 @@ impl Scenario {
             }
         }
         all
+    }
+
+    /// Whether a cloud delivers to a cloud above.
+    pub fn has_cells(&self) -> bool {
+        self.nodes.iter().any(|node| node.cloud && node.trusts.iter().any(|trust| trust.uplink))
     }
 
     /// The cloud node of a site, which accepts deliveries from other sites.

@@ -45,6 +45,7 @@ pub struct Node {
     pub cloud: bool,
     /// Its object store, if it is a cloud node.
     pub store: Option<Bucket>,
+    pub upkeep_every: Option<Span>,
     /// Records the results of sites that a cloud node publishes, across restarts.
     pub listener: Listener,
     /// Other sites with which it exchanges records.
@@ -120,6 +121,7 @@ impl Node {
             options: RehearsalOptions::default(),
             cloud: false,
             store: None,
+            upkeep_every: None,
             listener: Listener::default(),
             trusts: Vec::new(),
             admitted_by: None,
@@ -158,6 +160,7 @@ impl Node {
         let parts = self.cloud.then(|| Parts {
             store: self.store.as_ref().map(|store| store.client(env.clone(), place)),
             consumers: vec![self.listener.of_boot(boot)],
+            upkeep_every: self.upkeep_every,
         });
         let enrollment = self.credentials.clone().map(|credentials| Enrollment {
             credentials,

@@ -3,6 +3,7 @@
 //! Each seed takes only some of the workloads and faults, each with a rate of its own. That finds more than runs in
 //! which everything happens a little (Groce et al., *Swarm Testing*, 2012).
 
+mod clouds;
 mod faults;
 mod workloads;
 
@@ -179,7 +180,7 @@ impl Plant<'_> {
             self.add("node", node);
         }
         let archive_every = self.pick(&["3s", "1m"]);
-        // Each node has an archive of its own, so its peer must not delete what it has yet to copy.
+        // Where each node has an archive of its own, its peer must not delete what it has yet to copy.
         let hot = self.pick(&[if self.clouds.len() > 1 { "1h" } else { "10s" }, "7d"]);
         for name in self.clouds.clone() {
             let node = toml! {
@@ -208,6 +209,7 @@ impl Plant<'_> {
         if leaps || self.has_office && self.of_office.random_bool(0.2) {
             head.insert("leap".into(), self.pick(&["14d", "45d", "80d"]).into());
         }
+        self.draw_clouds();
         let mut text = head.to_string();
         for (list, entries) in &self.lists {
             for entry in entries.as_array().into_iter().flatten().filter_map(Value::as_table) {
@@ -237,8 +239,9 @@ mod tests {
         for seed in 0..300 {
             assert_eq!(draw(seed, None), draw(seed, None));
             let nodes = plan(&draw(seed, None)).scenario.nodes;
-            let clouds = nodes.iter().filter(|node| node.cloud).count();
-            sizes.insert((nodes.len() - clouds, clouds));
+            sizes.insert(
+                [SITE, CLOUD].map(|site| nodes.iter().filter(|node| node.site.as_deref() == Some(site)).count()),
+            );
         }
         assert_eq!(sizes.len(), NODES.len() * (CLOUD_NODES.len() + 1), "{sizes:?}");
     }

@@ -66,6 +66,10 @@ pub struct Witness {
     pub rollouts: BTreeMap<usize, Result<u64, String>>,
     /// The final responses of nodes: rollouts from a cloud node, rules from the others.
     pub asked_in_the_end: BTreeMap<String, serde_json::Value>,
+    /// With cells: what each node has returned for a window, by node, window and round.
+    pub totals: BTreeMap<(String, String), BTreeMap<u64, Totals>>,
+    /// With cells: the state and the last change of each alert that a cloud node has listed in the end, by node and id.
+    pub alerts_of_clouds: BTreeMap<String, BTreeMap<String, (String, i64)>>,
     /// The devices that sources poll, by address.
     pub polled: BTreeMap<String, u32>,
     /// When a device that several nodes poll has responded. It sends only the number of the response, from 1, so it has
@@ -349,6 +353,14 @@ impl Queried {
     pub fn claims_all(&self) -> bool {
         self.readings.is_some() && self.warnings.is_empty()
     }
+}
+
+/// A response with the panes of a window.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// The number of values, by key and start.
+    pub counts: BTreeMap<(String, i64), u64>,
+    pub warnings: Vec<String>,
 }
 
 /// A cloud node was queried for all readings of a device.

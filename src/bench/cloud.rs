@@ -2,6 +2,7 @@
 //! connections from this process imitate their nodes.
 
 mod drain;
+mod growth;
 mod light_site;
 mod outage;
 mod query;
@@ -49,6 +50,8 @@ pub enum CloudPart {
     Outage,
     /// Thousands of sites with 10 events per second each, a crash of the cloud, and a rollout; only with --only
     Sites,
+    /// What ten times the files, the reports of a twin, and the sites of a cell cost; only with --only
+    Growth,
 }
 
 /// What is measured, and how much of it.
@@ -81,7 +84,7 @@ pub async fn run(env: &Env, plan: CloudPlan) -> anyhow::Result<CloudReport> {
     let mut report = CloudReport::default();
     for part in CloudPart::value_variants().iter().copied() {
         if !plan.parts.contains(&part)
-            && (!plan.parts.is_empty() || matches!(part, CloudPart::Outage | CloudPart::Sites))
+            && (!plan.parts.is_empty() || matches!(part, CloudPart::Outage | CloudPart::Sites | CloudPart::Growth))
         {
             continue;
         }
@@ -91,6 +94,7 @@ pub async fn run(env: &Env, plan: CloudPlan) -> anyhow::Result<CloudReport> {
             CloudPart::Drain => report.drain = Some(drain::run(env, &plan).await?),
             CloudPart::Query => report.query = Some(query::run(env, &plan).await?),
             CloudPart::Sites => report.sites = Some(sites::run(env, &plan).await?),
+            CloudPart::Growth => report.growth = growth::run(env, &plan).await?,
             CloudPart::Outage => report.outage = Some(outage::run(env, &plan).await?),
         }
     }

@@ -22,6 +22,16 @@ pub fn usage(pid: u32) -> io::Result<Usage> {
         .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("/proc/{pid}/stat is not as expected")))
 }
 
+/// The bytes that it has read and written, also from the page cache.
+///
+/// # Errors
+/// When there is no such process, or no `/proc`.
+pub fn transferred_bytes(pid: u32) -> io::Result<u64> {
+    let text = String::from_utf8_lossy(&os::read(Path::new(&format!("/proc/{pid}/io")))?).into_owned();
+    let counts = text.lines().filter_map(|line| line.strip_prefix("rchar: ").or(line.strip_prefix("wchar: ")));
+    counts.map(|count| count.parse::<u64>().map_err(io::Error::other)).sum()
+}
+
 /// The number of its threads (`task`) or open files (`fd`).
 #[expect(clippy::disallowed_methods, reason = "the state of a child process")]
 pub fn count(pid: u32, folder: &str) -> io::Result<usize> {

@@ -94,10 +94,10 @@ struct Cloud {
     /// Number of events whose latency to the cloud is measured, and a tenth as many alerts
     #[arg(long, default_value_t = 200)]
     events: u32,
-    /// Number of sites that deliver concurrently. Default: 20 for `reconcile`, 3000 for `sites`
+    /// Number of sites that deliver concurrently. Default: 20 for `reconcile`, 3000 for `sites`, 100 and ten times as many for `growth`
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     sites: Option<u16>,
-    /// How long these sites deliver. Default: 10s for `reconcile`, 2m for `sites`
+    /// How long these sites deliver. Default: 10s for `reconcile`, 2m for `sites`, 1m for `growth`
     #[arg(long)]
     duration: Option<Span>,
     /// For `sites`: a record has one event, instead of the ten of a second

@@ -10,7 +10,7 @@ use millpond_core::{
     rule::Severity,
     time::Timestamp,
 };
-use millpond_query::ApiError;
+use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,11 @@ use crate::notifications::NewAlert;
 
 /// On a cloud node, this follows the name of the site in the id of a site's alert.
 pub const OF_SITE: char = '~';
+
+/// Whether a cell has journaled this alert of one of its sites, for a cloud above.
+pub fn is_passed_on(alert: &alert::Alert) -> bool {
+    alert.id.contains(OF_SITE)
+}
 
 /// Alerts, newest first unless another order was requested.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
@@ -29,6 +34,8 @@ pub struct Alerts {
     /// How many of those are firing and not acknowledged. Absent for another site.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unacknowledged: Option<usize>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 /// One occurrence of a rule's condition. Times are in epoch milliseconds.
@@ -67,7 +74,7 @@ pub struct Alert {
     pub severity: Severity,
     /// When the condition began to hold.
     pub since: i64,
-    /// On a cloud node: the site that raised it.
+    /// On a cloud node: the site that raised it; `CELL/SITE` for the site of a cell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     #[schemars(with = "State")]
@@ -123,11 +130,15 @@ impl From<&alert::Alert> for Alert {
             rule: alert.rule.to_string(),
             severity: alert.severity,
             since: alert.since.as_millis(),
-            site: None,
+            site: site_in(&alert.id),
             state: alert.state,
             value: alert.value,
         }
     }
+}
+
+fn site_in(id: &str) -> Option<String> {
+    id.rsplit_once(OF_SITE).map(|(path, _)| path.replace(OF_SITE, "/"))
 }
 
 impl From<&alert::Notification> for Notification {
@@ -176,7 +187,8 @@ impl AlertQuery {
             Vec::from_iter(self.search.iter().flat_map(|search| search.split_whitespace()).map(str::to_lowercase));
         move |site, alert| {
             let has_words = || {
-                let text = format!("{} {} {} {site}", alert.message, alert.key, alert.rule).to_lowercase();
+                let within = site_in(&alert.id).unwrap_or_default();
+                let text = format!("{} {} {} {site}/{within}", alert.message, alert.key, alert.rule).to_lowercase();
                 words.iter().all(|word| text.contains(word))
             };
             state.is_none_or(|state| Some(alert.state) == state)
@@ -205,10 +217,18 @@ impl Alerts {
             });
         }
         let shown = |(site, of): (Option<&str>, &alert::Alert)| match site {
-            Some(site) => Alert { id: format!("{site}{OF_SITE}{}", of.id), site: Some(site.to_owned()), ..of.into() },
+            Some(site) => {
+                let id = format!("{site}{OF_SITE}{}", of.id);
+                Alert { site: site_in(&id), id, ..of.into() }
+            }
             None => of.into(),
         };
-        Alerts { alerts: matches.into_iter().take(limit).map(shown).collect(), total, unacknowledged }
+        Alerts {
+            alerts: matches.into_iter().take(limit).map(shown).collect(),
+            total,
+            unacknowledged,
+            ..Alerts::default()
+        }
     }
 }
 

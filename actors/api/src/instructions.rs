@@ -176,6 +176,9 @@ pub struct SiteReport {
     pub permits: Vec<String>,
     /// The seconds that a limit on bandwidth puts between its messages.
     pub pause_s: u32,
+    /// Only a cell has this: the sites that its totals may lack.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lacks: Option<Vec<crate::windows::Lack>>,
 }
 
 impl SiteReport {

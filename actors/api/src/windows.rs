@@ -32,6 +32,9 @@ pub struct Pane {
     pub end: i64,
     /// The device or the device type; empty for the whole node.
     pub key: String,
+    /// On a cloud node: the first of the sites and cells that this total may lack at present.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lacks: Vec<String>,
     /// By name. A pane without metrics withdraws the one before it: a session became part of a longer one.
     pub metrics: BTreeMap<String, Aggregates>,
     /// The pane is preliminary: more events may come.
@@ -40,6 +43,17 @@ pub struct Pane {
     pub revision: u32,
     /// Epoch milliseconds.
     pub start: i64,
+    pub window: String,
+}
+
+/// A site or a cell whose panes a cloud may lack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Lack {
+    /// Only panes that end after this time, in epoch milliseconds.
+    pub after: Option<i64>,
+    /// `CELL/SITE` for the site of a cell.
+    pub site: String,
+    pub why: String,
     pub window: String,
 }
 
@@ -110,6 +124,7 @@ impl From<&window::Pane> for Pane {
         Pane {
             end: pane.end.as_millis(),
             key: pane.key.clone(),
+            lacks: Vec::new(),
             metrics: pane.metrics.iter().map(|metric| (metric.name.clone(), metric.into())).collect(),
             open: pane.open,
             revision: pane.revision,
@@ -171,6 +186,16 @@ pub struct PaneQuery {
     pub limit: usize,
     #[serde(skip)]
     pub meter: Meter,
+}
+
+impl PaneQuery {
+    /// Whether a pane matches, apart from its tenant.
+    pub fn selects(&self, pane: &window::Pane) -> bool {
+        pane.window == self.window
+            && self.key.as_ref().is_none_or(|key| pane.key == *key)
+            && self.start.is_none_or(|start| pane.start >= start)
+            && self.end.is_none_or(|end| pane.end <= end)
+    }
 }
 
 /// The results of windows.

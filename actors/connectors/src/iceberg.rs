@@ -29,6 +29,9 @@ pub struct IcebergSettings {
     /// The namespace of the tables, which have the names of the tenants. Default: `millpond`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
+    /// The catalog also gets the tables of results, in the namespaces `NAMESPACE_panes`, `NAMESPACE_alerts` and
+    /// `NAMESPACE_twins`. Default: false.
+    pub results: bool,
     /// For the catalog: a token as `password`, or the identifier and secret of an OAuth client or of an access key as `user`
     /// and `password`.
     pub login: Login,

@@ -36,7 +36,7 @@ use millpond_api::{Services, tenants::SiteOfCloud};
 use millpond_core::{problem::SpecProblem, time::Span};
 use millpond_env::Env;
 use millpond_gateway::{auth::Auth, broker::Broker};
-use millpond_lake::Lake;
+use millpond_lake::Lakes;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -109,7 +109,7 @@ impl Node {
 pub struct Cloud {
     pub region: String,
     pub sites: Arc<dyn millpond_actors::journal::feed::CloudFeeds>,
-    pub lake: Lake,
+    pub lakes: Lakes,
 }
 
 pub fn problems(settings: &Settings) -> Vec<SpecProblem> {
@@ -216,7 +216,7 @@ impl Planner {
             for sink in &node.settings.cloud_sinks {
                 let duty = sink.duty_in_cloud(&cloud.region);
                 let sites = cloud.sites.feed(&sink.name, duty.as_ref().map(|duty| duty.variant));
-                plans.push(Plan { duty, ..sinks::plan(node, sink, move || sites.clone(), Some(cloud.lake.clone())) });
+                plans.push(Plan { duty, ..sinks::plan(node, sink, move || sites.clone(), Some(cloud.lakes.clone())) });
             }
             #[cfg(feature = "iceberg")]
             plans.push(iceberg::publisher::plan(node, cloud));

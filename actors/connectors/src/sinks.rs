@@ -51,7 +51,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_lake::Lake;
+use millpond_lake::Lakes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -359,12 +359,12 @@ pub(crate) fn try_to_open(node: &Arc<Node>, spec: &SinkSpec) -> Result<()> {
     Setup::new(node, spec).open().map(drop).with_context(|| format!("the sink {} could not be opened", spec.name))
 }
 
-/// With a `lake`, it is a sink of a cloud.
+/// With `lakes`, it is a sink of a cloud.
 pub(crate) fn plan(
     node: &Arc<Node>,
     spec: &SinkSpec,
     feed: impl Fn() -> Arc<dyn Feed> + Send + Sync + 'static,
-    lake: Option<Lake>,
+    lakes: Option<Lakes>,
 ) -> Plan {
     let (setup, metrics) = (Setup::new(node, spec), &node.metrics);
     // Prometheus misses the first increase of a counter that appears with it.
@@ -382,7 +382,7 @@ pub(crate) fn plan(
     Plan::new(Role::Sink, &spec.name, json!(spec), move || Forwarder {
         setup: setup.clone(),
         feed: feed(),
-        lake: lake.clone(),
+        lakes: lakes.clone(),
         shared: setup.node.sinks.add(&setup.env, shown.clone()),
     })
 }

@@ -86,6 +86,8 @@ pub const WINDOW_METRICS_MAX: usize = 1024;
 pub const WINDOW_PARTS_MAX: usize = 10_000;
 /// Panes of one window and tenant that are merged from several sites. Beyond that the oldest are dropped.
 pub const MERGED_PANES_MAX: usize = 200_000;
+/// The same for the partial panes in them.
+pub const MERGED_PARTS_MAX: usize = 400_000;
 /// Quantiles of one window.
 pub const WINDOW_QUANTILES_MAX: usize = 16;
 /// Shapes for which a window caches the positions of its metrics.

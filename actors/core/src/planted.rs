@@ -64,6 +64,10 @@ pub enum Bug {
     ReceiptBeforeCommit,
     /// The cloud treats a revision of a pane as another partial pane.
     CountRevisionTwice,
+    /// A cloud above adds up the totals of all nodes of a cell.
+    CountEachNodeOfCell,
+    /// A cloud deletes results from a replica although the archive lacks them.
+    DeleteUnarchivedResults,
     /// The cloud applies results published on behalf of another node before the records that they depend on.
     ApplyBeforeAfter,
     /// The cloud ignores the drop ranges of a site.

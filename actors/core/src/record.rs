@@ -67,6 +67,8 @@ pub enum Class {
 
 impl Class {
     pub const ALL: [Class; 4] = [Class::Alert, Class::State, Class::Pane, Class::Raw];
+    /// Those of [`Track::Results`].
+    pub const RESULTS: [Class; 3] = [Class::Alert, Class::State, Class::Pane];
 
     pub fn name(self) -> &'static str {
         ["alert", "state", "pane", "raw"][self as usize]

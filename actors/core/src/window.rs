@@ -58,7 +58,7 @@ pub(crate) use grid::slice_length;
 pub use packed::{Packer, decode_panes, encode_panes, is_packed, window_of};
 pub use pane::{LateEvent, Pane, PaneMetric, Whose, WindowEffect};
 pub use panes::Panes;
-pub use site::{merge_shares, of_site};
+pub use site::{merge_into_share, merge_shares, of_site};
 pub use slicer::Slicer;
 pub use spec::{Aggregate, Emit, GroupBy, WindowKind, WindowSpec};
 pub use stats::Stats;

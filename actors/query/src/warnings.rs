@@ -42,6 +42,7 @@ pub enum Missing {
     Audit,
     /// What only that node has: dead letters, clients, topics, its budget, or the entries of its file.
     NodeState,
+    Alerts,
 }
 
 /// What a response may lack. A complete response has no such field.

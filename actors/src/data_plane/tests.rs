@@ -542,6 +542,7 @@ fn merged_pane(revision: u32, max: f64) -> Pane {
         share: None,
         of: None,
         merged: true,
+        version: Vec::new(),
     }
 }
 

@@ -10,20 +10,23 @@
 //! published only when a rule uses them, with the keys `SITE/ORIGIN`. Keys that contain a `/` are refused, so that no
 //! key can imitate another tenant's.
 //!
+//! **Cells.** A merged pane keeps its partial aggregates and has a version. So a cloud above takes it for the partial pane
+//! of the whole cell. All keys of a cell belong to the cell's tenant there, with `~` for each `/`.
+//!
 //! **Limits.** For each window and tenant, panes are stored as long as they end at most `keep` before the newest closed
 //! pane. Older ones are dropped. Contributions to them are noted ([`take_late`](Merged::take_late)), so that they can be
 //! merged again from all records ([`again`](Merged::again)). A pane that ends after the
 //! current time ([`clock`](Merged::clock)) does not count as newest: a node with a wrong date does not close the
-//! windows of the others. At most [`MERGED_PANES_MAX`] panes are stored.
+//! windows of the others. At most [`MERGED_PANES_MAX`] panes with [`MERGED_PARTS_MAX`] partial panes are stored.
 //!
-//! **After a restart** the state is empty. Previously published panes are read back ([`published`],
-//! [`seed`](Merged::seed)). Then all records with panes from [`horizon`](Merged::horizon) on are read again by
-//! [`learn`](Merged::learn). It publishes nothing, because a part of the contributions gives another pane than all of
-//! them. Finally [`news`](Merged::news) returns the panes that were not published yet.
+//! **After a restart** the published panes are read back ([`published`], [`seed`](Merged::seed)). Only those that are
+//! [`RECENT`] get their partial panes again ([`relearn`](Merged::relearn)). Until that is done nothing may be published,
+//! because a part of the contributions gives another pane than all of them.
 //!
 //! Invariants
-//! 1. When two panes are published under one name, the later one differs and has the next revision.
-//! 2. Merged panes are not merged again: the node's own journal may be one of the journals.
+//! 1. When two panes are published under one name, the later one differs and has the next revision, or only its version
+//!    differs.
+//! 2. Each change of a pane that a restart would not read again is noted as late.
 
 mod published;
 #[cfg(test)]
@@ -36,7 +39,8 @@ use std::{
 
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
-    limits::MERGED_PANES_MAX,
+    limits::{MERGED_PANES_MAX, MERGED_PARTS_MAX},
+    planted::{self, Bug},
     record::RecordKind,
     rule::{Condition, RuleSpec},
     time::{Span, Timestamp},
@@ -44,13 +48,15 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::published::{Said, published};
+pub use self::published::published;
 use super::partial_panes::{self, PaneShares};
 
 /// The tenant whose panes keep their keys unchanged.
 use millpond_query::DEFAULT_TENANT;
 /// Tolerance for panes that end after the current time.
 const AHEAD: Span = Span::from_secs(300);
+/// A restart merges the panes again that end at most this long before the newest one.
+pub const RECENT: Span = Span::from_secs(3600);
 
 /// Merges the panes of many sites.
 #[derive(Debug)]
@@ -59,6 +65,9 @@ pub struct Merged {
     keep: Span,
     now: Timestamp,
     groups: BTreeMap<At, Group>,
+    /// The horizon with which a group begins.
+    floor: Timestamp,
+    room: Room,
     /// The last record of each store that excludes events.
     left_out: BTreeMap<Store, Seq>,
     /// Panes in which other nodes have published a partial pane on behalf of a store.
@@ -68,6 +77,34 @@ pub struct Merged {
     /// All other panes are ignored.
     only: Option<Late>,
     counters: Counters,
+}
+
+/// What happens when a group has too many panes.
+#[derive(Clone, Copy, Debug)]
+enum Room {
+    /// Its horizon advances.
+    Memory,
+    /// So many of the newest stay.
+    Newest(usize),
+}
+
+/// The record in which a site has delivered a partial pane.
+#[derive(Clone, Debug)]
+pub struct Sender {
+    pub tenant: Arc<str>,
+    pub site: Arc<str>,
+    pub journal: (Origin, Incarnation),
+    pub record: Seq,
+}
+
+/// A site that had a part in the panes just before the newest one, and has none in that yet.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Awaited<'a> {
+    pub window: &'a str,
+    pub tenant: &'a str,
+    pub site: &'a str,
+    /// The end of its newest pane.
+    pub reached: Timestamp,
 }
 
 /// Panes of a window and a tenant that got contributions after they were dropped.
@@ -119,14 +156,26 @@ struct Group {
     horizon: Timestamp,
     /// The end of the newest closed pane.
     newest: Timestamp,
+    /// When it arrived.
+    newest_at: Timestamp,
+    /// By site: the end of its newest pane.
+    reached: BTreeMap<Arc<str>, Timestamp>,
     panes: BTreeMap<Name, Known>,
+    /// The number of partial panes in them.
+    parts: usize,
 }
 
 #[derive(Debug, Default)]
 struct Known {
     shares: PaneShares<Store>,
-    /// Revision and digest of the last published pane.
-    said: Option<(u32, u64)>,
+    last: Option<Published>,
+}
+
+#[derive(Debug)]
+struct Published {
+    revision: u32,
+    digest: u64,
+    version: Vec<u64>,
 }
 
 impl Merged {
@@ -142,6 +191,8 @@ impl Merged {
             keep,
             now: Timestamp::MAX,
             groups: BTreeMap::new(),
+            floor: Timestamp::MIN,
+            room: Room::Memory,
             left_out: BTreeMap::new(),
             spoken: BTreeMap::new(),
             changed: BTreeSet::new(),
@@ -162,17 +213,57 @@ impl Merged {
         std::mem::take(&mut self.late).into_iter().map(late).collect()
     }
 
-    /// An empty state that merges only those of these panes that this one has dropped. It is filled as after a restart.
-    pub fn again(&self, late: &Late) -> Merged {
-        let group = self.groups.get(&(late.window.as_str().into(), late.tenant.as_str().into()));
-        let last = late.last.min(Timestamp(group.map_or(Timestamp::MIN, |group| group.horizon).0.saturating_sub(1)));
-        let only = Some(Late { last, ..late.clone() });
-        Merged { windows: self.windows.clone(), now: self.now, only, ..Merged::new(&[], &[], Span(i64::MAX)) }
+    pub fn windows(&self) -> impl Iterator<Item = &WindowSpec> {
+        self.windows.values()
     }
 
-    /// Whether panes were dropped because there were too many.
-    pub fn is_overfull(&self) -> bool {
-        self.counters.folded_early > 0
+    /// The part of these panes that this state has dropped.
+    pub fn dropped(&self, late: &Late) -> Option<Late> {
+        let horizon = self.horizon(&late.window, &late.tenant).filter(|horizon| late.first < *horizon)?;
+        Some(Late { last: late.last.min(Timestamp(horizon.0 - 1)), ..late.clone() })
+    }
+
+    /// An empty state that merges only these panes. It is filled as after a restart.
+    pub fn again(&self, late: &Late) -> Merged {
+        Merged {
+            windows: self.windows.clone(),
+            now: self.now,
+            floor: late.first,
+            only: Some(late.clone()),
+            ..Merged::new(&[], &[], Span(i64::MAX))
+        }
+    }
+
+    /// The same for the newest of them.
+    pub fn newest_of(&self, panes: &Late, limit: usize) -> Merged {
+        Merged { room: Room::Newest(limit), ..self.again(panes) }
+    }
+
+    /// The number of partial panes in memory.
+    pub fn parts(&self) -> usize {
+        self.groups.values().map(|group| group.parts).sum()
+    }
+
+    pub fn has_news(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
+    /// The sites that may still be closing the newest panes. `delay` is the time that a delivery may take.
+    pub fn awaited(&self, delay: Span) -> Vec<Awaited<'_>> {
+        let mut awaited = Vec::new();
+        for ((window, tenant), group) in &self.groups {
+            let Some(spec) = self.windows.get(window).filter(|spec| is_of_groups(spec)) else { continue };
+            let patience = spec.bound + spec.idle_after + delay;
+            let Some(((end, start, _), _)) = group.panes.last_key_value() else { continue };
+            if self.now > group.newest_at.saturating_add(patience) {
+                continue;
+            }
+            let just_before = group.newest.saturating_sub(end.since(*start)).saturating_sub(patience)..group.newest;
+            for (site, reached) in group.reached.iter().filter(|(_, reached)| just_before.contains(reached)) {
+                awaited.push(Awaited { window, tenant, site, reached: *reached });
+            }
+        }
+        awaited
     }
 
     /// Sets the current time. Before the first call every end of a pane is accepted.
@@ -193,10 +284,11 @@ impl Merged {
         match kind {
             RecordKind::Panes => match decode_panes(payload) {
                 Ok(panes) => {
-                    let (tenant, site) = (Arc::from(tenant), Arc::from(site));
+                    let journal = (origin, incarnation);
+                    let sender = Sender { tenant: tenant.into(), site: site.into(), journal, record: seq };
                     // When a record has two panes of one name, the last one counts.
                     for pane in panes.into_iter().rev() {
-                        self.share(&tenant, &site, (origin, incarnation, seq), pane);
+                        self.share(&sender, pane);
                     }
                 }
                 Err(_) => self.counters.refused += 1,
@@ -214,7 +306,9 @@ impl Merged {
         let known = self.left_out.entry(store.clone()).or_default();
         if left_out > *known {
             *known = left_out;
-            self.changed.extend(self.spoken.get(&store).into_iter().flatten().cloned());
+            for (at, name) in self.spoken.get(&store).cloned().unwrap_or_default() {
+                self.note_change(at, name);
+            }
         }
     }
 
@@ -228,122 +322,217 @@ impl Merged {
             let known = self.groups.get_mut(&at).and_then(|group| group.panes.get_mut(&name));
             if let Some(known) = known {
                 // Without a valid partial pane the merged pane is empty.
-                let merged = known.shares.merged(spec, left_out).unwrap_or_else(|| nothing(&at.0, &name));
-                panes.extend(known.say(merged, key_of(&at.1, &name.2)));
+                let total = known.shares.total(spec, left_out).unwrap_or_else(|| nothing(&at.0, &name));
+                let version = known.shares.version(left_out);
+                panes.extend(known.publish(Pane { key: key_of(&at.1, &name.2), version, ..total }));
             }
             touched.insert(at);
         }
-        touched.iter().for_each(|at| self.fold(at));
+        touched.iter().for_each(|at| self.fold(at, self.keep));
         panes
     }
 
-    /// Restores what was published before the restart. Call it before the first record.
-    pub fn seed(&mut self, said: Vec<Said>) {
-        for Said { window, key, start, end, revision, digest, open } in said {
-            let Some((name, spec)) = self.windows.get_key_value(&*window) else { continue };
-            let Some((tenant, key)) = split(spec, &key) else { continue };
-            if self.only.as_ref().is_some_and(|only| !only.has(name, tenant, end)) {
-                continue;
-            }
-            let group = self.groups.entry((name.clone(), tenant.into())).or_default();
-            if !open {
-                group.newest = group.newest.max(end);
-            }
-            group.panes.entry((end, start, key.to_owned())).or_default().said = Some((revision, digest));
-        }
-        let all: Vec<At> = self.groups.keys().cloned().collect();
-        all.iter().for_each(|at| self.fold(at));
+    /// Sets the horizon of the windows and tenants that have no pane yet.
+    pub fn begin_at(&mut self, floor: Timestamp) {
+        self.floor = floor;
     }
 
-    /// Panes that end earlier are dropped in all windows, so records without later panes need not be read again.
-    pub fn horizon(&self) -> Timestamp {
-        self.groups.values().map(|group| group.horizon).min().unwrap_or(Timestamp::MIN)
-    }
-
-    fn share(
-        &mut self,
-        tenant: &Arc<str>,
-        site: &Arc<str>,
-        (origin, incarnation, seq): (Origin, Incarnation, Seq),
-        pane: Pane,
-    ) {
-        if pane.merged || self.only.as_ref().is_some_and(|only| !only.has(&pane.window, tenant, pane.end)) {
-            return;
-        }
+    /// Restores a pane that was published before the restart. Call it before the first record, the last one first.
+    pub fn seed(&mut self, pane: Pane) {
         let Some((window, spec)) = self.windows.get_key_value(&*pane.window) else { return };
-        if pane.key.contains('/') || pane.start >= pane.end {
-            self.counters.refused += 1;
+        let Some((tenant, key)) = split(spec, &pane.key) else { return };
+        if self.only.as_ref().is_some_and(|only| !only.has(window, tenant, pane.end)) {
             return;
         }
-        let (origin, incarnation, at) =
-            pane.of.map_or((origin, incarnation, seq), |of| (of.origin, of.incarnation, of.through));
-        let key = if window::of_site(spec) { pane.key.clone() } else { format!("{site}/{origin}") };
-        let place: At = (window.clone(), tenant.clone());
-        let group = self.groups.entry(place.clone()).or_default();
+        let at: At = (window.clone(), tenant.into());
+        let group = self.groups.entry(at.clone()).or_insert_with(|| Group::new(self.floor));
         if pane.end < group.horizon {
-            self.counters.late += 1;
-            let (first, last) = self.late.entry(place).or_insert((pane.end, pane.end));
-            (*first, *last) = (pane.end.min(*first), pane.end.max(*last));
             return;
         }
         if !pane.open && pane.end <= self.now.saturating_add(AHEAD) {
             group.newest = group.newest.max(pane.end);
         }
-        let name: Name = (pane.end, pane.start, key);
-        let store = Store { tenant: tenant.clone(), site: site.clone(), origin, founding: incarnation.founding() };
-        if pane.of.is_some() {
-            self.spoken.entry(store.clone()).or_default().insert((place.clone(), name.clone()));
+        let known = group.panes.entry((pane.end, pane.start, key.to_owned())).or_default();
+        known.last.get_or_insert(Published { revision: pane.revision, digest: pane.digest(), version: pane.version });
+        if self.only.is_none() {
+            self.fold(&at, RECENT.min(self.keep));
         }
-        let known = group.panes.entry(name.clone()).or_default();
-        if known.shares.take(store, partial_panes::Said { incarnation, at, pane }) {
-            self.changed.insert((place.clone(), name));
-        }
-        if group.panes.len() > MERGED_PANES_MAX {
-            self.make_room(&place);
+        self.make_room(&at);
+    }
+
+    /// Whether it has had a pane of this window and tenant.
+    pub fn knows(&self, window: &str, tenant: &str) -> bool {
+        self.groups.contains_key(&(window.into(), tenant.into()))
+    }
+
+    /// Panes of this window and tenant that end earlier are dropped. `None` if the window is not merged.
+    pub fn horizon(&self, window: &str, tenant: &str) -> Option<Timestamp> {
+        let (window, _) = self.windows.get_key_value(window)?;
+        Some(self.groups.get(&(window.clone(), tenant.into())).map_or(self.floor, |group| group.horizon))
+    }
+
+    /// Adds a partial pane that is read again. If it is old, it was merged or noted as late when it arrived.
+    pub fn relearn(&mut self, sender: &Sender, pane: Pane) {
+        if self.horizon(&pane.window, &sender.tenant).is_some_and(|horizon| horizon <= pane.end) {
+            self.share(sender, pane);
         }
     }
 
-    /// Advances the horizon according to the newest end, and drops panes that end before it.
-    fn fold(&mut self, at: &At) {
-        let Some(group) = self.groups.get_mut(at) else { return };
-        let floor = Timestamp(group.newest.0.saturating_sub(self.keep.0));
-        group.horizon = group.horizon.max(floor);
-        while let Some((name, _)) = group.panes.first_key_value()
-            && name.0 < group.horizon
-            && let Some((name, known)) = group.panes.pop_first()
-        {
-            forget(&mut self.spoken, at, &name, &known);
+    /// The key of the merged pane to which a partial pane belongs.
+    pub fn key_for(&self, sender: &Sender, pane: &Pane) -> Option<String> {
+        Some(key_of(&sender.tenant, &key_within(self.windows.get(&*pane.window)?, sender, pane)))
+    }
+
+    fn share(&mut self, sender: &Sender, mut pane: Pane) {
+        let Sender { tenant, site, journal, record } = sender;
+        let is_of_earlier_cell = pane.merged && pane.version.is_empty();
+        if is_of_earlier_cell || self.only.as_ref().is_some_and(|only| !only.has(&pane.window, tenant, pane.end)) {
+            return;
+        }
+        let Some((window, spec)) = self.windows.get_key_value(&*pane.window) else { return };
+        if !pane.merged && pane.key.contains('/') || pane.start >= pane.end {
+            self.counters.refused += 1;
+            return;
+        }
+        let name: Name = (pane.end, pane.start, key_within(spec, sender, &pane));
+        let place: At = (window.clone(), tenant.clone());
+        let group = self.groups.entry(place.clone()).or_insert_with(|| Group::new(self.floor));
+        if pane.end < group.horizon {
+            self.counters.late += 1;
+            return self.note_late(place, pane.end);
+        }
+        group.advance(site, &pane, self.now);
+        let (origin, incarnation, at) =
+            pane.of.map_or((journal.0, journal.1, *record), |of| (of.origin, of.incarnation, of.through));
+        let store = Store { tenant: tenant.clone(), site: site.clone(), origin, founding: incarnation.founding() };
+        if pane.of.is_some() && !pane.merged {
+            self.spoken.entry(store.clone()).or_default().insert((place.clone(), name.clone()));
+        }
+        let is_of_cell = std::mem::take(&mut pane.merged) && !planted::is(Bug::CountEachNodeOfCell);
+        let said = partial_panes::Said { incarnation, at, pane };
+        let shares = &mut group.panes.entry(name.clone()).or_default().shares;
+        group.parts -= shares.stores();
+        let is_newer = match is_of_cell {
+            true => shares.take_total(Store { origin: Origin::default(), founding: 0, ..store }, origin, said),
+            false => shares.take(store, said),
+        };
+        group.parts += shares.stores();
+        if is_newer {
+            self.note_change(place.clone(), name);
+        }
+        self.make_room(&place);
+    }
+
+    /// Ensures invariant 2.
+    fn note_change(&mut self, at: At, name: Name) {
+        if self.groups.get(&at).is_some_and(|group| name.0 < group.newest.saturating_sub(RECENT)) {
+            self.note_late(at.clone(), name.0);
+        }
+        self.changed.insert((at, name));
+    }
+
+    fn note_late(&mut self, at: At, end: Timestamp) {
+        let (first, last) = self.late.entry(at).or_insert((end, end));
+        *first = end.min(*first);
+        *last = end.max(*last);
+    }
+
+    /// Advances the horizon according to the newest end.
+    fn fold(&mut self, at: &At, keep: Span) {
+        if let Some(group) = self.groups.get(at) {
+            self.drop_before(at, group.newest.saturating_sub(keep));
         }
     }
 
     fn make_room(&mut self, at: &At) {
+        let Some(group) = self.groups.get(at) else { return };
+        let mut ends = group.panes.keys().map(|name| name.0);
+        let (Some(oldest), Some(newest)) = (ends.next(), ends.next_back()) else { return };
+        let is_overfull = group.panes.len() > MERGED_PANES_MAX || group.parts > MERGED_PARTS_MAX;
+        match self.room {
+            // The panes of one end cannot be divided.
+            Room::Memory if is_overfull && oldest < newest => {
+                self.counters.folded_early += 1;
+                self.drop_before(at, Timestamp(oldest.0 + 1));
+            }
+            Room::Newest(limit) if group.panes.len() > limit => {
+                self.drop_before(at, oldest);
+                self.drop_oldest(at);
+            }
+            Room::Memory | Room::Newest(_) => {}
+        }
+    }
+
+    fn drop_before(&mut self, at: &At, horizon: Timestamp) {
+        let Some(group) = self.groups.get_mut(at) else { return };
+        group.horizon = group.horizon.max(horizon);
+        let count = group.panes.keys().take_while(|name| name.0 < horizon).count();
+        (0..count).for_each(|_| self.drop_oldest(at));
+    }
+
+    fn drop_oldest(&mut self, at: &At) {
         let Some(group) = self.groups.get_mut(at) else { return };
         let Some((name, known)) = group.panes.pop_first() else { return };
-        group.horizon = group.horizon.max(Timestamp(name.0.0.saturating_add(1)));
-        self.counters.folded_early += 1;
+        group.parts -= known.shares.stores();
         forget(&mut self.spoken, at, &name, &known);
-        self.changed.remove(&(at.clone(), name));
+        let end = name.0;
+        if self.changed.remove(&(at.clone(), name)) {
+            self.note_late(at.clone(), end);
+        }
     }
 }
 
-impl Default for Group {
-    fn default() -> Group {
-        Group { horizon: Timestamp::MIN, newest: Timestamp::MIN, panes: BTreeMap::new() }
+impl Group {
+    fn new(horizon: Timestamp) -> Group {
+        Group {
+            horizon,
+            newest: Timestamp::MIN,
+            newest_at: Timestamp::MIN,
+            reached: BTreeMap::new(),
+            panes: BTreeMap::new(),
+            parts: 0,
+        }
+    }
+
+    fn advance(&mut self, site: &Arc<str>, pane: &Pane, now: Timestamp) {
+        if pane.end > now.saturating_add(AHEAD) {
+            return;
+        }
+        let reached = self.reached.entry(site.clone()).or_insert(pane.end);
+        *reached = pane.end.max(*reached);
+        if !pane.open && pane.end > self.newest {
+            self.newest = pane.end;
+            self.newest_at = now;
+        }
     }
 }
 
 impl Known {
-    /// Ensures invariant 1. A pane that was never published needs no retraction.
-    fn say(&mut self, merged: Pane, key: String) -> Option<Pane> {
-        let digest = merged.digest();
-        let revision = match self.said {
-            Some((_, said)) if said == digest => return None,
-            Some((revision, _)) => revision.saturating_add(1),
-            None if merged.is_retraction() => return None,
+    /// Ensures invariant 1. A retraction can be the first revision, because a peer may have published the pane.
+    fn publish(&mut self, total: Pane) -> Option<Pane> {
+        let digest = total.digest();
+        let revision = match &self.last {
+            Some(last) if last.digest != digest => last.revision.saturating_add(1),
+            Some(last) if last.version == total.version => return None,
+            Some(last) => last.revision,
             None => 0,
         };
-        self.said = Some((revision, digest));
-        Some(Pane { key, revision, merged: true, share: None, of: None, ..merged })
+        self.last = Some(Published { revision, digest, version: total.version.clone() });
+        Some(Pane { revision, merged: true, of: None, ..total })
+    }
+}
+
+/// Whether a pane of this window has the devices of several sites.
+pub fn is_of_groups(spec: &WindowSpec) -> bool {
+    window::of_site(spec) && spec.by != window::GroupBy::Device
+}
+
+/// The key of the merged pane, without its tenant.
+fn key_within(spec: &WindowSpec, sender: &Sender, pane: &Pane) -> String {
+    match (window::of_site(spec), pane.merged) {
+        (true, _) => pane.key.replace('/', "~"),
+        (false, true) => format!("{}/{}", sender.site, pane.key.replace('/', "~")),
+        (false, false) => format!("{}/{}", sender.site, pane.of.map_or(sender.journal.0, |of| of.origin)),
     }
 }
 
@@ -359,6 +548,7 @@ fn nothing(window: &str, (end, start, key): &Name) -> Pane {
         share: None,
         of: None,
         merged: true,
+        version: Vec::new(),
     }
 }
 
@@ -378,7 +568,7 @@ fn key_of(tenant: &str, key: &str) -> String {
 }
 
 /// The tenant that a pane of this window belongs to; `None` when the key is invalid for such a window.
-pub(crate) fn tenant_of<'a>(spec: &WindowSpec, key: &'a str) -> Option<&'a str> {
+pub fn tenant_of<'a>(spec: &WindowSpec, key: &'a str) -> Option<&'a str> {
     split(spec, key).map(|(tenant, _)| tenant)
 }
 

@@ -2,12 +2,15 @@
 //! published on its behalf.
 //!
 //! Each store's part is a join: partial panes can arrive in any order and repeatedly.
+//!
+//! For a cloud above, a cell is one store. Each of its nodes publishes the cell's total, and the one with the highest
+//! [version](PaneShares::version) counts.
 
 use std::collections::BTreeMap;
 
 use millpond_core::{
-    ids::{Incarnation, Seq},
-    window::{Pane, WindowSpec, merge_shares},
+    ids::{Incarnation, Origin, Seq},
+    window::{Pane, WindowSpec, merge_into_share, merge_shares},
 };
 
 /// The newest partial panes of one pane. `S` identifies a store: when a node loses its store, the partial pane of the
@@ -20,7 +23,12 @@ pub(crate) struct PaneShares<S>(BTreeMap<S, Share>);
 struct Share {
     own: Option<Said>,
     adopted: Option<Said>,
+    /// Of a cell: the last total of each of its nodes.
+    totals: Vec<(Origin, Said)>,
 }
+
+/// Numbers that are compared in their order.
+type Version = [u64; 6];
 
 #[derive(Debug)]
 pub(crate) struct Said {
@@ -40,13 +48,44 @@ impl<S: Ord> PaneShares<S> {
     /// Adds a partial pane. Returns whether it is newer than the known one.
     pub fn take(&mut self, store: S, said: Said) -> bool {
         let share = self.0.entry(store).or_default();
-        let (known, newer): (_, fn(&Said, &Said) -> bool) =
-            if said.pane.of.is_some() { (&mut share.adopted, adopted_later) } else { (&mut share.own, is_later) };
-        let newer = known.as_ref().is_none_or(|known| newer(&said, known));
+        let (known, rank): (_, fn(&Said) -> Version) =
+            if said.pane.of.is_some() { (&mut share.adopted, adopted_rank) } else { (&mut share.own, own_rank) };
+        let newer = known.as_ref().is_none_or(|known| rank(&said) > rank(known));
         if newer {
             *known = Some(said);
         }
         newer
+    }
+
+    /// Adds the total that a node of a cell has published. Returns whether it is newer than that node's known one.
+    pub fn take_total(&mut self, cell: S, node: Origin, said: Said) -> bool {
+        let totals = &mut self.0.entry(cell).or_default().totals;
+        match totals.iter_mut().find(|(of, known)| (*of, known.incarnation) == (node, said.incarnation)) {
+            Some((_, known)) if known.at >= said.at => return false,
+            Some((_, known)) => *known = said,
+            None => totals.push((node, said)),
+        }
+        true
+    }
+
+    pub fn stores(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Like [`merged`](Self::merged), with the partial aggregates.
+    pub fn total(&self, spec: &WindowSpec, left_out: impl Fn(&S) -> Seq) -> Option<Pane> {
+        let newest = self.0.iter().filter_map(|(store, share)| share.newest(left_out(store)));
+        merge_into_share(spec, &newest.collect::<Vec<&Pane>>())
+    }
+
+    /// The sum of the ranks by which the stores choose their partial panes. Each record that changes a choice raises a
+    /// rank, and so the sum. A node that has all records of another one therefore has a higher version, or the same pane.
+    pub fn version(&self, left_out: impl Fn(&S) -> Seq) -> Vec<u64> {
+        let mut sum = Version::default();
+        for (store, share) in &self.0 {
+            share.add_ranks(left_out(store), &mut sum);
+        }
+        sum.to_vec()
     }
 
     /// The merged pane. `left_out` returns a store's last record that excludes events.
@@ -62,10 +101,33 @@ impl<S: Ord> PaneShares<S> {
 }
 
 impl Share {
+    fn add_ranks(&self, left_out: Seq, sum: &mut Version) {
+        let mut add = |rank: &[u64]| sum.iter_mut().zip(rank).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
+        if let Some(total) = self.best_total() {
+            add(&total.version);
+        }
+        if let Some(own) = &self.own {
+            add(&own_rank(own));
+        }
+        if let Some(adopted) = &self.adopted {
+            let void = self.own.iter().chain([adopted]).filter(|said| said.at < left_out).count();
+            add(&adopted_rank(adopted));
+            add(&[0, 0, 0, 0, 0, void as u64]);
+        }
+    }
+
+    fn best_total(&self) -> Option<&Pane> {
+        let best = self.totals.iter().max_by_key(|(node, said)| (&said.pane.version, *node, said.incarnation));
+        best.map(|(_, said)| &said.pane)
+    }
+
     /// The node's own partial pane counts, unless another node's is based on more records. A replica may lack the
     /// node's last records, so the revisions of the two cannot be compared. But windows only grow with the records,
     /// until events are excluded.
     fn newest(&self, left_out: Seq) -> Option<&Pane> {
+        if let Some(total) = self.best_total() {
+            return Some(total);
+        }
         let adopted = self.adopted.as_ref().filter(|adopted| adopted.at >= left_out);
         match (&self.own, adopted) {
             (Some(own), Some(adopted)) if own.at < left_out => Some(&adopted.pane),
@@ -77,22 +139,21 @@ impl Share {
 }
 
 /// Of two with the same revision, the one from the later record counts.
-fn is_later(one: &Said, other: &Said) -> bool {
-    let rank = |said: &Said| (said.incarnation, said.pane.revision, !said.pane.open, said.at);
-    rank(one) > rank(other)
+fn own_rank(said: &Said) -> Version {
+    [u64::from(said.incarnation.0) + 1, said.pane.revision.into(), (!said.pane.open).into(), said.at.0, 0, 0]
 }
 
 /// Two nodes can publish the same content with different revisions. Every node must choose the same one.
-fn adopted_later(one: &Said, other: &Said) -> bool {
-    let rank = |said: &Said| (said.at, knowledge(said), said.pane.revision);
-    rank(one) > rank(other)
+fn adopted_rank(said: &Said) -> Version {
+    let [incarnation, values, is_closed] = knowledge(said);
+    [said.at.0.saturating_add(1), incarnation, values, is_closed, said.pane.revision.into(), 0]
 }
 
 fn knows_more(one: &Said, other: &Said) -> bool {
     knowledge(one) > knowledge(other)
 }
 
-fn knowledge(said: &Said) -> impl Ord + use<> {
+fn knowledge(said: &Said) -> [u64; 3] {
     let counts = said.pane.metrics.iter().flat_map(|metric| [metric.count, metric.skipped]);
-    (said.incarnation, counts.fold(0, u64::saturating_add), !said.pane.open)
+    [said.incarnation.0.into(), counts.fold(0, u64::saturating_add), (!said.pane.open).into()]
 }

@@ -1,7 +1,7 @@
 //! The panes of a site from this node's view: merged from its own journal and its replicas of the other nodes'
 //! journals.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
@@ -42,15 +42,11 @@ pub async fn list(
     replicas: Vec<Replica>,
 ) -> Result<Selected, ApiError> {
     read(env, move || {
-        let PaneQuery { key, tenant, start, end, limit, .. } = &asked;
+        let PaneQuery { tenant, limit, .. } = &asked;
         let wanted = |pane: &Pane| {
-            pane.window == spec.name
-                && key.as_ref().is_none_or(|key| pane.key == *key)
-                && tenant.as_deref().is_none_or(|tenant| tenant_of(&spec, &pane.key) == Some(tenant))
-                && start.is_none_or(|start| pane.start >= start)
-                && end.is_none_or(|end| pane.end <= end)
+            asked.selects(pane) && tenant.as_deref().is_none_or(|tenant| tenant_of(&spec, &pane.key) == Some(tenant))
         };
-        let mut shares = Shares { meter: asked.meter.clone(), ..Shares::new(&spec) };
+        let mut shares = Shares { meter: asked.meter.clone(), me: Some(own.origin), ..Shares::new(&spec) };
         let mut add = |copy: &Replica| {
             shares.void((copy.origin, copy.incarnation), copy.left_out);
             shares.read(&copy.reader, (copy.origin, copy.incarnation), *limit, wanted)
@@ -89,23 +85,26 @@ pub fn of_site(spec: &WindowSpec, journals: &[(&Reader, (Origin, Incarnation))])
 type Name = (Timestamp, Timestamp, String, Option<Origin>);
 
 /// The newest partial pane of each node in the panes of one window.
-pub struct Shares<'a> {
-    spec: &'a WindowSpec,
+pub struct Shares {
+    spec: WindowSpec,
     panes: BTreeMap<Name, PaneShares<(Origin, u16)>>,
     /// The last record of each store that excludes events.
     left_out: BTreeMap<(Origin, u16), Seq>,
-    /// Each node of a cloud merges all sites, with revisions of its own. The first journal counts, which is this node's.
-    merged_by: BTreeMap<Name, Origin>,
+    /// Each node of a cloud merges all sites, with revisions of its own. Those of this node count, whose journal is read
+    /// first.
+    me: Option<Origin>,
+    merged_by_me: BTreeSet<Name>,
     meter: Meter,
 }
 
-impl<'a> Shares<'a> {
-    pub fn new(spec: &'a WindowSpec) -> Shares<'a> {
+impl Shares {
+    pub fn new(spec: &WindowSpec) -> Shares {
         Shares {
-            spec,
+            spec: spec.clone(),
             panes: BTreeMap::new(),
             left_out: BTreeMap::new(),
-            merged_by: BTreeMap::new(),
+            me: None,
+            merged_by_me: BTreeSet::new(),
             meter: Meter::default(),
         }
     }
@@ -155,21 +154,36 @@ impl<'a> Shares<'a> {
     }
 
     /// Adds a partial pane. Returns whether it is newer than the known one.
-    fn take(&mut self, by: (Origin, Incarnation), record: Seq, pane: Pane) -> bool {
+    pub fn take(&mut self, by: (Origin, Incarnation), record: Seq, pane: Pane) -> bool {
         let (origin, incarnation, at) =
             pane.of.map_or((by.0, by.1, record), |of| (of.origin, of.incarnation, of.through));
-        let alone = (!window::of_site(self.spec) && !pane.merged).then_some(origin);
+        let alone = (!window::of_site(&self.spec) && !pane.merged).then_some(origin);
         let name = (pane.end, pane.start, pane.key.clone(), alone);
-        if pane.merged && *self.merged_by.entry(name.clone()).or_insert(origin) != origin {
+        let said = Said { incarnation, at, pane };
+        if !said.pane.merged {
+            return self.panes.entry(name).or_default().take((origin, incarnation.founding()), said);
+        }
+        if self.me == Some(origin) {
+            self.merged_by_me.insert(name.clone());
+        } else if self.merged_by_me.contains(&name) {
             return false;
         }
-        self.panes.entry(name).or_default().take((origin, incarnation.founding()), Said { incarnation, at, pane })
+        self.panes.entry(name).or_default().take_total(Default::default(), origin, said)
+    }
+
+    /// Drops all but the newest panes. Returns the earliest end that a further one needs to be among them.
+    pub fn keep_newest(&mut self, limit: usize) -> Timestamp {
+        while self.panes.len() > limit {
+            self.panes.pop_first();
+        }
+        let oldest = self.panes.first_key_value().filter(|_| self.panes.len() == limit);
+        oldest.map_or(Timestamp::MIN, |(name, _)| name.0)
     }
 
     /// The merged panes, the newest ends first.
     pub fn merged(&self, limit: usize) -> Vec<Pane> {
         let left_out = |store: &(Origin, u16)| self.left_out.get(store).copied().unwrap_or_default();
-        let merge = |shares: &PaneShares<_>| shares.merged(self.spec, left_out);
+        let merge = |shares: &PaneShares<_>| shares.merged(&self.spec, left_out);
         self.panes.values().rev().filter_map(merge).take(limit).collect()
     }
 }

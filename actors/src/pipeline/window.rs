@@ -6,7 +6,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use millpond_api::{self as api, Publisher};
+use millpond_api::Publisher;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{self, Blob, Class, RecordKind},
@@ -346,7 +346,7 @@ impl State {
         let topic = format!("windows/{}/{}", pane.window, pane.key);
         let reach = if self.shows_merged() { millpond_api::Reach::EachNode } else { millpond_api::Reach::Site };
         if self.args.publisher.wanted(&topic)
-            && let Ok(json) = serde_json::to_vec(&api::windows::Pane::from(pane))
+            && let Ok(json) = serde_json::to_vec(&self.args.site.lacks.shown(self.args.core.panes.spec(), pane))
         {
             self.args.publisher.publish(reach, &topic, Bytes::from(json), 0, false);
         }

@@ -77,6 +77,11 @@ impl Tenants {
         state.of_file.contains_key(site) || state.assigned.contains_key(site)
     }
 
+    /// Whether any site's records of this class must not leave its region.
+    pub fn binds(&self, class: millpond_core::record::Class) -> bool {
+        self.0.read().of_file.values().any(|site| site.bound.contains(&class))
+    }
+
     pub fn of_file(&self) -> Vec<String> {
         self.0.read().of_file.keys().cloned().collect()
     }

@@ -53,8 +53,12 @@ impl Held {
     }
 
     pub(crate) fn give_up(&mut self, range: &DropRange) {
-        let floor = &mut self.floors[range.class as usize];
-        *floor = Seq(range.last).max(*floor);
+        self.raise_floor(range.class, Seq(range.last));
+    }
+
+    pub(crate) fn raise_floor(&mut self, class: Class, to: Seq) {
+        let floor = &mut self.floors[class as usize];
+        *floor = to.max(*floor);
     }
 
     /// Lowers the floor of events.

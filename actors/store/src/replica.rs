@@ -169,6 +169,13 @@ impl ReplicaStore {
         Ok(())
     }
 
+    /// Takes the records up to `floors` for deleted, by class, because the replica from which this one is copied has
+    /// deleted them. `puts` have what remains of them.
+    pub fn inherit(&mut self, floors: [Seq; 4], puts: &[Put]) -> Result<(), CommitError> {
+        let write = |txn: &WriteTransaction, state: &mut State, _| write::inherit(txn, state, floors, puts);
+        self.file.commit(None, |_, _, _| Ok(Vec::new()), write, 0).map(drop)
+    }
+
     /// Fills a hole that [`Reader::check`] has found, with the records of a good copy if it needs them.
     ///
     /// # Errors

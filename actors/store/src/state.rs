@@ -26,6 +26,8 @@ pub enum RowKind {
     Broker,
     /// The account of a site's journal, in its replica at a cloud.
     CloudAccount,
+    /// What a cloud has saved of the results of that journal.
+    CloudState,
     Checkpoint,
     Clock,
     Command,
@@ -89,6 +91,7 @@ impl RowKind {
             RowKind::Births => (Table::Meta, b"births/"),
             RowKind::Broker => (Table::Broker, b""),
             RowKind::CloudAccount => (Table::Meta, b"cloud/account"),
+            RowKind::CloudState => (Table::Meta, b"cloud/state/"),
             RowKind::Checkpoint => (Table::Checkpoints, b""),
             RowKind::Clock => (Table::Meta, b"clock"),
             RowKind::Command => (Table::Commands, b""),

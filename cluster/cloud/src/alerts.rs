@@ -56,7 +56,7 @@ impl AllAlerts {
         let mut alerts = self.own.alerts(all).await?;
         alerts.retain(|alert| self.cloud.is_of(asked.tenant.as_deref(), &alert.key));
         let waiting = alerts.iter().filter(|of| of.state == AlertState::Firing && of.acknowledged_at.is_none()).count();
-        Ok(Alerts { total: Some(alerts.len()), unacknowledged: Some(waiting), alerts })
+        Ok(Alerts { total: Some(alerts.len()), unacknowledged: Some(waiting), alerts, ..Alerts::default() })
     }
 }
 

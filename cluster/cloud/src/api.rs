@@ -10,8 +10,8 @@ use millpond_api::{
     },
     peers::Answers,
 };
-use millpond_core::correction::Added;
-use millpond_lake::{Commit, File, Lake, Tier};
+use millpond_core::{correction::Added, record::Class};
+use millpond_lake::{Commit, File, Lake, Tier, results::noun};
 use millpond_proto::uplink::account::Balance;
 use millpond_query::{ApiError, DEFAULT_TENANT, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 
@@ -50,14 +50,21 @@ impl CloudApi for Cloud {
 
     async fn archive_now(&self) -> Result<cloud::Archive, ApiError> {
         let archive = self.opened_archive()?;
-        let commit = archive.now(self).await.map_err(ApiError::Failed)?;
-        shown(archive.lake(), &commit, None).await
+        for archive in self.inner.archives.iter().rev() {
+            archive.now(self).await.map_err(ApiError::Failed)?;
+        }
+        self.inner.save_all().await.map_err(ApiError::Failed)?;
+        shown(archive.lake(), &archive.lake().newest(), None).await
     }
 
     async fn repair_archive(&self, Repair { accept_loss }: Repair) -> Result<Repaired, ApiError> {
-        let archive = self.opened_archive()?;
-        let changes = archive.repair(self, accept_loss).await.map_err(ApiError::Failed)?;
-        Ok(Repaired { changes, problems: archive.problems() })
+        let mut changes = self.opened_archive()?.repair(self, accept_loss).await.map_err(ApiError::Failed)?;
+        for (class, archive) in Class::RESULTS.into_iter().zip(&self.inner.archives) {
+            let named = |text: String| format!("results/{}: {text}", noun(class));
+            let more = archive.repair(self, accept_loss).await.map_err(|why| ApiError::Failed(named(why)))?;
+            changes.extend(more.into_iter().map(named));
+        }
+        Ok(Repaired { changes, problems: self.inner.archives.iter().flat_map(|archive| archive.problems()).collect() })
     }
 
     async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
@@ -96,7 +103,7 @@ impl CloudApi for Cloud {
         self.check_not_moving(&tenant)?;
         // The response has no warnings.
         let always = [millpond_core::time::Timestamp::MIN, millpond_core::time::Timestamp::MAX];
-        if let Some(why) = self.inner.archive.as_ref().and_then(|of| of.lacks(&tenant, None, always, true).pop()) {
+        if let Some(why) = self.inner.archive(Class::Raw).and_then(|of| of.lacks(&tenant, None, always, true).pop()) {
             return Err(ApiError::Failed(format!("{why} (MP0406)")));
         }
         let answer = self.inner.env.timeout(LONGEST, async {
@@ -140,7 +147,7 @@ impl Cloud {
     }
 
     fn opened_archive(&self) -> Result<&Archive, ApiError> {
-        self.inner.archive.as_deref().ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
+        self.inner.archive(Class::Raw).ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
     }
 
     /// With the sites that are connected but have not delivered anything yet.

@@ -1,6 +1,6 @@
-//! Moves events into the lake, once, and maintains the lake.
+//! Moves the records of one class into its lake, once, and maintains the lake.
 //!
-//! An event is moved when its node has reported that it is final, and when all earlier records of the node have
+//! A result is moved when all earlier ones have arrived. An event is moved when its node has reported that it is final, and when all earlier records of the node have
 //! arrived. From then on it is certain which events of a record count. A node that has been silent for a day is not
 //! waited for. If it excludes events later, they are removed from the lake.
 //!
@@ -28,17 +28,17 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, catalog::Register};
-use millpond_lake::{Commit, Lake, LakeError, Lifecycle, Misplaced, Remains, Source, Staged, Taken};
+use millpond_lake::{Lake, LakeError, Lakes, Lifecycle, Misplaced, Remains, Source, Staged, Taken};
 use millpond_proto::{RangeSet, replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
-use prometheus::{IntCounter, IntGauge, Registry};
+use prometheus::{IntCounter, IntGauge};
 use tokio::sync::{Mutex, Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::refill::Resent;
 use self::{
     load::{Load, Reading},
-    problems::{Failing, Failure},
+    problems::{Failing, Failure, Work},
     refill::Refill,
 };
 use crate::{Cloud, Consumer, Settings, site::SiteMsg};
@@ -58,13 +58,6 @@ const PAUSE: Span = Span::from_secs(5);
 const DRAFTS_EVERY: Span = Span::from_secs(86_400);
 
 const STOPPING: &str = "the node is stopping";
-/// The kinds of work, by what is said when they fail.
-const READING: &str = "the archive could not be read";
-const ARCHIVING: &str = "events could not be archived";
-const MOVING: &str = "events could not be moved to their tenant";
-const TENDING: &str = "the archive could not be brought up to date";
-const UPKEEP: &str = "maintenance of the archive failed";
-const EXCLUDING: &str = "excluded events could not be removed from the archive";
 
 /// How long a starting node waits for the object store before it continues without it.
 const LOOK: Span = Span::from_secs(5);
@@ -73,12 +66,13 @@ const LOOK: Span = Span::from_secs(5);
 pub(super) struct Archivable {
     pub journal_id: JournalId,
     pub reader: Reader,
-    /// Events that are stored here and final.
+    /// Records that are stored here and final.
     pub sure: RangeSet,
     pub is_delivered_here: bool,
 }
 
 pub struct Archive {
+    class: Class,
     env: Env,
     ages: Arc<Ages>,
     settings: Settings,
@@ -96,6 +90,8 @@ pub struct Archive {
     ended: CancellationToken,
 }
 
+/// All but the counts of failures are about events.
+#[derive(Clone)]
 pub(super) struct Metrics {
     events: IntCounter,
     unreadable: IntCounter,
@@ -118,15 +114,16 @@ struct Round {
 
 impl Archive {
     pub(super) fn new(
+        class: Class,
         env: Env,
         ages: Arc<Ages>,
         settings: Settings,
         lake: Lake,
-        registry: &Registry,
-    ) -> Result<Archive, prometheus::Error> {
-        let metrics = Metrics::new(registry)?;
+        metrics: Metrics,
+    ) -> Archive {
         let (writing, ended) = (Mutex::new(()), CancellationToken::new());
-        Ok(Archive {
+        Archive {
+            class,
             env,
             ages,
             settings,
@@ -139,7 +136,7 @@ impl Archive {
             is_renewed: AtomicBool::new(false),
             has_work: Notify::new(),
             ended,
-        })
+        }
     }
 
     pub fn lake(&self) -> &Lake {
@@ -147,19 +144,20 @@ impl Archive {
     }
 
     /// Runs until it is stopped.
-    pub(super) async fn run(self: Arc<Self>, cloud: Cloud) {
-        while !self.report(READING, self.look_again(&cloud).await) {
+    pub(super) async fn run(self: Arc<Self>, cloud: Cloud, upkeep_every: Option<Span>) {
+        let upkeep_every = upkeep_every.unwrap_or(UPKEEP_EVERY);
+        while !self.report(Work::Reading, self.look_again(&cloud).await) {
             tokio::select! {
                 biased;
                 () = self.ended.cancelled() => return,
                 () = self.env.sleep(PAUSE) => {}
             }
         }
-        let mut upkeep_due = self.env.now().after(UPKEEP_EVERY);
+        let mut upkeep_due = self.env.now().after(upkeep_every);
         let mut drafts_due = upkeep_due;
         let mut seen = Seen::new();
         loop {
-            self.report(TENDING, self.tend(&cloud).await);
+            self.report(Work::Tending, self.tend(&cloud).await);
             tokio::select! {
                 biased;
                 () = self.ended.cancelled() => return,
@@ -170,15 +168,15 @@ impl Archive {
             if matches!(moved, Ok(true)) {
                 self.has_work.notify_one();
             }
-            self.report(MOVING, moved.map(drop));
+            self.report(Work::Moving, moved.map(drop));
             let seen = Some(&mut seen).filter(|_| !cloud.inner.progress.is_alone());
-            if !self.report(ARCHIVING, self.move_all(&cloud, seen).await) {
+            if !self.report(Work::Archiving, self.move_all(&cloud, seen).await) {
                 self.env.sleep(PAUSE).await;
             }
             let now = self.env.now();
             if now >= upkeep_due {
-                let is_done = self.report(UPKEEP, self.keep_in_order(now >= drafts_due).await);
-                upkeep_due = now.after(if is_done { UPKEEP_EVERY } else { UPKEEP_RETRY });
+                let is_done = self.report(Work::Upkeep, self.keep_in_order(now >= drafts_due).await);
+                upkeep_due = now.after(if is_done { upkeep_every } else { UPKEEP_RETRY.min(upkeep_every) });
                 if is_done && now >= drafts_due {
                     drafts_due = now.after(DRAFTS_EVERY);
                 }
@@ -209,6 +207,12 @@ impl Archive {
         if self.lake.has_suspects() {
             self.has_work.notify_one();
         }
+    }
+
+    async fn archivable(&self, cloud: &Cloud, site: &str) -> Option<Vec<Archivable>> {
+        let (reply, answer) = oneshot::channel();
+        cloud.site(site).await?.cast(SiteMsg::ToArchive(self.class.track(), reply)).ok()?;
+        answer.await.ok()
     }
 
     fn tenant_of(&self, site: &str) -> Arc<str> {
@@ -281,7 +285,7 @@ impl Archive {
         self.lake.refresh().await?;
         let mut journals = Vec::new();
         for (site, _) in cloud.inner.replicas.all() {
-            for mut journal in archivable(cloud, &site).await.unwrap_or_default() {
+            for mut journal in self.archivable(cloud, &site).await.unwrap_or_default() {
                 if let Some(rounds) = seen.as_mut().map(|seen| seen.entry(journal.journal_id).or_default()) {
                     let [ripe, _] = std::mem::replace(rounds, [rounds[1], journal.sure.last()]);
                     if !journal.is_delivered_here {
@@ -337,7 +341,7 @@ impl Archive {
     }
 
     async fn stage(&self, cloud: &Cloud, round: &mut Round, load: Load) -> Result<(), Failure> {
-        if planted::is(Bug::ReleaseBeforeManifest) {
+        if planted::is(Bug::ReleaseBeforeManifest) && self.class == Class::Raw {
             release(cloud, &load.taken).await;
         }
         if round.staged.is_empty() {
@@ -351,7 +355,9 @@ impl Archive {
 
     async fn commit(&self, round: Round) -> Result<bool, Failure> {
         let is_complete = self.lake.add(&round.staged, self.now_ms()).await?;
-        self.metrics.events.inc_by(round.events as u64);
+        if self.class == Class::Raw {
+            self.metrics.events.inc_by(round.events as u64);
+        }
         self.metrics.unreadable.inc_by(round.unreadable);
         Ok(is_complete)
     }
@@ -368,16 +374,24 @@ impl Archive {
         let source = source_of(site, journal.journal_id);
         let tenant = self.tenant_of(site);
         let reader = journal.reader.clone();
+        let class = self.class;
         let mut due = due.clone();
         let mut filled = std::mem::take(load);
         let read = self.env.unblock(move || {
             let floor = filled.all_or_nothing(|load| {
-                let Seq(floor) = reader.floors()?[Class::Raw as usize];
+                let reader = reader.snapshot()?;
+                let Seq(floor) = reader.floors()?[class as usize];
                 if !planted::is(Bug::ReleaseBeforeManifest) {
                     due.remove(0, floor);
                 }
+                // Most rounds have no alerts, and need no commit for them.
+                if class != Class::Raw {
+                    due.remove(reader.stats()?.class(class).last_seq.next().0, u64::MAX - 1);
+                }
                 if let Some(first) = due.first() {
-                    Reading::new(&reader, source, tenant, Seq(first))?.fill(load, &reader, &due)?;
+                    let exclusions =
+                        if class == Class::Raw { reader.exclusions(Seq(first))? } else { Default::default() };
+                    Reading::new(class, source, tenant, exclusions).fill(load, &reader, &due)?;
                 }
                 Ok::<_, ReadError>(floor)
             });
@@ -390,6 +404,9 @@ impl Archive {
 
     /// Reports archived events to the site actors, so that retention may delete them from the replicas.
     async fn tell_sites(&self, cloud: &Cloud, journals: &[(String, Archivable)]) {
+        if self.class != Class::Raw {
+            return;
+        }
         let commit = self.lake.newest();
         for (site, Archivable { journal_id, .. }) in journals {
             let Some(taken) = commit.ledger.of(&source_of(site, *journal_id)) else { continue };
@@ -411,7 +428,8 @@ impl Archive {
         outcome = outcome.and(self.lake.compact(now_ms).await.map(drop));
         outcome = outcome.and(self.lake.age(now_ms, lifecycle).await.map(drop));
         outcome = outcome.and(self.lake.sweep(now_ms).await.map(drop));
-        if with_drafts {
+        // The folder of the events contains the other lakes.
+        if with_drafts && self.class == Class::Raw {
             outcome = outcome.and(self.lake.remove_drafts().await.map(drop));
         }
         match outcome {
@@ -425,17 +443,16 @@ impl Archive {
     ///
     /// # Errors
     /// A description, when the object store could not be read or written.
-    pub async fn now(&self, cloud: &Cloud) -> Result<Arc<Commit>, String> {
-        self.at_once(ARCHIVING, self.move_all(cloud, None).await)?;
-        self.at_once(TENDING, self.tend(cloud).await)?;
+    pub async fn now(&self, cloud: &Cloud) -> Result<(), String> {
+        self.at_once(Work::Archiving, self.move_all(cloud, None).await)?;
+        self.at_once(Work::Tending, self.tend(cloud).await)?;
         while self.rehome(cloud).await.map_err(|failure| failure.why)? {}
-        self.at_once(UPKEEP, self.keep_in_order(true).await)?;
-        self.at_once(TENDING, self.tend(cloud).await)?;
-        Ok(self.lake.newest())
+        self.at_once(Work::Upkeep, self.keep_in_order(true).await)?;
+        self.at_once(Work::Tending, self.tend(cloud).await)
     }
 
     /// Reports the outcome of work for which someone waits.
-    fn at_once(&self, what: &'static str, outcome: Result<(), Failure>) -> Result<(), String> {
+    fn at_once(&self, what: Work, outcome: Result<(), Failure>) -> Result<(), String> {
         let why = outcome.as_ref().err().map(|failure| failure.why.clone());
         self.report(what, outcome);
         why.map_or(Ok(()), Err)
@@ -458,7 +475,7 @@ impl Archive {
             Ok::<_, Failure>(changes)
         };
         let changes = repaired.await.map_err(|failure| failure.why)?;
-        self.report(READING, Ok(()));
+        self.report(Work::Reading, Ok(()));
         self.now(cloud).await?;
         Ok(changes)
     }
@@ -472,7 +489,7 @@ impl Archive {
     /// that count. Repeat the call in that case.
     pub async fn forget(&self, cloud: &Cloud, tenant: &str, device: &str) -> Result<Vec<Remains>, String> {
         // The cause may name a file of another tenant.
-        if !self.report(ARCHIVING, self.move_all(cloud, None).await) {
+        if !self.report(Work::Archiving, self.move_all(cloud, None).await) {
             return Err("the newest events could not be archived: see the log of the cloud".to_owned());
         }
         let prepared = async {
@@ -509,9 +526,11 @@ impl Archive {
     /// Brings the metrics and the tables' metadata files up to the newest commit.
     async fn show(&self) -> Result<(), Failure> {
         let commit = self.lake.newest();
-        self.metrics.rows.set(commit.rows() as i64);
-        self.metrics.bytes.set(commit.bytes() as i64);
-        self.metrics.files.set(commit.files() as i64);
+        if self.class == Class::Raw {
+            self.metrics.rows.set(commit.rows() as i64);
+            self.metrics.bytes.set(commit.bytes() as i64);
+            self.metrics.files.set(commit.files() as i64);
+        }
         Ok(self.lake.publish().await?)
     }
 }
@@ -534,7 +553,7 @@ impl Consumer for Archive {
                 let _writing = self.writing.lock().await;
                 self.take_out(&source, journal_id, &late).await
             };
-            if self.report(EXCLUDING, done) || self.ended.is_cancelled() {
+            if self.report(Work::Excluding, done) || self.ended.is_cancelled() {
                 return;
             }
             self.look_for_damage();
@@ -570,13 +589,19 @@ impl Archive {
     }
 }
 
-/// Reads the newest commit, with a short timeout, because a starting node can accept deliveries without the archive.
+/// Reads the newest commits, with a short timeout, because a starting node can accept deliveries without the archive.
 ///
 /// # Errors
 /// When it was written by a later version.
-pub(super) async fn look(env: &Env, lake: &Lake) -> Result<(), LakeError> {
-    let why = match env.timeout(LOOK, lake.refresh()).await {
-        Ok(Ok(_)) => return Ok(()),
+pub(super) async fn look(env: &Env, lakes: &Lakes) -> Result<(), LakeError> {
+    let read = async {
+        for class in Class::ALL.into_iter().rev() {
+            lakes.of(class).refresh().await?;
+        }
+        Ok(())
+    };
+    let why = match env.timeout(LOOK, read).await {
+        Ok(Ok(())) => return Ok(()),
         Ok(Err(error @ LakeError::Format { .. })) => return Err(error),
         Ok(Err(error)) => error.to_string(),
         Err(_) => "no response in time".to_owned(),
@@ -597,12 +622,6 @@ async fn release(cloud: &Cloud, taken: &[Taken]) {
             let _ = actor.cast(SiteMsg::Archived(journal_id, Seq(taken.last)));
         }
     }
-}
-
-async fn archivable(cloud: &Cloud, site: &str) -> Option<Vec<Archivable>> {
-    let (reply, answer) = oneshot::channel();
-    cloud.site(site).await?.cast(SiteMsg::ToArchive(reply)).ok()?;
-    answer.await.ok()
 }
 
 impl Metrics {

@@ -99,7 +99,7 @@ fn read(
     applied: &BTreeMap<JournalId, Seq>,
 ) -> Result<(Vec<Record>, Applied), ReadError> {
     let mut records = Vec::new();
-    for class in [Class::Alert, Class::State, Class::Pane] {
+    for class in Class::RESULTS {
         let mut bytes = 0;
         reader.scan(class, first, |row| {
             if row.seq > through {

@@ -222,6 +222,13 @@ impl Follower {
             let mut storing = Vec::new();
             for (place, runs) in runs {
                 let Some(holding) = due.remove(&place) else { continue };
+                if runs.iter().any(|sent| sent.is_partial)
+                    && let Err(why) = inner.inherit(self.peer, &place).await
+                {
+                    tracing::warn!(site = place.0, why, "the saved state of a site could not be copied; retrying");
+                    failed.insert(place, holding);
+                    continue;
+                }
                 let (receipts, refusals) = mpsc::unbounded_channel();
                 let copied =
                     SiteMsg::Copied(place.1, Box::new(holding.clone()), runs, Sender { credit: None, receipts });

@@ -1,29 +1,32 @@
-//! The devices, reported states and alerts of all sites. They come from the records in the replicas, and merge in any order.
+//! The devices, reported states and alerts of all sites. They come from the [saved](crate::saved) states and the later
+//! records, and merge in any order.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::collections::BTreeMap;
 
 use async_trait::async_trait;
+use millpond_api::alerts::is_passed_on;
 use millpond_cluster::sites::SiteReplicas;
 use millpond_core::{
     alert::{Alert, AlertState},
-    ids::Seq,
-    record::{self, Class, Home, RecordKind},
+    record::{self, Home, RecordKind},
+    time::Timestamp,
 };
 use millpond_proto::twins::{Reported, twins_in};
 use millpond_store::ReadError;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
 
-use crate::{Consumer, JournalId, Record};
+use crate::{Consumer, JournalId, Record, saved::Saved};
 
-/// For each site. The oldest that have ended go first.
+/// For each site. The oldest that have ended go, and stay in the archive.
 const ALERTS_MAX: usize = 1000;
+/// The same for a cell.
+const ALERTS_OF_CELL_MAX: usize = 20_000;
+/// Beyond so many times the limit, the oldest that fire go too.
+const FIRING_FACTOR: usize = 10;
 /// For all sites. Further reported states are not shown.
 const REPORTED_BYTES_MAX: usize = 128 << 20;
-
-enum Fact {
-    Device(String, Reported),
-    Alert(Box<Alert>),
-}
 
 #[derive(Default)]
 pub(crate) struct Facts(pub Mutex<Table>);
@@ -31,70 +34,114 @@ pub(crate) struct Facts(pub Mutex<Table>);
 #[derive(Default)]
 pub(crate) struct Table {
     pub sites: BTreeMap<String, OfSite>,
-
+    /// Gets each alert that has changed, with its site.
+    pub follower: Option<mpsc::UnboundedSender<(String, Alert)>>,
     reported_bytes: usize,
 }
 
-#[derive(Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct OfSite {
     pub devices: BTreeMap<String, Reported>,
     pub alerts: BTreeMap<String, Alert>,
+    /// The number of alerts when some were dropped last.
+    #[serde(skip)]
+    pruned_to: usize,
+}
+
+impl OfSite {
+    pub fn add(&mut self, kind: RecordKind, payload: &[u8]) {
+        match kind {
+            RecordKind::Homes => {
+                for home in record::decode::<Vec<Home>>(payload).unwrap_or_default() {
+                    self.devices.entry(home.device).or_default();
+                }
+            }
+            RecordKind::Alerts => {
+                let alerts = record::decode::<Vec<Alert>>(payload).unwrap_or_default();
+                for alert in alerts.into_iter().filter(|alert| alert.fired.is_some()) {
+                    alert.join_into(&mut self.alerts);
+                }
+            }
+            _ => {
+                for (device, reported) in twins_in(kind, payload) {
+                    self.devices.entry(device).or_default().merge(&reported);
+                }
+            }
+        }
+    }
+
+    fn prune(&mut self, expired: Timestamp) {
+        surplus(&self.alerts, expired).iter().for_each(|id| _ = self.alerts.remove(id));
+        self.pruned_to = self.alerts.len();
+    }
+}
+
+/// The ids of those alerts of a site that are too many, or have ended before `expired`.
+pub(crate) fn surplus(alerts: &BTreeMap<String, Alert>, expired: Timestamp) -> Vec<String> {
+    let limit = if alerts.values().any(is_passed_on) { ALERTS_OF_CELL_MAX } else { ALERTS_MAX };
+    let mut all = Vec::from_iter(alerts.values());
+    all.sort_by_key(|alert| std::cmp::Reverse((alert.state != AlertState::Resolved, alert.changed)));
+    let goes = |(place, alert): &(usize, &Alert)| match alert.state {
+        AlertState::Resolved => *place >= limit || alert.changed < expired,
+        _ => *place >= limit * FIRING_FACTOR,
+    };
+    all.into_iter().enumerate().filter(goes).map(|(_, alert)| alert.id.clone()).collect()
 }
 
 impl Facts {
-    /// Reads the replicas. Blocks.
+    /// Reads the replicas. A damaged one begins again. Blocks.
     pub fn open(replicas: &SiteReplicas) -> Result<Facts, ReadError> {
-        let facts = Facts::default();
+        let mut table = Table::default();
         for (site, journals) in replicas.all() {
-            for ((_, open), class) in journals.iter().flat_map(|of| [(of, Class::State), (of, Class::Alert)]) {
-                open.reader.scan(class, Seq(0), |row| {
-                    facts.read(&site, row.kind, row.payload);
-                    ControlFlow::Continue(())
-                })?;
+            for (journal_id, open) in journals {
+                match Saved::current(&open.reader) {
+                    Err(ReadError::Corrupt { detail }) => replicas.set_aside(&site, journal_id, &detail),
+                    saved => table.learn(&site, saved?.body.facts),
+                }
             }
+            table.limit(&site);
         }
-        Ok(facts)
+        Ok(Facts(table.into()))
     }
 
-    fn read(&self, site: &str, kind: RecordKind, payload: &[u8]) {
-        let facts: Vec<Fact> = match kind {
-            RecordKind::Homes => record::decode::<Vec<Home>>(payload)
-                .into_iter()
-                .flatten()
-                .map(|home| Fact::Device(home.device, Reported::default()))
-                .collect(),
-            RecordKind::Alerts => record::decode::<Vec<Box<Alert>>>(payload)
-                .into_iter()
-                .flatten()
-                .filter(|alert| alert.fired.is_some())
-                .map(Fact::Alert)
-                .collect(),
-            _ => twins_in(kind, payload).into_iter().map(|(device, reported)| Fact::Device(device, reported)).collect(),
-        };
-        facts.into_iter().for_each(|fact| self.0.lock().learn(site, fact));
+    /// The state of one journal was replaced by a later one. Alerts that it no longer has have ended long ago.
+    pub fn replace(&self, site: &str, before: &OfSite, after: OfSite) {
+        let mut table = self.0.lock();
+        if let Some(known) = table.sites.get_mut(site) {
+            known.alerts.retain(|id, _| after.alerts.contains_key(id) || !before.alerts.contains_key(id));
+        }
+        table.learn(site, after);
+    }
+
+    pub fn expire(&self, expired: Timestamp) {
+        self.0.lock().sites.values_mut().for_each(|known| known.prune(expired));
     }
 }
 
 impl Table {
-    fn learn(&mut self, site: &str, fact: Fact) {
+    fn learn(&mut self, site: &str, more: OfSite) {
         let known = self.sites.entry(site.to_owned()).or_default();
-        match fact {
-            Fact::Device(device, more) => {
-                let reported = known.devices.entry(device).or_default();
-                let before = reported.bytes();
-                if (self.reported_bytes < REPORTED_BYTES_MAX || !reported.is_empty()) && reported.merge(&more) {
-                    self.reported_bytes = (self.reported_bytes + reported.bytes()).saturating_sub(before);
-                }
+        for (device, more) in more.devices {
+            let reported = known.devices.entry(device).or_default();
+            let before = reported.bytes();
+            if (self.reported_bytes < REPORTED_BYTES_MAX || !reported.is_empty()) && reported.merge(&more) {
+                self.reported_bytes = (self.reported_bytes + reported.bytes()).saturating_sub(before);
             }
-            Fact::Alert(alert) => {
-                let joined = known.alerts.get(&alert.id).map(|old| old.joined(&alert));
-                known.alerts.insert(alert.id.clone(), joined.unwrap_or(*alert));
-                if known.alerts.len() > ALERTS_MAX {
-                    let mut all = Vec::from_iter(std::mem::take(&mut known.alerts));
-                    all.sort_by_key(|(_, of)| (of.state != AlertState::Resolved, of.changed));
-                    known.alerts.extend(all.into_iter().skip(ALERTS_MAX / 10));
-                }
+        }
+        for (id, alert) in more.alerts {
+            if alert.join_into(&mut known.alerts)
+                && let Some(follower) = &self.follower
+            {
+                let _ = follower.send((site.to_owned(), known.alerts[&id].clone()));
             }
+        }
+    }
+
+    fn limit(&mut self, site: &str) {
+        let has_grown =
+            |known: &&mut OfSite| known.alerts.len() > ALERTS_MAX.max(known.pruned_to + known.pruned_to / 10);
+        if let Some(known) = self.sites.get_mut(site).filter(has_grown) {
+            known.prune(Timestamp::MIN);
         }
     }
 
@@ -111,6 +158,38 @@ impl Table {
 #[async_trait]
 impl Consumer for Facts {
     async fn apply(&self, site: &str, _: JournalId, records: &[Record]) {
-        records.iter().for_each(|record| self.read(site, record.kind, &record.payload));
+        let mut more = OfSite::default();
+        records.iter().for_each(|record| more.add(record.kind, &record.payload));
+        let mut table = self.0.lock();
+        table.learn(site, more);
+        table.limit(site);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    pub fn alert(id: &str, state: AlertState) -> Alert {
+        let time = Timestamp(1);
+        let alert = json!({
+            "id": id, "rule": "hot", "key": "oven", "severity": "warning", "state": state, "since": time, "fired": time,
+            "metric": "t", "value": 1.0, "peak": 1.0, "message": "", "facts": {}, "repeats": 0, "digested": false,
+            "changed": time,
+        });
+        serde_json::from_value(alert).expect("it is an alert")
+    }
+
+    #[test]
+    fn alerts_that_have_ended_go_first_and_a_cell_keeps_more() {
+        let dropped = |prefix: &str, state| {
+            let all = (0..1500).map(|number| alert(&format!("{prefix}{number}"), state));
+            surplus(&all.map(|alert| (alert.id.clone(), alert)).collect(), Timestamp::MIN).len()
+        };
+        assert_eq!(dropped("", AlertState::Resolved), 500);
+        assert_eq!(dropped("", AlertState::Firing), 0);
+        assert_eq!(dropped("mill~", AlertState::Resolved), 0);
     }
 }

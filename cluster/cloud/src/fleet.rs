@@ -8,7 +8,7 @@ use millpond_api::{
     fleet::{FleetApi, Moved, Removed},
 };
 use millpond_cluster::identity::{Predecessor, Terms};
-use millpond_core::{alert::AlertState, time::Span};
+use millpond_core::{alert::AlertState, record::Class, time::Span};
 use millpond_proto::uplink::wishes::{End, Row};
 use millpond_query::{
     ApiError,
@@ -112,7 +112,7 @@ impl Cloud {
 
     /// For queries, while archived events move from or to this tenant.
     pub fn warning_of_move(&self, tenant: &str) -> Option<Warning> {
-        let misplaced = self.inner.archive.as_ref()?.misplaced();
+        let misplaced = self.inner.archive(Class::Raw)?.misplaced();
         misplaced.tenants.contains(tenant).then(|| {
             let message = if misplaced.is_certain {
                 self.why_moving()
@@ -125,7 +125,7 @@ impl Cloud {
 
     /// The same for responses that have no warnings.
     pub(crate) fn check_not_moving(&self, tenant: &str) -> Result<(), ApiError> {
-        match self.inner.archive.as_ref().map(|archive| archive.misplaced()) {
+        match self.inner.archive(Class::Raw).map(|archive| archive.misplaced()) {
             Some(misplaced) if misplaced.is_certain && misplaced.tenants.contains(tenant) => {
                 Err(ApiError::Busy(self.why_moving().to_owned()))
             }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millpond_cluster::{
     delivery_spans::DeliverySpans,
-    lineage,
     transport::{Replies, ReplyFrames},
 };
 use millpond_core::{ids::Origin, time::Span};
@@ -94,7 +93,7 @@ pub(super) async fn answer(
         Question::Stamps { origin, incarnation, at } => {
             let reader = cloud.inner.replicas.reader(site, JournalId { origin, incarnation });
             let found = cloud.inner.unblock(move || match reader {
-                Some(reader) => lineage::stamps(&reader, &at).ok(),
+                Some(reader) => crate::saved::stamps(&reader, &at).ok(),
                 None => Some(vec![None; at.len().min(PROBES_MAX)]),
             });
             let found = found.await.flatten();

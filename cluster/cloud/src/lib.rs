@@ -33,16 +33,22 @@ mod metrics;
 mod peers;
 pub mod presence;
 mod query;
+mod results;
 mod rollouts;
 mod root;
+mod saved;
 mod shifts;
 mod sinks;
 mod site;
 mod site_windows;
 mod summaries;
+mod upward;
 mod wishes;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use async_trait::async_trait;
 use millpond_actors::{
@@ -51,10 +57,10 @@ use millpond_actors::{
     monitoring::traces::Tracer,
     site::tenants::Tenants,
 };
-use millpond_api::tenants::SiteOfCloud;
+use millpond_api::{alerts::AlertQuery, other_sites, tenants::SiteOfCloud, windows::PaneQuery};
 use millpond_cluster::{
     mesh::{MeshApi, MeshHandle},
-    sites::{CloudLinks, Intake},
+    sites::{CloudLinks, Intake, answer},
 };
 use millpond_cluster::{
     sites::SiteReplicas,
@@ -63,7 +69,7 @@ use millpond_cluster::{
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Boxed, Env, catalog::Register};
 use millpond_lake::ObjectStore;
-use millpond_lake::{Lake, LakeError, Options};
+use millpond_lake::{LakeError, Lakes, Options};
 use millpond_proto::{
     replication::JournalId,
     shared::sealing::Keyring,
@@ -71,10 +77,7 @@ use millpond_proto::{
     uplink::account::{Account, Balance},
     wire::Record,
 };
-use millpond_query::{
-    ApiError, DEFAULT_TENANT, PartialResult, Query,
-    warnings::{Missing, Warning},
-};
+use millpond_query::{ApiError, DEFAULT_TENANT, Json, Query, warnings::Warning};
 use millpond_store::{ReadError, Retention};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};
@@ -86,6 +89,7 @@ use crate::{
 };
 pub use crate::{
     rollouts::{heads::head_file, rollouts_file},
+    saved::last_exclusion,
     site::{ACCOUNT, account_of},
 };
 
@@ -139,10 +143,12 @@ impl Settings {
 /// The parts of a cloud node that are not in its configuration.
 #[derive(Default)]
 pub struct Parts {
-    /// Where events are archived. Without it they stay in the replicas.
+    /// Where records are archived. Without it they stay in the replicas.
     pub store: Option<Arc<dyn ObjectStore>>,
     /// Additional consumers of results.
     pub consumers: Vec<Arc<dyn Consumer>>,
+    /// For short simulations: how often the archive is checked and merged.
+    pub upkeep_every: Option<Span>,
 }
 
 /// The cloud part of a node.
@@ -160,7 +166,16 @@ pub(crate) struct Inner {
     replicas: Arc<SiteReplicas>,
     metrics: Metrics,
     consumers: Vec<Arc<dyn Consumer>>,
-    archive: Option<Arc<Archive>>,
+    lakes: Option<Lakes>,
+    /// By class. There are none without lakes.
+    archives: Vec<Arc<Archive>>,
+    windows: Arc<Windows>,
+    /// One change of a saved state at a time.
+    saving: tokio::sync::Mutex<()>,
+    /// Why the last round of saving has failed.
+    unsaved: Mutex<Option<String>>,
+    /// Whether this node leads the peers that respond.
+    leads: AtomicBool,
     /// How long replicas keep archived events.
     retention: Retention,
     sinks: Mutex<sinks::Sinks>,
@@ -210,13 +225,28 @@ impl Inner {
         self.writers[usize::from(journal_id.origin.0[0]) % THREADS].run(Box::new(job));
     }
 
+    /// `None` when the node is stopping.
+    async fn write_and_wait<T: Send + 'static>(
+        &self,
+        journal_id: JournalId,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.write(journal_id, move || drop(reply.send(job())));
+        answer.await.ok()
+    }
+
+    fn archive(&self, class: Class) -> Option<&Archive> {
+        self.archives.get(class as usize).map(Arc::as_ref)
+    }
+
     fn pause_ms(&self) -> Option<u32> {
         Some(millpond_proto::uplink::beat::pause_ms(self.board.lock().rows.len())).filter(|ms| *ms > 0)
     }
 
     /// The forgotten devices of a site's tenant.
     fn forgotten(&self, site: &str) -> Forgotten {
-        let Some(archive) = &self.archive else { return Forgotten::new() };
+        let Some(archive) = self.archive(Class::Raw) else { return Forgotten::new() };
         let commit = archive.lake().newest();
         let tenant = self.settings.site(site).tenant;
         let of_tenant = commit.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant);
@@ -247,6 +277,8 @@ pub enum CloudError {
     Actor(String),
     #[error("the replicas of the sites could not be read")]
     Read(#[from] ReadError),
+    #[error("the windows over all sites could not be restored")]
+    Totals(#[source] ApiError),
     #[error("the archive could not be opened")]
     Lake(#[from] LakeError),
 }
@@ -270,9 +302,8 @@ impl Cloud {
             let env = running.env.clone();
             let registry = &running.registry;
             let metrics = Metrics::new(registry)?;
-            let Parts { store, mut consumers } = parts;
-            let windows = Arc::new(Windows::open(&env, &settings, running, &replicas)?);
-            windows.say().await;
+            let Parts { store, mut consumers, upkeep_every } = parts;
+            let windows = Arc::new(Windows::open(running)?);
             consumers.push(windows.clone());
             let facts = Arc::new(Facts::open(&replicas)?);
             consumers.push(facts.clone());
@@ -288,14 +319,19 @@ impl Cloud {
                     .map_err(|error| CloudError::Control(std::io::Error::other(error)))?
                     .unwrap_or_default(),
             );
-            let mut archive = None;
-            if let Some(store) = store {
-                let lake = Lake::unread(store, Options { location: settings.location.clone(), ..Options::default() });
-                archive::look(&env, &lake).await?;
-                let opened =
-                    Arc::new(Archive::new(env.clone(), running.ages.clone(), settings.clone(), lake, registry)?);
-                consumers.push(opened.clone());
-                archive = Some(opened);
+            let options = Options { location: settings.location.clone(), ..Options::default() };
+            let lakes = store.map(|store| Lakes::unread(store, options));
+            let mut archives = Vec::new();
+            if let Some(lakes) = &lakes {
+                archive::look(&env, lakes).await?;
+                let metrics = archive::Metrics::new(registry)?;
+                for class in Class::ALL {
+                    let lake = lakes.of(class).clone();
+                    let archive =
+                        Archive::new(class, env.clone(), running.ages.clone(), settings.clone(), lake, metrics.clone());
+                    archives.push(Arc::new(archive));
+                }
+                consumers.push(archives[Class::Raw as usize].clone());
             }
             let mut retention = Retention::default();
             retention.rules[Class::Raw as usize].max_age_ms = settings.hot.as_millis();
@@ -314,7 +350,12 @@ impl Cloud {
                 replicas,
                 metrics,
                 consumers,
-                archive,
+                lakes,
+                archives,
+                windows: windows.clone(),
+                saving: Default::default(),
+                unsaved: Mutex::default(),
+                leads: AtomicBool::new(false),
                 retention,
                 sinks: sinks.into(),
                 board: Mutex::default(),
@@ -338,6 +379,7 @@ impl Cloud {
                 sql: tokio::sync::Semaphore::new(1),
                 control,
             });
+            windows.seed(&inner).await.map_err(CloudError::Totals)?;
             let started = Actor::spawn(None, root::Root, inner.clone()).await;
             let (root, _) = started.map_err(|error| CloudError::Actor(error.to_string()))?;
             let cloud = Cloud { inner, root };
@@ -345,24 +387,49 @@ impl Cloud {
             for (site, _) in cloud.inner.replicas.all() {
                 cloud.site(&site).await;
             }
-            if let Some(archive) = &cloud.inner.archive {
-                cloud.inner.env.spawn(archive.clone().run(cloud.clone()));
+            for archive in &cloud.inner.archives {
+                cloud.inner.env.spawn(archive.clone().run(cloud.clone(), upkeep_every));
             }
-            cloud.spawn(windows.merge_late());
+            cloud.spawn(windows.clone().run(cloud.inner.clone()));
+            cloud.spawn(windows.merge_late(cloud.inner.clone()));
+            cloud.spawn(cloud.inner.clone().keep_saving());
+            cloud.spawn(cloud.inner.clone().pass_on_alerts());
             cloud.spawn(cloud.clone().adopt_earlier_wishes());
             cloud.join_peers(cloud.alerts(Arc::new(running.clone())));
             Ok(cloud)
         })
     }
 
-    pub fn lake(&self) -> Option<Lake> {
-        self.inner.archive.as_ref().map(|archive| archive.lake().clone())
+    pub fn lakes(&self) -> Option<Lakes> {
+        self.inner.lakes.clone()
+    }
+
+    /// What the archive has lost of the events that a query asks for.
+    pub fn warnings_of_loss(&self, asked: &Query) -> Vec<Warning> {
+        self.inner.losses(Class::Raw, asked.tenant.as_deref().unwrap_or(DEFAULT_TENANT), None, [asked.start, asked.end])
+    }
+
+    /// `None` if the site is unknown.
+    async fn values_of_site(&self, site: &str, query: &Query) -> Result<Option<Json>, ApiError> {
+        if !self.inner.known_sites()?.contains(site) {
+            return Ok(None);
+        }
+        let tenant = self.inner.settings.site(site).tenant;
+        self.check_not_moving(&tenant)?;
+        let found = self.search(&tenant, Some(site), query).await?;
+        Ok(Some(answer::values(
+            query,
+            found,
+            self.inner.losses(Class::Raw, &tenant, Some(site), [query.start, query.end]),
+        )))
     }
 
     /// The reasons for health that concern the records of sites.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = self.inner.replicas.problems();
-        problems.extend(self.inner.archive.iter().flat_map(|archive| archive.problems()));
+        problems.extend(self.inner.archives.iter().rev().flat_map(|archive| archive.problems()));
+        problems.extend(self.inner.windows.problems());
+        problems.extend(self.inner.unsaved.lock().clone());
         problems
     }
 
@@ -382,9 +449,7 @@ impl Cloud {
 
     /// Stops everything that is running. Acknowledged records are on disk.
     pub async fn stop(&self) {
-        if let Some(archive) = &self.inner.archive {
-            archive.stop();
-        }
+        self.inner.archives.iter().for_each(|archive| archive.stop());
         self.inner.control.stop();
         self.inner.stop.cancel();
         let _ = self.root.stop_and_wait(None, None).await;
@@ -393,21 +458,18 @@ impl Cloud {
 
 #[async_trait]
 impl Intake for Cloud {
-    async fn find_in_site(&self, site: &str, query: &Query) -> Result<Option<PartialResult>, ApiError> {
-        if !self.inner.known_sites()?.contains(site) {
-            return Ok(None);
+    async fn answer(&self, site: &str, question: other_sites::Question) -> Option<Result<Json, ApiError>> {
+        match question {
+            other_sites::Question::Query { query } => self.values_of_site(site, &query).await.transpose(),
+            _ if self.inner.replicas.copies(site).is_none() => None,
+            other_sites::Question::Panes { window, key, start, end, limit } => {
+                let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
+                Some(self.inner.panes_of_site(site, asked).await)
+            }
+            other_sites::Question::Alerts { state, rule, limit } => {
+                Some(self.inner.alerts_of_site(site, AlertQuery { state, rule, limit, ..AlertQuery::default() }).await)
+            }
         }
-        let tenant = self.inner.settings.site(site).tenant;
-        self.check_not_moving(&tenant)?;
-        self.search(&tenant, Some(site), query).await.map(Some)
-    }
-
-    fn warnings_of_loss(&self, site: Option<&str>, asked: &Query) -> Vec<Warning> {
-        let Some(archive) = &self.inner.archive else { return Vec::new() };
-        let of_site = site.map(|site| self.inner.settings.site(site).tenant);
-        let tenant = of_site.as_deref().or(asked.tenant.as_deref()).unwrap_or(DEFAULT_TENANT);
-        let texts = archive.lacks(tenant, site, [asked.start, asked.end], false);
-        texts.into_iter().map(|text| Warning::new(String::new(), Missing::Events, text)).collect()
     }
 
     fn asked(&self, site: &str, from: Origin, question: Question, more: ReplyFrames, replies: Replies) {

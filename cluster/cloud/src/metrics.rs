@@ -17,6 +17,7 @@ pub(super) struct Metrics {
     pub refused: IntCounterVec,
     pub restarts: IntCounterVec,
     pub head: IntGaugeVec,
+    pub hot: IntGaugeVec,
 }
 
 impl Metrics {
@@ -39,6 +40,10 @@ impl Metrics {
                 "Records that are neither stored nor accounted for; above 0 indicates a fault",
             )?,
             delivering: gauge("millpond_cloud_delivered_lives", "Journals of a site that a node is delivering now")?,
+            hot: gauge(
+                "millpond_cloud_hot_records",
+                "Records of a site in the node's own store after the last deletion of those older than `cloud.hot`",
+            )?,
             refused: counter("millpond_cloud_refused_deliveries_total", "Malformed deliveries")?,
             head: registry.gauges(
                 "millpond_cloud_site_head",

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use millpond_api::{
@@ -25,6 +25,7 @@ use crate::{
     diagnostics,
     presence::{self, Reports, SILENT_RULE},
     rollouts::peers::{Has, Shared},
+    saved::inherit,
     sinks, site_windows,
 };
 
@@ -92,6 +93,7 @@ fn handlers() -> Handlers<Cloud> {
         .and(copies::handlers())
         .and(diagnostics::handlers())
         .and(site_windows::handlers())
+        .and(inherit::handlers())
 }
 
 impl Cloud {
@@ -140,12 +142,11 @@ impl Cloud {
         let given = self.ask_for_news().await?.given;
         let tenants = Some(inner.settings.tenants.digest());
         let agreed = tenants.filter(|_| given.iter().all(|(_, news)| news.tenants == tenants));
-        if std::mem::replace(&mut *inner.agreed_tenants.lock(), agreed) != agreed
-            && let Some(archive) = &inner.archive
-        {
-            archive.look_for_moves();
+        if std::mem::replace(&mut *inner.agreed_tenants.lock(), agreed) != agreed {
+            inner.archives.iter().for_each(|archive| archive.look_for_moves());
         }
         let leads = given.iter().all(|(peer, news)| peer.origin > inner.me || !news.rollouts.can_lead);
+        inner.leads.store(leads, Ordering::Relaxed);
         inner.presence.lock().peers = given.iter().map(|(peer, _)| peer.origin).collect();
         let mut all = Vec::new();
         for (peer, News { run, presence, rollouts, .. }) in given {
@@ -232,6 +233,7 @@ mod tests {
         golden.check(copies::READ);
         golden.check(diagnostics::DIAGNOSTICS);
         golden.check(site_windows::WINDOWS);
+        golden.check(inherit::STATE);
         assert_eq!(golden.problems(&handlers().names()), [""; 0]);
     }
 }

@@ -55,7 +55,11 @@ impl Presence {
         self.speakers.get_mut(site).filter(|(speaker, _)| *speaker == node).into_iter().for_each(|(_, at)| *at = now);
     }
 
-    fn patience(&self, site: &str, least: Span) -> Span {
+    pub fn heard_at(&self, site: &str) -> Option<Mono> {
+        self.heard.get(site).map(|(at, _)| *at)
+    }
+
+    pub fn patience(&self, site: &str, least: Span) -> Span {
         let pause = self.reports.get(site).map_or(0, |(_, report)| report.pause_s.min(86_400));
         Span(least.0 + Span::from_secs(2 * i64::from(pause)).0)
     }

@@ -3,7 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_actors::journal::search::{Journal, find_in};
-use millpond_core::planted::{self, Bug};
+use millpond_core::{
+    planted::{self, Bug},
+    record::Class,
+};
 use millpond_lake::{Commit, Found, Lake, Source};
 use millpond_query::{self as query, ApiError, DEFAULT_TENANT, PartialResult, Query};
 
@@ -51,7 +54,9 @@ impl Cloud {
         let mut stores = match archived {
             Some((lake, commit)) => {
                 let found = lake.search(&commit, tenant, site, asked).await;
-                found.inspect_err(|_| self.inner.archive.iter().for_each(|archive| archive.look_for_damage()))?
+                found.inspect_err(|_| {
+                    self.inner.archive(Class::Raw).iter().for_each(|archive| archive.look_for_damage())
+                })?
             }
             None => Found::new(),
         };
@@ -87,7 +92,7 @@ impl Cloud {
 impl Inner {
     /// The lake, and the commit that says which records are archived.
     pub(super) fn border(&self) -> Result<Option<(Lake, Arc<Commit>)>, ApiError> {
-        let Some(archive) = &self.archive else { return Ok(None) };
+        let Some(archive) = self.archive(Class::Raw) else { return Ok(None) };
         let lake = archive.lake();
         if lake.is_read() { Ok(Some((lake.clone(), lake.newest()))) } else { Err(ApiError::Unavailable) }
     }

@@ -26,14 +26,14 @@ use millpond_proto::{
 };
 
 use millpond_store::{
-    CommitError, Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, RowKind, Rows, Usage,
+    ClassUsage, CommitError, Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, RowKind, Rows, Usage,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
 use crate::{
     Inner, JournalBalance,
-    archive::{Archivable, Resent},
+    archive::{Archivable, Resent, source_of},
     causal_order::{self, Published},
     site_windows, summaries,
 };
@@ -61,11 +61,11 @@ pub(super) enum SiteMsg {
     ToApply(oneshot::Sender<causal_order::Due>),
     Applied(JournalId, Applied),
     Lines(oneshot::Sender<Vec<JournalBalance>>),
-    ToArchive(oneshot::Sender<Vec<Archivable>>),
+    ToArchive(Track, oneshot::Sender<Vec<Archivable>>),
     /// The archive has all events of a journal up to this record.
     Archived(JournalId, Seq),
-    /// The archive needs these events again, and the replica has deleted them.
-    Wanted(JournalId, RangeSet),
+    /// The archive needs these records again, and the replica has deleted them.
+    Wanted(JournalId, Class, RangeSet),
     /// Runs that a peer has.
     Copied(JournalId, Box<Holding>, Vec<Sent>, Sender),
     /// The other lanes have had the time to deliver too.
@@ -137,8 +137,8 @@ struct Entry {
     awaits_reopening: bool,
     /// What a peer has, until it is copied.
     theirs: Option<Holding>,
-    /// See [`SiteMsg::Wanted`].
-    wanted: RangeSet,
+    /// By class. See [`SiteMsg::Wanted`].
+    wanted: [RangeSet; 4],
     /// A node trusts its acknowledgements until it reconnects, so its next delivery is refused.
     must_reconnect: bool,
     open: Option<replicas::Open>,
@@ -187,9 +187,9 @@ impl Actor for Site {
             SiteMsg::ToApply(reply) => drop(reply.send(state.due())),
             SiteMsg::Applied(journal_id, done) => state.applied(journal_id, done),
             SiteMsg::Lines(reply) => drop(reply.send(state.lines())),
-            SiteMsg::ToArchive(reply) => drop(reply.send(state.to_archive())),
+            SiteMsg::ToArchive(track, reply) => drop(reply.send(state.to_archive(track))),
             SiteMsg::Archived(journal_id, through) => state.archived(journal_id, through),
-            SiteMsg::Wanted(journal_id, wanted) => state.want(journal_id, wanted),
+            SiteMsg::Wanted(journal_id, class, wanted) => state.want(journal_id, class, wanted),
             SiteMsg::Copied(journal_id, theirs, runs, sender) => state.copied(journal_id, *theirs, runs, sender),
             SiteMsg::Gathered(journal_id) => {
                 state.journals.entry(journal_id).and_modify(|entry| entry.is_gathering = false);
@@ -250,19 +250,20 @@ impl State {
         let pause_ms = self.cloud.pause_ms();
         let brought = |entry: &Entry| {
             let mut brought = Brought { pause_ms, ..entry.intake.brought(self.cloud.env.now()) };
-            if !entry.wanted.is_empty() {
-                let held = brought.held(Track::Raw).without(&entry.wanted);
-                brought.ranges[Track::Raw as usize] = held.iter().skip(held.len().saturating_sub(RANGES_MAX)).collect();
+            for (class, wanted) in Class::ALL.into_iter().zip(&entry.wanted).filter(|(_, wanted)| !wanted.is_empty()) {
+                let held = brought.held(class.track()).without(wanted);
+                brought.ranges[class.track() as usize] =
+                    held.iter().skip(held.len().saturating_sub(RANGES_MAX)).collect();
             }
             brought
         };
         self.journals.values().filter(|entry| entry.open.is_some()).map(brought).collect()
     }
 
-    fn want(&mut self, journal_id: JournalId, wanted: RangeSet) {
+    fn want(&mut self, journal_id: JournalId, class: Class, wanted: RangeSet) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
-        entry.must_reconnect |= !entry.wanted.includes(&wanted);
-        entry.wanted = wanted;
+        entry.must_reconnect |= !entry.wanted[class as usize].includes(&wanted);
+        entry.wanted[class as usize] = wanted;
     }
 
     fn begin(&mut self, begin: Begin) {
@@ -305,15 +306,20 @@ impl State {
         if std::mem::take(&mut entry.must_reconnect) {
             return sender.refuse("the cloud needs earlier records again");
         }
-        if let (Delivery::Sent(Sent { run, .. }), Some(archive)) = (&delivery, &self.cloud.archive)
-            && run.track == Track::Raw
-            && !entry.wanted.is_empty()
+        if let Delivery::Sent(Sent { run, .. }) = &delivery
+            && entry.wanted.iter().any(|wanted| !wanted.is_empty())
         {
-            let numbers = entry.wanted.intersection(&[(run.first.0, run.last.0)].into_iter().collect());
-            let is_wanted = |record: &&Record| numbers.contains(record.seq.0) && !self.kept_out.contains(&Class::Raw);
-            let records = run.records.iter().filter(is_wanted).cloned().collect();
-            if !numbers.is_empty() {
-                archive.take_resent(&self.site, journal_id, Resent { numbers, records, _credit: sender.credit.take() });
+            let mut credit = None;
+            for class in Class::ALL.into_iter().filter(|class| class.track() == run.track) {
+                let numbers =
+                    entry.wanted[class as usize].intersection(&[(run.first.0, run.last.0)].into_iter().collect());
+                let Some(archive) = self.cloud.archive(class).filter(|_| !numbers.is_empty()) else { continue };
+                let is_wanted = |record: &&Record| {
+                    record.kind.class() == class && numbers.contains(record.seq.0) && !self.kept_out.contains(&class)
+                };
+                let records = run.records.iter().filter(is_wanted).cloned().collect();
+                let _credit = credit.get_or_insert_with(|| Arc::new(sender.credit.take())).clone();
+                archive.take_resent(&self.site, journal_id, Resent { numbers, records, _credit });
             }
         }
         if planted::is(Bug::ReceiptBeforeCommit)
@@ -466,13 +472,16 @@ impl State {
         self.work(journal_id);
     }
 
-    fn to_archive(&self) -> Vec<Archivable> {
+    fn to_archive(&self, track: Track) -> Vec<Archivable> {
         let now = self.cloud.env.now();
         self.readers()
             .map(|(journal_id, intake, reader)| Archivable {
                 journal_id,
                 reader: reader.clone(),
-                sure: intake.final_events(now),
+                sure: match track {
+                    Track::Raw => intake.final_events(now),
+                    Track::Results => intake.covered()[track as usize].range_of(1).into_iter().collect(),
+                },
                 is_delivered_here: intake.delivered_by().is_some(),
             })
             .collect()
@@ -546,7 +555,15 @@ impl State {
         let line = |(journal_id, entry): (&JournalId, &Entry)| {
             let delivered = stored(&entry.usage) + entry.intake.account().inherited;
             let (account, by) = (entry.intake.account().clone(), entry.intake.delivered_by());
-            let (line, applied) = (account.line(entry.intake.covered(), delivered), account.applied.0);
+            let mut line = account.line(entry.intake.covered(), delivered);
+            for class in Class::ALL {
+                let Some(archive) = self.cloud.archive(class) else { continue };
+                let missing = archive.lake().newest().missing(&source_of(&self.site, *journal_id)).count();
+                // Records of the other classes have some of these numbers.
+                let most = had(entry.usage.class(class)) + account.inherited;
+                line.lose(entry.wanted[class as usize].count().min(most), missing.min(most));
+            }
+            let applied = account.applied.0;
             JournalBalance { journal_id: *journal_id, account, line, by, applied }
         };
         self.journals.iter().map(line).collect()
@@ -564,7 +581,7 @@ impl Entry {
             is_gathering: false,
             awaits_reopening: false,
             theirs: None,
-            wanted: RangeSet::default(),
+            wanted: Default::default(),
             must_reconnect: false,
             open: None,
             usage: Usage::default(),
@@ -581,11 +598,11 @@ impl Sender {
 
 /// The number of records that a replica has, or has had.
 fn stored(usage: &Usage) -> u64 {
-    usage
-        .classes
-        .iter()
-        .map(|class| class.records + class.dropped.iter().map(|dropped| dropped.records).sum::<u64>())
-        .sum()
+    usage.classes.iter().map(had).sum()
+}
+
+fn had(class: &ClassUsage) -> u64 {
+    class.records + class.dropped.iter().map(|dropped| dropped.records).sum::<u64>()
 }
 
 /// The replica stays open when the actor restarts, so this reads what it has now.

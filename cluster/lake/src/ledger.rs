@@ -62,6 +62,14 @@ impl Ledger {
         self.0.is_empty()
     }
 
+    pub fn add(&mut self, source: &Source, numbers: &RangeSet) {
+        numbers.iter().for_each(|(first, last)| self.take(source, first, last));
+    }
+
+    pub(crate) fn merge(&mut self, other: &Ledger) {
+        other.iter().for_each(|(source, numbers)| self.add(source, numbers));
+    }
+
     pub(crate) fn take(&mut self, source: &Source, first: u64, last: u64) {
         self.0.entry(source.clone()).or_default().insert(first, last);
     }

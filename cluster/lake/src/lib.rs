@@ -6,6 +6,7 @@
 //! iceberg/T/metadata/…                                      the files of a tenant (iceberg.rs)
 //! events/_manifests/00000000000000000042.json.zst           the ledger, and the snapshot of each table (commit.rs)
 //! copies/…                                                  each commit, manifest list and manifest again (catalog.rs)
+//! results/panes/…, results/alerts/…, results/twins/…        three more lakes of this form (results.rs)
 //! ```
 //!
 //! [`Lake::append`] adds records of sites. [`Lake::search`] queries them. [`Lake::compact`]
@@ -66,6 +67,7 @@ mod packed;
 mod partial;
 mod rehome;
 mod repair;
+pub mod results;
 mod rewrite;
 mod rows;
 mod scan;
@@ -90,6 +92,7 @@ pub use lake::{Lake, Options};
 pub use ledger::{Ledger, Source};
 pub use losses::Loss;
 pub use rehome::{Misplaced, TenantOf};
+pub use results::Lakes;
 pub use rewrite::{LeftOut, Remains};
 pub use scan::{Filter, Row, Scan};
 pub use search::Found;

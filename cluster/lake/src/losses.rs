@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use millpond_core::time::Timestamp;
+use millpond_core::{ranges::RangeSet, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -32,6 +32,9 @@ pub struct Loss {
     pub files: Vec<Arc<File>>,
     /// The records that may have the rows, and were not offered yet.
     pub wanted: Ledger,
+    /// The records that may have had the rows, and that no one has any more.
+    #[serde(default, skip_serializing_if = "Ledger::is_empty")]
+    pub missing: Ledger,
     /// Files of its days may be intact without being in the table, so they stay in the store.
     pub has_unlisted_files: bool,
     /// Someone has noted that the rows will not come back.
@@ -49,6 +52,7 @@ impl Loss {
             rows: None,
             files: Vec::new(),
             wanted: Ledger::default(),
+            missing: Ledger::default(),
             has_unlisted_files: false,
             is_accepted: false,
         }
@@ -75,8 +79,33 @@ impl Loss {
         self.files.push(Arc::new(File { metrics: Arc::default(), devices: None, spans: None, ..file.clone() }));
     }
 
+    /// Sites delete their oldest records first, so those before the first piece are missing.
+    fn note_offer(&mut self, taken: &Taken, pieces: &[Piece]) {
+        let source = taken.source();
+        let numbers = pieces.iter().filter(|piece| piece.source() == source).map(|piece| piece.record.seq.0);
+        let mut deleted = RangeSet::from_iter([(taken.first, taken.last)]);
+        if let Some(first) = numbers.min() {
+            deleted.remove(first, u64::MAX - 1);
+        }
+        let missing = self.wanted.of(&source).map(|wanted| wanted.intersection(&deleted)).unwrap_or_default();
+        self.missing.add(&source, &missing);
+        self.wanted.remove(&source, taken.first, taken.last);
+    }
+
     fn may_have_device(&self, device: &str) -> bool {
         self.files.iter().any(|file| file.may_have_device(device))
+    }
+}
+
+impl Commit {
+    /// The records of a source that are being fetched again.
+    pub fn wanted(&self, source: &Source) -> RangeSet {
+        self.losses.iter().filter_map(|loss| loss.wanted.of(source)).flat_map(RangeSet::iter).collect()
+    }
+
+    /// The numbers among which records of a source are lost for good.
+    pub fn missing(&self, source: &Source) -> RangeSet {
+        self.losses.iter().filter_map(|loss| loss.missing.of(source)).flat_map(RangeSet::iter).collect()
     }
 }
 
@@ -157,7 +186,7 @@ impl Lake {
             let part = loss.files.first().map(|file| (file.day, file.shape.as_str()));
             let add = self.write_pieces(&base.commit, pieces, &is_lost, part).await?;
             let mut losses = base.commit.losses.clone();
-            taken.iter().for_each(|taken| losses[at].wanted.remove(&taken.source(), taken.first, taken.last));
+            taken.iter().for_each(|taken| losses[at].note_offer(taken, pieces));
             count_restored(&mut losses, at, &add);
             let edit = Edit { add, losses: Some(losses), ..Edit::default() };
             conflicts += u32::from(!self.commit(&base, &edit, now_ms).await?);
@@ -207,6 +236,7 @@ impl Lake {
                 loss.min_time = loss.min_time.min(new.min_time);
                 loss.max_time = loss.max_time.max(new.max_time);
                 loss.is_accepted = new.is_accepted;
+                loss.missing.merge(&new.missing);
             }
             None => losses.push(new.clone()),
         };
@@ -219,7 +249,9 @@ impl Lake {
     /// When the store fails. Repeat the call.
     pub async fn accept_losses(&self, now_ms: i64) -> Result<()> {
         let accept = |loss: &mut Loss| {
-            let bare = Loss::new(loss.tenant.clone(), loss.cause.clone(), loss.min_time, loss.max_time);
+            let mut bare = Loss::new(loss.tenant.clone(), loss.cause.clone(), loss.min_time, loss.max_time);
+            bare.missing.merge(&loss.missing);
+            bare.missing.merge(&loss.wanted);
             *loss = Loss { rows: loss.rows, has_unlisted_files: loss.has_unlisted_files, is_accepted: true, ..bare };
         };
         self.change_losses(now_ms, &|losses| losses.iter_mut().for_each(accept)).await

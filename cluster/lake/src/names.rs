@@ -19,8 +19,9 @@ pub const COMMITS: &str = "events/_manifests";
 pub const PROOF: &str = "events/_manifests/-kept";
 pub const EVENTS: &str = "events";
 pub const COLD: &str = "cold";
+pub const RESULTS: &str = "results";
 /// A lake in a local folder may share it with others.
-pub const TOP_FOLDERS: [&str; 4] = [EVENTS, COLD, "iceberg", "copies"];
+pub const TOP_FOLDERS: [&str; 5] = [EVENTS, COLD, RESULTS, "iceberg", "copies"];
 /// No object is here. A [folder](crate::folder) lists all leftovers of interrupted uploads under this name.
 pub const DRAFTS: &str = "drafts";
 

@@ -147,11 +147,11 @@ impl Lake {
         Scan { lake: self.clone(), filter, periods: periods.into(), files: VecDeque::new(), cursor: None }
     }
 
-    /// The same for all rows of one file.
-    pub fn all_rows_of(&self, file: &Arc<File>) -> Scan {
+    /// The same for one file.
+    pub fn rows_of(&self, file: &Arc<File>, filter: Filter) -> Scan {
         let periods = VecDeque::new();
-        let files = [file.clone()].into();
-        Scan { lake: self.clone(), filter: Filter::default(), periods, files, cursor: None }
+        let files = Some(file.clone()).filter(|file| filter.wants_file(file)).into_iter().collect();
+        Scan { lake: self.clone(), filter, periods, files, cursor: None }
     }
 
     /// The names of a tenant's devices. They come from the manifests, or from the files for which those have none.

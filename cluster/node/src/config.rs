@@ -280,15 +280,15 @@ pub struct LogSettings {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct CloudSettings {
-    /// Where the node archives events as Parquet files: a directory, relative to the data directory, or
+    /// Where the node archives events and results as Parquet files: a directory, relative to the data directory, or
     /// `s3://BUCKET/PREFIX` if the program was built with the feature `s3`. Default: `lake`.
     pub lake: String,
     /// Region of this cloud node. It does not store records that must not leave another region. Default: empty.
     pub region: String,
-    /// How often events move to the archive; an event moves once its deduplication is final. From 1s to 1d. Default:
-    /// 1m.
+    /// How often events, panes, alerts and twin reports move to the archive; an event moves once its deduplication is
+    /// final. From 1s to 1d. Default: 1m.
     pub archive_every: Span,
-    /// How long records also stay in the cloud node's own store. Events that are not archived yet stay longer. Default:
+    /// How long records also stay in the cloud node's own store. Those that are not archived yet stay longer. Default:
     /// 7d.
     pub hot: Span,
     /// Age at which archived files move to the cold tier. Default: 90d.

@@ -325,9 +325,9 @@ impl Parts {
         if let Role::Cloud { parts, location } = role {
             let settings = config.cloud.settings(plane.site.tenants.clone(), location);
             let cloud = Cloud::start(settings, replicas.clone(), plane, mesh, keys, parts).await?;
-            of_cloud = cloud.lake().map(|lake| millpond_connectors::Cloud {
+            of_cloud = cloud.lakes().map(|lakes| millpond_connectors::Cloud {
                 sites: Arc::new(cloud.clone()),
-                lake,
+                lakes,
                 region: config.cloud.region.clone(),
             });
             self.cloud = Some(cloud);

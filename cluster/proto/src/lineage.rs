@@ -29,7 +29,8 @@ pub struct Stamp {
 pub enum Relation {
     /// Everything in the replica is in the journal.
     Same,
-    /// The replica has records after this last one of the journal, and no other ones before it. It may lack those that differ.
+    /// The replica has a record after this number, with which the journal ends. Its earlier records are those of the
+    /// journal, but it may have deleted some that differed.
     Ahead(Seq),
     /// They have the same record at `after` and different ones at `before`. The replica has none between them.
     Parted { after: Seq, before: Seq },

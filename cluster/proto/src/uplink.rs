@@ -115,6 +115,9 @@ pub struct Sent {
     /// What remains of the run's events, if all of them are deleted. Earlier versions ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Box<Summary>>,
+    /// Between the nodes of a cloud: the sender may have deleted results of this run, and has saved their state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -85,7 +85,9 @@ impl AlertRelay {
             published.truncate(PUBLISHED_MAX);
             let node = core.name_of(run.origin);
             for alert in record::decode::<Vec<Alert>>(&record.payload).unwrap_or_default() {
-                if let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(&alert)) {
+                if !api::alerts::is_passed_on(&alert)
+                    && let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(&alert))
+                {
                     let topic = format!("peers/{node}/alerts/{}/{}", alert.rule, alert.key);
                     context.publisher.publish(millpond_api::Reach::Node, &topic, json.into(), 1, false);
                 }

@@ -230,6 +230,7 @@ impl Mesh {
 pub(super) fn noun(missing: Missing) -> &'static str {
     match missing {
         Missing::NodeState => "state",
+        Missing::Alerts => "alerts",
         Missing::Events => "events",
         Missing::Panes => "results",
         Missing::Devices | Missing::DeviceState => "devices",

@@ -8,12 +8,16 @@ use millpond_actors::{
     panes::site_windows::{Shares, last_left_out},
 };
 pub use millpond_api::other_sites::Question;
-use millpond_api::{self as api, alerts::Alerts, windows::Panes};
+use millpond_api::{
+    self as api,
+    alerts::{AlertQuery, Alerts},
+    windows::{PaneQuery, Panes},
+};
 use millpond_core::{
     alert::{Alert, AlertState},
     record::{self, Class, RecordKind},
     time::Timestamp,
-    window::{Pane, WindowSpec},
+    window::WindowSpec,
 };
 use millpond_proto::uplink::wishes::End;
 use millpond_query::{self as query, ApiError, Json, PartialResult, Query, warnings::Warnings};
@@ -24,40 +28,34 @@ use serde_json::json;
 pub(crate) const NEWEST_FIRST: &str = "newest_first";
 
 /// Returns the result from these replicas, in the form that the same request to the own site has. `windows` are the
-/// other site's definitions, and `ends` those of its alerts that a cloud has ended.
-///
-/// # Errors
-/// When the request contradicts itself or a replica cannot be read.
-pub fn answer(
-    copies: &[Replica],
-    windows: &[WindowSpec],
-    ends: &BTreeMap<String, End>,
-    question: &Question,
-) -> Result<Json, ApiError> {
-    match question {
+/// other site's definitions.
+pub(super) fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -> Result<Json, ApiError> {
+    match question.clone() {
         Question::Query { query } => {
             let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
-            Ok(values(query, find(&readers, query)?, Vec::new()))
+            Ok(values(&query, find(&readers, &query)?, Vec::new()))
         }
         Question::Panes { window, key, start, end, limit } => {
-            let wanted = |pane: &Pane| {
-                pane.window == *window
-                    && key.as_ref().is_none_or(|key| pane.key == *key)
-                    && start.is_none_or(|start| pane.start >= start)
-                    && end.is_none_or(|end| pane.end <= end)
-            };
-            let panes = panes(copies, windows, window, *limit, wanted)?;
-            let panes = panes.iter().map(api::windows::Pane::from).collect();
-            Ok(json!(Panes { panes, warnings: Warnings::default(), window: window.clone() }))
+            let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
+            Ok(listed_panes(&shares(copies, windows, &asked)?, asked, Warnings::default()))
         }
         Question::Alerts { state, rule, limit } => {
-            let alerts = alerts(copies, ends, state.as_deref(), rule.as_deref(), *limit)?;
-            Ok(json!(Alerts { alerts: alerts.iter().map(api::alerts::Alert::from).collect(), ..Alerts::default() }))
+            let asked = AlertQuery { state, rule, limit, ..AlertQuery::default() };
+            Ok(listed_alerts(&alerts(copies, &BTreeMap::new(), &BTreeMap::new(), &asked)?, Warnings::default()))
         }
     }
 }
 
-pub(super) fn values(query: &Query, found: PartialResult, warnings: Vec<query::warnings::Warning>) -> Json {
+pub fn listed_panes(shares: &Shares, asked: PaneQuery, warnings: Warnings) -> Json {
+    let panes = shares.merged(asked.limit).iter().map(api::windows::Pane::from).collect();
+    json!(Panes { panes, warnings, window: asked.window })
+}
+
+pub fn listed_alerts(alerts: &[Alert], warnings: Warnings) -> Json {
+    json!(Alerts { alerts: alerts.iter().map(api::alerts::Alert::from).collect(), warnings, ..Alerts::default() })
+}
+
+pub fn values(query: &Query, found: PartialResult, warnings: Vec<query::warnings::Warning>) -> Json {
     let answer = query::answer(query, found);
     let whole = |ms: f64| if ms.fract() == 0.0 { json!(ms as i64) } else { json!(ms) };
     let points: Vec<Json> = answer.points.iter().map(|(ms, value)| json!([whole(*ms), value])).collect();
@@ -77,35 +75,38 @@ pub(super) fn values(query: &Query, found: PartialResult, warnings: Vec<query::w
     json
 }
 
-fn panes(
-    copies: &[Replica],
-    windows: &[WindowSpec],
-    window: &str,
-    limit: usize,
-    wanted: impl Fn(&Pane) -> bool,
-) -> Result<Vec<Pane>, ApiError> {
-    let spec = windows.iter().find(|spec| spec.name == window);
+/// Reads the partial panes that a request selects.
+///
+/// # Errors
+/// When the site has no such window, or a replica cannot be read.
+pub fn shares(copies: &[Replica], windows: &[WindowSpec], asked: &PaneQuery) -> Result<Shares, ApiError> {
+    let window = &asked.window;
+    let spec = windows.iter().find(|spec| spec.name == *window);
     let spec = spec.ok_or_else(|| ApiError::NotFound(format!("the other site does not share a window `{window}`")))?;
     let mut shares = Shares::new(spec);
     for copy in copies {
-        shares.read(&copy.reader, (copy.origin, copy.incarnation), limit, &wanted)?;
-        shares.void((copy.origin, copy.incarnation), last_left_out(&copy.reader)?);
+        shares.read(&copy.reader, (copy.origin, copy.incarnation), asked.limit, |pane| asked.selects(pane))?;
+        shares.void((copy.origin, copy.incarnation), copy.left_out.max(last_left_out(&copy.reader)?));
     }
-    Ok(shares.merged(limit))
+    Ok(shares)
 }
 
-/// The newest state of each alert, newest first.
-fn alerts(
+/// The newest state of each alert, newest first. A cloud has `known` ones beside those in the replicas, and `ends` of its
+/// own.
+///
+/// # Errors
+/// When the state is invalid, or a replica cannot be read.
+pub fn alerts(
     copies: &[Replica],
+    known: &BTreeMap<String, Alert>,
     ends: &BTreeMap<String, End>,
-    state: Option<&str>,
-    rule: Option<&str>,
-    limit: usize,
+    asked: &AlertQuery,
 ) -> Result<Vec<Alert>, ApiError> {
-    let unknown = || ApiError::Invalid("`state` must be pending, firing or resolved".into());
-    let state = state.map(|name| AlertState::from_name(name).ok_or_else(unknown)).transpose()?;
-    let wanted =
-        |alert: &Alert| state.is_none_or(|state| alert.state == state) && rule.is_none_or(|rule| *alert.rule == *rule);
+    if asked.state.as_deref().is_some_and(|name| AlertState::from_name(name).is_none()) {
+        return Err(ApiError::Invalid("`state` must be pending, firing or resolved".into()));
+    }
+    let is_wanted = asked.filter();
+    let limit = asked.limit;
     let mut times = Vec::new();
     for copy in copies {
         newest(&copy.reader, Class::Alert, |row| {
@@ -117,13 +118,13 @@ fn alerts(
     // Decoding takes most of the time, so older records are included only while too few alerts are found.
     let mut records = limit.max(1).saturating_mul(4);
     loop {
-        let mut found = alerts_since(copies, times.get(records).copied().unwrap_or(Timestamp::MIN))?;
+        let mut found = alerts_since(copies, known.clone(), times.get(records).copied().unwrap_or(Timestamp::MIN))?;
         for alert in &mut found {
             if let Some(end) = ends.get(&alert.id) {
                 *alert = end.of(alert);
             }
         }
-        found.retain(wanted);
+        found.retain(|alert| is_wanted("", alert));
         if found.len() >= limit || records >= times.len() {
             found.sort_by_key(|alert| Reverse(alert.since));
             found.truncate(limit);
@@ -134,8 +135,11 @@ fn alerts(
 }
 
 /// The newest state of each alert that began at `start` or later. A record's `max_time` is the latest beginning in it.
-fn alerts_since(copies: &[Replica], start: Timestamp) -> Result<Vec<Alert>, ApiError> {
-    let mut all: BTreeMap<String, Alert> = BTreeMap::new();
+fn alerts_since(
+    copies: &[Replica],
+    mut all: BTreeMap<String, Alert>,
+    start: Timestamp,
+) -> Result<Vec<Alert>, ApiError> {
     let mut failure = None;
     for copy in copies {
         newest(&copy.reader, Class::Alert, |row| {
@@ -143,12 +147,7 @@ fn alerts_since(copies: &[Replica], start: Timestamp) -> Result<Vec<Alert>, ApiE
                 return true;
             }
             match record::decode::<Vec<Alert>>(row.payload) {
-                Ok(alerts) => {
-                    for alert in alerts {
-                        let joined = all.get(&alert.id).map(|known| known.joined(&alert));
-                        all.insert(alert.id.clone(), joined.unwrap_or(alert));
-                    }
-                }
+                Ok(alerts) => alerts.into_iter().for_each(|alert| _ = alert.join_into(&mut all)),
                 Err(error) => failure = Some(format!("record {} is damaged (MP0402): {error}", row.seq.0)),
             }
             failure.is_none()

@@ -21,6 +21,11 @@ impl CloudLinks {
         self.0.ask_peer(peer, call, request).await
     }
 
+    /// Whether this cloud is a cell, which delivers to a cloud above.
+    pub fn has_uplink(&self) -> bool {
+        !self.0.0.state.lock().upward.is_empty()
+    }
+
     pub fn trusts(&self, site: &str) -> bool {
         self.0.0.state.lock().trusted.contains_key(site)
     }

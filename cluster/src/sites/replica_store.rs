@@ -143,6 +143,10 @@ impl SiteReplicas {
         Ok(open)
     }
 
+    pub fn sites(&self) -> Vec<String> {
+        self.sites.lock().keys().cloned().collect()
+    }
+
     pub fn journals_of(&self, site: &str) -> Vec<JournalId> {
         self.sites.lock().get(site).map(|held| held.copies.keys().copied().collect()).unwrap_or_default()
     }

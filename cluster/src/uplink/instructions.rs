@@ -67,6 +67,12 @@ impl Uplink {
         self.sites.env.timeout(TIMEOUT, answer).await.ok().flatten().ok_or(ApiError::Unavailable)
     }
 
+    /// `None` unless this is the node of a cell.
+    fn lacks(&self) -> Option<Vec<millpond_api::windows::Lack>> {
+        let site = &self.sites.own.node.site;
+        site.is_cloud().then(|| site.lacks.lasting())
+    }
+
     fn shares(&self, device: &str) -> bool {
         !is_reserved(device) && self.trusted.terms.devices.iter().any(|of| Pattern::new(of).matches(device))
     }
@@ -185,7 +191,9 @@ impl Follower {
     /// Returns when there is something to say that the poll does not have.
     async fn news(&mut self, poll: &Poll) {
         while self.outcomes.is_empty() && self.reporter.news().is_none() && self.keeper.digests() == poll.wishes {
-            let is_idle = self.running.is_empty() && self.examinations.ids().next().is_none();
+            // The totals of a cloud above wait for what a cell reports.
+            let is_cell = self.uplink.sites.own.node.site.is_cloud();
+            let is_idle = !is_cell && self.running.is_empty() && self.examinations.ids().next().is_none();
             let pause = bandwidth::unhurried(&self.uplink.trusted, LOOK_EVERY[usize::from(is_idle)]);
             self.uplink.sites.env.sleep(pause).await;
             let _ = self.look().await;

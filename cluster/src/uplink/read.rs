@@ -2,7 +2,11 @@
 
 use std::ops::ControlFlow;
 
-use millpond_core::{ids::Seq, record::Track, summary::Head};
+use millpond_core::{
+    ids::Seq,
+    record::{Class, Track},
+    summary::Head,
+};
 use millpond_proto::{
     RangeSet, replication::JournalId, sites::policy::Filter, uplink::Sent, wire, wire::FRAME_BYTES_MAX,
 };
@@ -38,7 +42,7 @@ pub(super) fn next(
     let run = filter.run(run);
     let left: RangeSet = run.records.iter().map(|record| (record.seq.0, record.seq.0)).collect();
     let passed: RangeSet = before.iter().filter(|seq| !left.contains(seq.0)).map(|seq| (seq.0, seq.0)).collect();
-    Ok(Sent { run, passed: passed.iter().collect(), traces: Vec::new(), summary })
+    Ok(Sent { run, passed: passed.iter().collect(), traces: Vec::new(), summary, is_partial: false })
 }
 
 /// The same from a cloud's replica, for another node of the cloud. Blocks.
@@ -62,7 +66,9 @@ pub fn read_copy(
         None => (last, None),
     };
     let run = record_reader::read_one(&reader, source, first, last.min(end), bytes_max)?;
-    Ok(Sent { run, passed: Vec::new(), traces: Vec::new(), summary })
+    let floors = reader.floors()?;
+    let is_partial = track == Track::Results && Class::RESULTS.iter().any(|class| first <= floors[*class as usize]);
+    Ok(Sent { run, passed: Vec::new(), traces: Vec::new(), summary, is_partial })
 }
 
 /// The first summary that ends with this record or later.

@@ -7,6 +7,7 @@
 mod agree;
 mod budget;
 mod canary;
+mod cells;
 mod follow;
 mod instructions;
 mod lake;
@@ -14,6 +15,7 @@ mod ledger;
 mod live;
 mod once;
 mod order;
+mod tables;
 mod told;
 mod whole;
 
@@ -109,6 +111,7 @@ pub fn check(evidence: &Evidence, found: &mut JournalCounts, verdicts: &mut Verd
         if evidence.scenario.checks(Promise::EdgeAndCloudAgree) {
             let mut said = Findings::new(Promise::EdgeAndCloudAgree, &spec.name);
             found.agreed += whole::check(cloud, &all, evidence, &mut said);
+            cells::check(spec, evidence, &mut said);
             said.finish(verdicts);
         }
     }
@@ -161,7 +164,10 @@ impl<'a> Delivered<'a> {
                     told::check(self, &mut said);
                 }
                 Promise::EdgeAndCloudAgree => found.agreed += agree::check(self, &mut said),
-                Promise::OnceInTheLake => lake::check(self, &mut said),
+                Promise::OnceInTheLake => {
+                    lake::check(self, &mut said);
+                    tables::check(self, &mut said);
+                }
                 Promise::LiveFirst => found.live_beside_backlog += live::check(self, &mut said),
                 Promise::BudgetIsTrue => {
                     let cloud = self.site.evidence.site_of(self.cloud).unwrap_or_default();

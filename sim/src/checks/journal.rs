@@ -131,7 +131,10 @@ impl Journal {
                 Err(error) => self.unreadable.add(|| bad(error.to_string())),
             },
             RecordKind::Alerts => match record::decode::<Vec<Alert>>(row.payload) {
-                Ok(alerts) => self.alerts.extend(alerts),
+                // Those that a cell passes on are checked at their sites, and at the cloud above.
+                Ok(alerts) => {
+                    self.alerts.extend(alerts.into_iter().filter(|alert| !millpond_api::alerts::is_passed_on(alert)))
+                }
                 Err(error) => self.unreadable.add(|| bad(error.to_string())),
             },
             RecordKind::LeftOut => match record::decode::<Vec<LeftOut>>(row.payload) {

@@ -113,9 +113,9 @@ fn of_node(
                 copies.filter_map(|copy| copy.replica.as_ref().ok()).map(|replica| replica.reader()).collect();
             // Archived records may have been deleted from a cloud's replicas.
             let early = EPOCH.as_millis() + (evidence.stopped().0 / 1_000_000) as i64 - ARRIVES_MS;
-            let archived = node.archived(&trust.site, giver.journal_id);
+            let archived = Class::ALL.map(|class| node.archived(class, &trust.site, giver.journal_id));
             let is_excused = |row: &RecordRef<'_>| {
-                row.hlc.wall_ms() > early || (row.kind == RecordKind::Events && archived.contains(row.seq.0))
+                row.hlc.wall_ms() > early || archived[row.kind.class() as usize].contains(row.seq.0)
             };
             let counted = compare(giver.journal_id, &journal, &readers, &gate, is_excused, missing, &mut more);
             compared += counted.unwrap_or_else(|why| {

@@ -50,6 +50,7 @@ pub struct Row {
     pub said: Timestamp,
     pub metrics: Box<[PaneAggregates]>,
     digest: u64,
+    version: Vec<u64>,
 }
 
 /// A pane's aggregates for one metric.
@@ -125,9 +126,14 @@ impl Panes {
         let id = (window as u32, self.names.enter(&pane.key), pane.start.0, pane.end.0);
         let digest = FixedState::with_seed(2).hash_one(record::encode(&(&pane.metrics, pane.open)));
         let metrics = pane.metrics.iter().map(|metric| told(self.names.enter(&metric.name), metric)).collect();
-        let row = Row { revision: pane.revision, open: pane.open, said, metrics, digest };
+        let row =
+            Row { revision: pane.revision, open: pane.open, said, metrics, digest, version: pane.version.clone() };
         let rows = if pane.merged { &mut self.merged } else { &mut self.rows };
         let Some(before) = rows.insert(id, row) else { return };
+        // A cloud repeats a total for a cloud above when other records give the same content.
+        if before.version != pane.version && before.revision == pane.revision && before.digest == digest {
+            return;
+        }
         if before.revision >= pane.revision {
             self.revisions.add(|| format!("{} after {}", describe(pane), before.revision));
         } else if before.digest == digest {

@@ -137,7 +137,7 @@ impl Rehearsal {
             Fault::Rot { files, others, .. } => {
                 if let Some(store) = at.and_then(|at| self.nodes[at].store.as_ref()) {
                     store.rot(files, |path| path.ends_with(".parquet"));
-                    store.rot(others, |path| !path.ends_with(".parquet") && !path.starts_with("copies/"));
+                    store.rot(others, |path| !path.ends_with(".parquet") && !path.contains("copies/"));
                 }
             }
             Fault::Repair { .. } => {

@@ -142,3 +142,15 @@ fn it_finds_resent_events_that_count_as_new() {
 fn it_finds_numbers_that_are_reused_after_a_restore() {
     finds(Bug::NumbersAgainAfterRestore, &["before = "]);
 }
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_a_cell_that_counts_once_for_each_node() {
+    finds(Bug::CountEachNodeOfCell, &["\"second\"", "\"top\"", "totals"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_results_that_are_deleted_before_they_are_archived() {
+    finds(Bug::DeleteUnarchivedResults, &["archive_every = \"1m\", hot = \"10s\"", "totals"]);
+}

@@ -164,7 +164,7 @@ fn values(device: u32, second: i64) -> [(&'static str, f64); 6] {
 }
 
 /// All bytes of records that were sent, and those of results alone.
-async fn sent_bytes(client: &HttpClient) -> anyhow::Result<(u64, u64)> {
+pub(super) async fn sent_bytes(client: &HttpClient) -> anyhow::Result<(u64, u64)> {
     let all = samples(client, "millpond_uplink_sent_bytes_total").await?;
     let sum =
         |word: &str| all.iter().filter(|(line, _)| line.contains(word)).map(|(_, value)| *value).sum::<f64>() as u64;

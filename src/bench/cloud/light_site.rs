@@ -18,12 +18,14 @@ use millpond_core::{
     batch::BatchBuilder,
     block,
     ids::{Incarnation, Origin, Seq},
-    record::{Class, Hlc, RecordKind, Track},
+    record::{self, Class, Hlc, RecordKind, Track},
     time::{Span, Timestamp},
+    window::{Pane, PartMetric, SITE_KEY, Stats, WindowSpec},
 };
 use millpond_env::Env;
 use millpond_proto::{
     sites::{Answer, Question, VERSION},
+    twins::{Reported, Stamp},
     uplink::{
         Brought, Delivery, Head, Lane, Receipt, Sent,
         beat::Beat,
@@ -34,6 +36,7 @@ use millpond_proto::{
 use parking_lot::Mutex;
 use rand::RngExt;
 use serde::de::DeserializeOwned;
+use tokio_util::sync::CancellationToken;
 
 use super::drain::push;
 
@@ -45,13 +48,23 @@ const TIMEOUT: Span = Span::from_secs(20);
 const LEDGER_EVERY: Span = Span::from_secs(2);
 const OUTCOME_EVERY: Span = Span::from_secs(5);
 
+/// What each record has.
+#[derive(Clone)]
+pub enum Content {
+    /// So many events.
+    Events(u64),
+    /// The pane of a tumbling window that has just ended.
+    Pane(Arc<WindowSpec>),
+    /// A report of one twin.
+    Report,
+}
+
 pub struct LightSite {
     pub env: Env,
     pub name: String,
     pub origin: Origin,
     pub transport: Transport,
-    /// The events in a record.
-    pub rows: u64,
+    pub content: Content,
     pub begun: Timestamp,
     /// The journal ends with this record.
     pub end: AtomicU64,
@@ -64,10 +77,39 @@ impl LightSite {
     }
 
     fn period(&self) -> Span {
-        Span::from_millis((1000 * self.rows / DEVICES) as i64)
+        match &self.content {
+            Content::Events(rows) => Span::from_millis((1000 * rows / DEVICES) as i64),
+            Content::Pane(spec) => spec.size.unwrap_or(Span::from_secs(1)),
+            Content::Report => Span::from_millis(4),
+        }
     }
 
-    pub async fn run(self: Arc<Self>, cloud: SocketAddr) {
+    fn track(&self) -> Track {
+        if matches!(self.content, Content::Events(_)) { Track::Raw } else { Track::Results }
+    }
+
+    pub fn new(env: &Env, name: &str, (origin, transport): (Origin, Transport), content: Content) -> LightSite {
+        LightSite {
+            env: env.clone(),
+            name: name.to_owned(),
+            origin,
+            transport,
+            content,
+            begun: env.wall(),
+            end: u64::MAX.into(),
+            acknowledged: 0.into(),
+        }
+    }
+
+    /// It delivers until `stop` is cancelled.
+    pub fn start(self, cloud: SocketAddr, stop: &CancellationToken) -> Arc<LightSite> {
+        let site = Arc::new(self);
+        let running = stop.clone().run_until_cancelled_owned(site.clone().run(cloud));
+        site.env.spawn(async move { _ = running.await });
+        site
+    }
+
+    async fn run(self: Arc<Self>, cloud: SocketAddr) {
         let (mut jitter, mut failures) = (self.env.rng(&self.name), 0);
         loop {
             let begun = self.env.now();
@@ -110,7 +152,8 @@ impl LightSite {
 
     async fn deliver(&self, link: &SiteLink, beat: &Mutex<Beat>, lane: Lane, mut held: u64) -> Result<Infallible> {
         let (origin, incarnation, track) = (self.origin, Incarnation(1), lane.track());
-        let question = Question::Deliver { origin, incarnation, lane, name: "north".into(), windows: Vec::new() };
+        let windows = if let Content::Pane(spec) = &self.content { vec![WindowSpec::clone(spec)] } else { Vec::new() };
+        let question = Question::Deliver { origin, incarnation, lane, name: "north".into(), windows };
         let (mut out, mut receipts) = link.open(Class::Alert, wire::encode(&question)).await?;
         loop {
             let (first, last) = (Seq(held + 1), Seq(self.head()));
@@ -119,34 +162,51 @@ impl LightSite {
                 out.send(wire::encode(&Delivery::Head(head))).await?;
             }
             if first <= last {
-                let records = (first.0..=last.0).filter(|_| track == Track::Raw).map(|seq| self.record(seq)).collect();
+                let records =
+                    (first.0..=last.0).filter(|_| track == self.track()).map(|seq| self.record(seq)).collect();
                 let run = Run { origin, incarnation, track, first, last, records, age_h: 0 };
-                let sent = Sent { run, passed: Vec::new(), traces: Vec::new(), summary: None };
+                let sent = Sent { run, passed: Vec::new(), traces: Vec::new(), summary: None, is_partial: false };
                 out.send(wire::encode(&sent.into_delivery())).await?;
                 let Receipt::Stored(stored) = next(&mut receipts).await? else { bail!("refused") };
                 held = stored.last.0;
             }
-            if track == Track::Raw {
+            if track == self.track() {
                 self.acknowledged.store(held, Ordering::Relaxed);
             }
             let (asked, now) = (*beat.lock(), self.env.now());
             let beat = Beat { pause_ms: asked.pause_ms.max(self.period().as_millis() as u32), ..asked };
-            self.env.sleep(beat.next(now).since(now)).await;
+            // Results do not wait for the beat.
+            let until_next = Span(self.period().0 - self.env.wall().since(self.begun).0.rem_euclid(self.period().0));
+            self.env.sleep(if self.track() == Track::Raw { beat.next(now).since(now) } else { until_next }).await;
         }
     }
 
     fn record(&self, seq: u64) -> Record {
         let time = self.begun.saturating_add(Span(self.period().0 * seq as i64));
+        let hlc = Hlc::default().tick(time.as_millis());
+        let (kind, rows, payload) = match &self.content {
+            Content::Events(rows) => (RecordKind::Events, *rows as u32, self.events(seq, *rows, time)),
+            Content::Pane(spec) => (RecordKind::Panes, 1, record::encode(&[pane(spec, self.period(), time)])),
+            Content::Report => {
+                let mut reported = Reported::default();
+                let stamp = Stamp { hlc, origin: self.origin, seq };
+                reported.report(stamp, &serde_json::json!({ "strokes": seq })).expect("it is a small object");
+                (RecordKind::Twin, 0, record::encode(&[("press", reported)]))
+            }
+        };
+        Record { seq: Seq(seq), kind, hlc, rows, min_time: time, max_time: time, payload: payload.into() }
+    }
+
+    fn events(&self, seq: u64, rows: u64, time: Timestamp) -> Vec<u8> {
         let (mut builder, mut payload) = (BatchBuilder::default(), Vec::new());
-        for event in seq * self.rows..(seq + 1) * self.rows {
+        for event in seq * rows..(seq + 1) * rows {
             let (device, value) = (format!("{}-{}", self.name, event % DEVICES), (event * 7 % 1000) as f64 / 10.0);
             push(&mut builder, (&device, time, event / DEVICES), [("temperature", value), ("pressure", value + 1.0)]);
         }
         for batch in builder.finish() {
             block::encode(&batch, &mut payload);
         }
-        let (hlc, rows, payload) = (Hlc::default().tick(time.as_millis()), self.rows as u32, payload.into());
-        Record { seq: Seq(seq), kind: RecordKind::Events, hlc, rows, min_time: time, max_time: time, payload }
+        payload
     }
 
     /// Reports each order as applied.
@@ -165,6 +225,27 @@ impl LightSite {
                 }
             };
         }
+    }
+}
+
+/// The last one that has ended by a time.
+fn pane(spec: &WindowSpec, size: Span, time: Timestamp) -> Pane {
+    let end = Timestamp(time.0 - time.0.rem_euclid(size.0));
+    let start = end.saturating_sub(size);
+    let mut stats = Stats::default();
+    stats.add(start, (time.as_millis() % 1000) as f64 / 10.0, Default::default());
+    Pane {
+        window: spec.name.clone(),
+        key: SITE_KEY.to_owned(),
+        start,
+        end,
+        revision: 0,
+        open: false,
+        metrics: vec![stats.report("temperature", spec)],
+        share: Some(vec![PartMetric { name: "temperature".into(), stats }]),
+        of: None,
+        merged: false,
+        version: Vec::new(),
     }
 }
 

@@ -134,6 +134,7 @@ async fn deliver(
                 passed: Vec::new(),
                 traces: Vec::new(),
                 summary: None,
+                is_partial: false,
             })))
             .await?;
             (seq, under_way) = (last.0, under_way + 1);

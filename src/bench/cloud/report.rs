@@ -15,6 +15,18 @@ pub struct CloudReport {
     pub query: Option<QueryTimes>,
     pub outage: Option<millpond_sim::outage::Report>,
     pub sites: Option<Sites>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub growth: Vec<Growth>,
+}
+
+/// A cost with a number of something, and with ten times as many.
+#[derive(Clone, Debug, Serialize)]
+pub struct Growth {
+    pub grows: &'static str,
+    pub from: u64,
+    pub measured: &'static str,
+    pub before: u64,
+    pub after: u64,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -85,6 +97,10 @@ pub struct QueryTimes {
 impl fmt::Display for CloudReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mib = |bytes: u64| bytes as f64 / 1_048_576.0;
+        for Growth { grows, from, measured, before, after } in &self.growth {
+            let ratio = *after as f64 / *before as f64;
+            writeln!(f, "{from} to {} {grows}, {measured}: {before} to {after}, {ratio:.2} times", 10 * from)?;
+        }
         if let Some(outage) = &self.outage {
             write!(f, "{outage}")?;
         }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{
     CloudPlan, Name, TIMEOUT, cloud,
-    light_site::{DEVICES, LightSite},
+    light_site::{Content, DEVICES, LightSite},
     report::Sites,
 };
 use crate::bench::process;
@@ -26,12 +26,8 @@ pub async fn run(env: &Env, plan: &CloudPlan) -> Result<Sites> {
     let (mut sites, stop) = (Vec::new(), tokio_util::sync::CancellationToken::new());
     let _stop = stop.clone().drop_guard();
     for name in &names {
-        let (origin, transport) = name.transport(env, &mut rng, &cloud_name).await?;
-        let (name, begun, end, acknowledged) = (name.site.clone(), env.wall(), u64::MAX.into(), 0.into());
-        let site = Arc::new(LightSite { env: env.clone(), name, origin, transport, rows, begun, end, acknowledged });
-        let running = stop.clone().run_until_cancelled_owned(site.clone().run(address));
-        env.spawn(async move { _ = running.await });
-        sites.push(site);
+        let socket = name.transport(env, &mut rng, &cloud_name).await?;
+        sites.push(LightSite::new(env, &name.site, socket, Content::Events(rows)).start(address, &stop));
     }
     all_deliver(env, &sites).await?;
 
@@ -84,7 +80,7 @@ pub async fn run(env: &Env, plan: &CloudPlan) -> Result<Sites> {
 }
 
 /// Waits until the cloud has acknowledged a record of each site that does not exist yet.
-async fn all_deliver(env: &Env, sites: &[Arc<LightSite>]) -> Result<Span> {
+pub(super) async fn all_deliver(env: &Env, sites: &[Arc<LightSite>]) -> Result<Span> {
     let heads = Vec::from_iter(sites.iter().map(|site| (site, site.head())));
     let count =
         async || Ok(heads.iter().filter(|(site, head)| site.acknowledged.load(Ordering::Relaxed) > *head).count());

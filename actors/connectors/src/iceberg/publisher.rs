@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use millpond_client::http::{Call, Client, Response, escape, query_string};
-use millpond_core::time::Span;
+use millpond_core::{record::Class, time::Span};
 use millpond_env::Env;
 use millpond_lake::iceberg::{self, Table};
 use millpond_query::Json;
@@ -32,23 +32,41 @@ struct Publisher(Arc<Node>, Cloud);
 impl Connector for Publisher {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let env = &Env { proxies: self.0.proxies.clone(), ..self.0.env.clone() };
-        let (settings, lake) = (&self.0.settings.iceberg, &self.1.lake);
-        // By tenant: the snapshot that the catalog has.
+        let settings = &self.0.settings.iceberg;
+        // By class and tenant: the snapshot that the catalog has.
         let mut mirrored = BTreeMap::new();
         loop {
-            let commit = lake.newest();
-            let mut due = commit.snapshots();
-            due.retain(|tenant, number| mirrored.get(tenant) != Some(&*number));
-            if let Some(url) = settings.catalog.as_ref().filter(|_| !due.is_empty()) {
+            // Events come first, so that they do not depend on the rights for the other namespaces.
+            for class in Class::ALL.into_iter().rev() {
+                let lake = self.1.lakes.of(class);
+                let commit = lake.newest();
+                let mut due = commit.snapshots();
+                due.retain(|tenant, number| mirrored.get(&(class, tenant.clone())) != Some(&*number));
+                let Some(url) = settings.catalog.as_ref().filter(|_| !due.is_empty()) else { continue };
+                let Some(namespace) = settings.namespace_of(class) else { continue };
                 let catalog = Catalog::open(env, settings, url).await.context("the catalog cannot be used")?;
                 for (tenant, number) in due {
                     let Some(table) = lake.table(&commit, &tenant).await? else { continue };
-                    catalog.commit(&table).await.with_context(|| format!("the catalog's table {tenant}"))?;
-                    mirrored.insert(tenant, number);
+                    catalog
+                        .commit(&namespace, &table)
+                        .await
+                        .with_context(|| format!("the catalog's table {namespace}.{tenant}"))?;
+                    mirrored.insert((class, tenant), number);
                 }
             }
             status.up().await;
             env.sleep(Span::from_secs(1)).await;
+        }
+    }
+}
+
+impl IcebergSettings {
+    /// `None` if these tables are not mirrored.
+    fn namespace_of(&self, class: Class) -> Option<String> {
+        let namespace = self.namespace.as_deref().unwrap_or("millpond");
+        match class {
+            Class::Raw => Some(namespace.to_owned()),
+            _ => self.results.then(|| format!("{namespace}_{}", millpond_lake::results::noun(class))),
         }
     }
 }
@@ -110,8 +128,7 @@ impl<'a> Catalog<'a> {
     }
 
     /// Adds the snapshots that the catalog lacks, and removes those that have expired.
-    async fn commit(&self, table: &Table) -> Result<()> {
-        let namespace = self.settings.namespace.as_deref().unwrap_or("millpond");
+    async fn commit(&self, namespace: &str, table: &Table) -> Result<()> {
         let tables = format!("namespaces/{}/tables", escape(namespace));
         let path = format!("{tables}/{}", escape(&table.tenant));
         let mut loaded = self.get(&path).await?;

@@ -1,29 +1,45 @@
-//! Reads the events that a cloud has moved to its archive, by record.
+//! Reads the events, panes and alerts that a cloud has moved to its archive, by record.
 //!
 //! Files are sorted by device. So each read passes all files that have the next records, and keeps as many of those as fit.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use millpond_actors::journal::feed::Ready;
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     ids::Seq,
+    record::Class,
     time::Timestamp,
 };
-use millpond_lake::{Commit, File, Lake, Row, Source};
+use millpond_lake::{Commit, File, Filter, Lake, Row, Source};
 
 const BYTES_MAX: usize = 64 << 20;
 /// Estimates of the memory for a record, a row and a value.
 const BYTES_OF: [usize; 3] = [1024, 64, 16];
 
-/// All events of a journal after a cursor, up to `last`.
+/// What the archive has of one record.
+pub enum Content {
+    Events(Vec<Batch>),
+    /// Panes or alerts as MessagePack, by their position in the record.
+    Results(Class, BTreeMap<u64, Vec<u8>>),
+}
+
 #[derive(Default)]
+struct Gathered {
+    events: BatchBuilder,
+    results: BTreeMap<u64, Vec<u8>>,
+    bytes: usize,
+}
+
+/// All records of one class of a journal after a cursor, up to `last`.
 pub struct Archived {
-    pub records: BTreeMap<u64, Vec<Batch>>,
+    pub records: BTreeMap<u64, Content>,
     pub last: Seq,
     /// Sequence numbers that `cloud.cold` may have deleted.
     pub gone: u64,
+    /// Sequence numbers among which the archive has lost records.
+    pub lost: u64,
 }
 
 fn source_of(journal: &Ready) -> Source {
@@ -49,11 +65,16 @@ pub async fn before(lake: &Lake, journal: &Ready, time: Timestamp) -> Result<Opt
     Ok(files.iter().find(|(.., file)| file.max_time >= time).map(|(first, ..)| Seq(first - 1)))
 }
 
-pub async fn read(lake: &Lake, journal: &Ready, Seq(after): Seq, Seq(mut last): Seq) -> Result<Archived> {
+/// Fails while the cloud fetches some of these records again, so that the sink waits for them.
+pub async fn read(lake: &Lake, class: Class, journal: &Ready, Seq(after): Seq, Seq(mut last): Seq) -> Result<Archived> {
     let commit = lake.newest();
     let source = source_of(journal);
+    let within = |last| [(after + 1, last)].into_iter().collect();
+    let is_whole =
+        commit.ledger.covers(&source, after + 1, last) && commit.wanted(&source).intersection(&within(last)).is_empty();
+    ensure!(is_whole, "the archive does not have the next records of {} at present (MP0406)", journal.site);
     let files = files(lake, &commit, &source).await?;
-    let mut records = BTreeMap::<u64, (BatchBuilder, usize)>::new();
+    let mut records = BTreeMap::<u64, Gathered>::new();
     let mut bytes = 0;
     let missing = files.first().map_or(last, |(first, ..)| last.min(first - 1)).saturating_sub(after);
     for (first, end, file) in files {
@@ -64,27 +85,50 @@ pub async fn read(lake: &Lake, journal: &Ready, Seq(after): Seq, Seq(mut last): 
             if !(after + 1..=last).contains(&row.record) || *row.source != source {
                 return;
             }
-            let (builder, size) = records.entry(row.record).or_default();
+            bytes += records.entry(row.record).or_default().add(class, row);
+            while bytes > BYTES_MAX
+                && records.len() > 1
+                && let Some((record, gathered)) = records.pop_last()
+            {
+                last = record - 1;
+                bytes -= gathered.bytes;
+            }
+        };
+        let mut rows = lake.rows_of(&file, Filter::default());
+        while rows.some(&mut keep).await? {
+            millpond_env::yield_now().await;
+        }
+    }
+    Ok(Archived {
+        records: records.into_iter().map(|(record, gathered)| (record, gathered.finish(class))).collect(),
+        last: Seq(last),
+        gone: if commit.dropped.is_empty() { 0 } else { missing },
+        lost: commit.missing(&source).intersection(&within(last)).count(),
+    })
+}
+
+impl Gathered {
+    /// Returns the memory that the row takes.
+    fn add(&mut self, class: Class, row: &Row<'_>) -> usize {
+        let mut bytes = BYTES_OF[usize::from(self.bytes > 0)];
+        if class == Class::Raw {
+            let builder = &mut self.events;
             builder.begin(row.device);
             builder.time(row.time);
             builder.quality(row.quality);
             row.seq.inspect(|seq| builder.seq(*seq));
             row.cells().for_each(|(metric, value)| _ = builder.cell_in(&metric.name, value, &metric.unit));
-            let more = BYTES_OF[usize::from(*size > 0)] + builder.cells() * BYTES_OF[2];
+            bytes += builder.cells() * BYTES_OF[2];
             builder.end();
-            (*size, bytes) = (*size + more, bytes + more);
-            while bytes > BYTES_MAX
-                && records.len() > 1
-                && let Some((record, (_, size))) = records.pop_last()
-            {
-                (last, bytes) = (record - 1, bytes - size);
-            }
-        };
-        let mut rows = lake.all_rows_of(&file);
-        while rows.some(&mut keep).await? {
-            millpond_env::yield_now().await;
+        } else if let Some((position, encoded)) = row.seq.zip(row.encoded()) {
+            bytes += encoded.len();
+            self.results.insert(position, encoded.to_vec());
         }
+        self.bytes += bytes;
+        bytes
     }
-    let records = records.into_iter().map(|(record, (mut builder, _))| (record, builder.finish())).collect();
-    Ok(Archived { records, last: Seq(last), gone: if commit.dropped.is_empty() { 0 } else { missing } })
+
+    fn finish(mut self, class: Class) -> Content {
+        if class == Class::Raw { Content::Events(self.events.finish()) } else { Content::Results(class, self.results) }
+    }
 }

@@ -19,7 +19,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Mono;
-use millpond_lake::Lake;
+use millpond_lake::Lakes;
 use millpond_query::ApiError;
 
 use self::progress::Progress;
@@ -49,7 +49,7 @@ pub(super) struct Forwarder {
     pub setup: Setup,
     pub feed: Arc<dyn Feed>,
     /// Of a cloud, for its sinks.
-    pub lake: Option<Lake>,
+    pub lakes: Option<Lakes>,
     pub shared: Arc<Shared>,
 }
 
@@ -71,7 +71,7 @@ impl Connector for Forwarder {
 
 impl Forwarder {
     fn scope(&self) -> Scope {
-        if self.lake.is_some() { Scope::Sites } else { Scope::Own }
+        if self.lakes.is_some() { Scope::Sites } else { Scope::Own }
     }
 
     fn selection(&self) -> Selection {
@@ -168,7 +168,7 @@ impl<'a> Running<'a> {
             let Lane { from, classes, repeats, .. } = &saved.lanes[id];
             selection.classes.retain(|class| classes.is_empty() || classes.contains(class));
             let mut reader = Reader::new(&of.setup.node, selection, self.sink.encoding(), of.scope(), from.clone());
-            (reader.lake, reader.began, reader.repeats) = (of.lake.clone(), saved.began, repeats.is_some());
+            (reader.lakes, reader.began, reader.repeats) = (of.lakes.clone(), saved.began, repeats.is_some());
             reader
         })
     }
@@ -189,7 +189,7 @@ impl<'a> Running<'a> {
         let (lanes, setup) = (&self.progress.saved.lanes, &self.of.setup);
         let ends = lanes[id].until.as_ref().unwrap_or(&lanes[FRONT].from);
         // A cloud that has just started is still opening its replicas.
-        let has_all = self.of.lake.is_none()
+        let has_all = self.of.lakes.is_none()
             || journals.iter().filter(|of| ends.contains_key(&(of.origin, of.incarnation))).count() == ends.len();
         let journals = cursors::limit(journals.to_vec(), ends);
         let bytes =

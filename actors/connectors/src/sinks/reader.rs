@@ -13,16 +13,16 @@ use millpond_core::{
     record::{self, Class, DropRange, LeftOut, RecordKind, Track},
     time::Timestamp,
     value::{Quality, Value},
-    window::decode_panes,
+    window::{Pane, decode_panes},
 };
-use millpond_lake::Lake;
+use millpond_lake::Lakes;
 use millpond_query::Json;
 use millpond_store::{FirstNumbers, RecordRef};
 use serde_json::json;
 
 use super::{
     Scope,
-    archive::{self, Archived},
+    archive::{self, Archived, Content},
     cursors::{self, Cursors},
     format::Encode,
     item::Item,
@@ -43,9 +43,10 @@ pub struct Reader {
     notes: BTreeMap<(Origin, Incarnation), Notes>,
     /// Journals take turns at being read first.
     turn: usize,
-    /// It has the events that the replicas of a cloud have deleted.
-    pub lake: Option<Lake>,
-    archived: Option<((Origin, Incarnation), Archived)>,
+    /// They have the records that the replicas of a cloud have deleted.
+    pub lakes: Option<Lakes>,
+    /// What was fetched from there, for one journal at a time.
+    archived: BTreeMap<(Origin, Incarnation, Class), Archived>,
     /// Deletions from this time on are losses, even before the first delivery.
     pub began: Timestamp,
     /// It also reads what other nodes have forwarded.
@@ -68,7 +69,7 @@ struct Notes {
 
 impl Reader {
     pub fn new(node: &Arc<Node>, selection: Selection, encode: Encode, scope: Scope, cursors: Cursors) -> Reader {
-        let items = Items { selection, encode, load: Load::default() };
+        let items = Items { selection, encode, scope, load: Load::default() };
         Reader {
             node: node.clone(),
             scope,
@@ -76,8 +77,8 @@ impl Reader {
             cursors,
             notes: BTreeMap::new(),
             turn: 0,
-            lake: None,
-            archived: None,
+            lakes: None,
+            archived: BTreeMap::new(),
             began: Timestamp::MAX,
             repeats: false,
             is_full: false,
@@ -108,23 +109,34 @@ impl Reader {
                 Ok((self, journals))
             })
             .await?;
-            // `read` has passed the journals whose next events are archived.
+            // `read` has passed the journals whose next records are archived.
             let is_behind = |of: &&Ready| self.waiting(std::slice::from_ref(of), &self.cursors) > 0;
-            if let (Some(lake), Some(journal), false) = (&self.lake, journals.iter().find(is_behind), self.is_full) {
-                let (after, last) = (
-                    cursors::of(&self.cursors, journal)[Track::Raw as usize],
-                    journal.reader.floors()?[Class::Raw as usize].min(journal.raw),
-                );
-                let archived = archive::read(lake, journal, after, last).await?;
-                self.items.load.lost.add(
-                    if after > Seq(0) { archived.gone } else { 0 },
-                    0,
-                    "`cloud.cold` has deleted them",
-                );
-                self.archived = Some(((journal.origin, journal.incarnation), archived));
+            if let (Some(lakes), Some(journal), false) =
+                (self.lakes.clone(), journals.iter().find(is_behind), self.is_full)
+            {
+                self.fetch(&lakes, journal).await?;
             }
         }
         Ok(self)
+    }
+
+    /// Fetches the next records of each class that the replica has deleted.
+    async fn fetch(&mut self, lakes: &Lakes, journal: &Ready) -> Result<()> {
+        let floors = journal.reader.floors()?;
+        for class in self.items.selection.classes.clone().into_iter().filter(|class| *class != Class::State) {
+            let track = class.track() as usize;
+            let after = cursors::of(&self.cursors, journal)[track];
+            let last = floors[class as usize].min([journal.results, journal.raw][track]);
+            let key = (journal.origin, journal.incarnation, class);
+            if after < last && self.archived.get(&key).is_none_or(|archived| archived.last <= after) {
+                let archived = archive::read(lakes.of(class), class, journal, after, last).await?;
+                let lost = &mut self.items.load.lost;
+                lost.add(if after > Seq(0) { archived.gone } else { 0 }, 0, "`cloud.cold` has deleted them");
+                lost.add(archived.lost, 0, "the archive has lost them");
+                self.archived.insert(key, archived);
+            }
+        }
+        Ok(())
     }
 
     /// The number of sequence numbers after `cursors`.
@@ -167,14 +179,21 @@ impl Reader {
                     // Nothing may be deleted between the look for deletions and the read.
                     let journal = &Ready { reader: journal.reader.snapshot()?, ..journal.clone() };
                     let floors = journal.reader.floors()?;
-                    self.read_notes(journal, floors)?;
+                    self.read_notes(journal)?;
                     let first = cursors::of(&self.cursors, journal)[track as usize].next();
-                    let last = if track == Track::Raw && self.lake.is_some() && first <= floors[Class::Raw as usize] {
-                        let Some(last) = self.read_archived(journal) else { break };
-                        last
-                    } else {
-                        self.read_records(journal, &classes, first, end, bytes)?
+                    let is_deleted = |class: &Class| {
+                        self.lakes.is_some() && *class != Class::State && first <= floors[*class as usize]
                     };
+                    let (deleted, stored): (Vec<Class>, Vec<Class>) = classes.iter().copied().partition(is_deleted);
+                    let Some(until) = self.before_archived(journal, &deleted, first) else { break };
+                    let last = match first <= until {
+                        true => self.read_records(journal, &stored, first, end.min(until), bytes)?,
+                        false => self.read_archived(journal, &deleted, first),
+                    };
+                    self.archived.retain(|(origin, incarnation, class), archived| {
+                        (*origin, *incarnation, class.track()) != (journal.origin, journal.incarnation, track)
+                            || archived.last > last
+                    });
                     self.cursors.entry((journal.origin, journal.incarnation)).or_default()[track as usize] = last;
                     if self.items.load.bodies.len() >= bytes {
                         return Ok(true);
@@ -185,14 +204,47 @@ impl Reader {
         Ok(false)
     }
 
-    /// Reads the next record that [`fill`](Self::fill) has fetched. Returns the number up to which all were read.
-    fn read_archived(&mut self, journal: &Ready) -> Option<Seq> {
-        let (_, archived) = self.archived.as_mut().filter(|(of, _)| *of == (journal.origin, journal.incarnation))?;
-        let Some((seq, batches)) = archived.records.pop_first() else {
-            return self.archived.take().map(|(_, archived)| archived.last);
+    /// The number before the next archived record of these classes. `None` until [`fill`](Self::fill) has fetched them.
+    fn before_archived(&self, journal: &Ready, classes: &[Class], first: Seq) -> Option<Seq> {
+        let mut until = Seq(u64::MAX);
+        for class in classes {
+            let archived =
+                self.archived.get(&(journal.origin, journal.incarnation, *class)).filter(|of| of.last >= first)?;
+            until = until.min(archived.records.range(first.0..).next().map_or(archived.last, |(seq, _)| Seq(seq - 1)));
+        }
+        Some(until)
+    }
+
+    /// Reads a record that was fetched, and returns its number.
+    fn read_archived(&mut self, journal: &Ready, classes: &[Class], seq: Seq) -> Seq {
+        let record = format!("{}/{}/{}", journal.origin, journal.incarnation.0, seq.0);
+        let take = |class: &Class| {
+            self.archived.get_mut(&(journal.origin, journal.incarnation, *class))?.records.remove(&seq.0)
         };
-        let record = format!("{}/{}/{seq}", journal.origin, journal.incarnation.0);
-        for batch in &batches {
+        match classes.iter().find_map(take) {
+            Some(Content::Events(batches)) => self.add_archived_events(&record, journal, &batches),
+            Some(Content::Results(class, results)) => {
+                for (position, encoded) in results {
+                    let key = format!("{record}/{position}");
+                    let added = match class {
+                        Class::Pane => {
+                            record::decode(&encoded).map(|pane| self.items.add_pane(&key, &journal.site, &pane))
+                        }
+                        _ => record::decode(&encoded).map(|alert| self.items.add_alert(&key, &journal.site, &alert)),
+                    };
+                    if let Err(error) = added {
+                        self.items.load.lost.add(1, 1, format!("{key}: {error}"));
+                    }
+                }
+            }
+            None => {}
+        }
+        self.items.load.records += 1;
+        seq
+    }
+
+    fn add_archived_events(&mut self, record: &str, journal: &Ready, batches: &[Batch]) {
+        for batch in batches {
             // The archive does not have the position of an event in its record, so the key is made from its content.
             let metrics = device_hash(&String::from_iter(
                 batch.shape.metrics().iter().flat_map(|of| [&of.name, of.value_type.name(), &of.unit, "/"]),
@@ -202,15 +254,13 @@ impl Reader {
                 let hash = device_hash(&format!("{device}/{}/{metrics}", batch.times[row].0));
                 write!(key, "/a{hash:016x}-{}", seen.entry(hash).and_modify(|count| *count += 1).or_default())
             };
-            self.items.add_events(&record, &journal.site, batch, &ExcludedRows::default(), &journal.forgotten, name);
+            self.items.add_events(record, &journal.site, batch, &ExcludedRows::default(), &journal.forgotten, name);
             self.last_event = batch.times.last().copied();
             self.items.load.stored = self.items.load.stored.or(self.last_event);
         }
-        self.items.load.records += 1;
-        Some(Seq(seq))
     }
 
-    fn read_notes(&mut self, journal: &Ready, floors: [Seq; 4]) -> Result<()> {
+    fn read_notes(&mut self, journal: &Ready) -> Result<()> {
         let (done, classes) = (cursors::of(&self.cursors, journal), &self.items.selection.classes);
         let oldest = classes.iter().map(|class| done[class.track() as usize]).min().unwrap_or_default();
         let notes = self.notes.entry((journal.origin, journal.incarnation)).or_default();
@@ -225,11 +275,6 @@ impl Reader {
                 self.items.load.lost.add(pending.min(records), items, "retention has deleted them");
             }
         };
-        // What the sites of a cloud have deleted is in their ledgers. Its own replicas delete results without a drop range.
-        for class in [Class::Alert, Class::Pane].into_iter().filter(|_| self.scope == Scope::Sites && done[0] > Seq(0))
-        {
-            lose(class, (0, floors[class as usize].0), u64::MAX, 0);
-        }
         journal.reader.scan(Class::State, notes.read_through.max(oldest).next(), |row| {
             // In a cloud, later results may have gaps that are filled afterwards.
             if self.scope == Scope::Own || row.seq <= journal.results {
@@ -318,6 +363,7 @@ impl Reader {
 struct Items {
     selection: Selection,
     encode: Encode,
+    scope: Scope,
     load: Load<Vec<u8>>,
 }
 
@@ -331,25 +377,6 @@ impl Items {
         excluded: impl Fn(&Batch) -> ExcludedRows,
     ) -> Result<()> {
         let (site, before) = (journal.site.as_str(), self.load.len());
-        let mut add = |n: usize, device: &str, at_ms: i64, document: Json| {
-            let (key, time) = (&format!("{record}/{n}"), Timestamp::from_millis(at_ms));
-            let (class, quality, document) = (kind.class(), Quality::Good, Some(&document));
-            self.load.add(
-                &Item {
-                    key,
-                    site,
-                    class,
-                    device,
-                    time,
-                    seq: None,
-                    quality,
-                    cells: &[],
-                    document,
-                    units: self.selection.units,
-                },
-                self.encode,
-            );
-        };
         match kind {
             RecordKind::Events => {
                 let batch = Decoder::new().decode(payload)?;
@@ -357,20 +384,50 @@ impl Items {
             }
             RecordKind::Panes => {
                 for (n, pane) in decode_panes(payload)?.iter().enumerate() {
-                    let Some(pane) = self.selection.pane(pane.into()) else { continue };
-                    add(n, &pane.key, pane.start, json!(pane));
+                    self.add_pane(&format!("{record}/{n}"), site, pane);
                 }
             }
             RecordKind::Alerts => {
                 for (n, alert) in record::decode::<Vec<Alert>>(payload)?.iter().enumerate() {
-                    let Some(alert) = self.selection.alert(alert.into()) else { continue };
-                    add(n, &alert.key, alert.changed, json!(alert));
+                    self.add_alert(&format!("{record}/{n}"), site, alert);
                 }
             }
             _ => {}
         }
         self.load.records += u64::from(self.load.len() > before);
         Ok(())
+    }
+
+    fn add_pane(&mut self, key: &str, site: &str, pane: &Pane) {
+        if let Some(pane) = self.selection.pane(pane.into()) {
+            self.add_document(key, site, Class::Pane, &pane.key, pane.start, &json!(pane));
+        }
+    }
+
+    fn add_alert(&mut self, key: &str, site: &str, alert: &Alert) {
+        // The sinks of the cloud have these from the sites.
+        if self.scope == Scope::Own && millpond_api::alerts::is_passed_on(alert) {
+            return;
+        }
+        if let Some(alert) = self.selection.alert(alert.into()) {
+            self.add_document(key, site, Class::Alert, &alert.key, alert.changed, &json!(alert));
+        }
+    }
+
+    fn add_document(&mut self, key: &str, site: &str, class: Class, device: &str, at_ms: i64, document: &Json) {
+        let item = Item {
+            key,
+            site,
+            class,
+            device,
+            time: Timestamp::from_millis(at_ms),
+            seq: None,
+            quality: Quality::Good,
+            cells: &[],
+            document: Some(document),
+            units: self.selection.units,
+        };
+        self.load.add(&item, self.encode);
     }
 
     fn add_events(
@@ -447,6 +504,7 @@ mod tests {
         let mut items = Items {
             selection: Selection::new(&settings, &[Class::Raw]),
             encode: crate::sinks::format::json::line,
+            scope: Scope::Own,
             load: Load::default(),
         };
         let mut builder = BatchBuilder::default();

@@ -3,12 +3,21 @@
 //! Each field takes the greater or the lesser of two values in a fixed order. So the order of versions does not matter,
 //! and joining a version again changes nothing.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::{Alert, AlertState};
 use crate::time::Timestamp;
 
 impl Alert {
+    /// Adds this version to alerts by id. Returns whether that has changed them.
+    pub fn join_into(self, all: &mut BTreeMap<String, Alert>) -> bool {
+        let Some(known) = all.get_mut(&self.id) else { return all.insert(self.id.clone(), self).is_none() };
+        let joined = known.joined(&self);
+        let has_changed = joined != known.joined(known);
+        *known = joined;
+        has_changed
+    }
+
     #[must_use]
     pub fn joined(&self, other: &Alert) -> Alert {
         let further = if progress(other) > progress(self) { other } else { self };

@@ -365,6 +365,7 @@ fn pane(key: &str, end: f64, mean: Option<f64>) -> Pane {
         share: None,
         of: None,
         merged: false,
+        version: Vec::new(),
     }
 }
 

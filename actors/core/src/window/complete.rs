@@ -171,6 +171,7 @@ impl Complete {
                 share: shares.then(|| (&metrics).into()),
                 of: None,
                 merged: false,
+                version: Vec::new(),
             }
         })
     }

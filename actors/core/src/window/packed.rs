@@ -103,4 +103,7 @@ struct Packed {
     /// By row of `metrics`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     rest: BTreeMap<u32, Stats>,
+    /// By the `no` of a merged pane.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    versions: BTreeMap<i64, Vec<u64>>,
 }

@@ -34,9 +34,13 @@ pub struct Pane {
     /// The failed node on whose behalf another one, which holds its records, has published this partial pane.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Whose>,
-    /// The pane was merged from those of several sites, and is not a partial pane.
+    /// The pane was merged from those of several sites. Only for a cloud above is it a partial pane.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub merged: bool,
+    /// Of a merged pane: it is greater when the pane is based on more records, whichever node of a cloud has merged them.
+    /// Version 0.3 has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub version: Vec<u64>,
 }
 
 /// A failed node, and the last of its records that the publisher had.

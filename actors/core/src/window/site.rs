@@ -28,9 +28,14 @@ pub fn merge_shares(spec: &WindowSpec, shares: &[&Pane]) -> Option<Pane> {
     if let Some(merged) = shares.iter().filter(|share| share.merged).max_by_key(|share| share.revision) {
         return Some((*merged).clone());
     }
+    merge_into_share(spec, shares).map(|pane| Pane { share: None, ..pane })
+}
+
+/// Merges partial panes into one that has its partial aggregates, and so can be merged again.
+pub fn merge_into_share(spec: &WindowSpec, shares: &[&Pane]) -> Option<Pane> {
     let (first, rest) = shares.split_first()?;
     if rest.is_empty() {
-        return Some(Pane { share: None, of: None, ..(*first).clone() });
+        return Some(Pane { of: None, ..(*first).clone() });
     }
     let mut metrics: Vec<PartMetric> = Vec::new();
     for share in shares {
@@ -53,9 +58,10 @@ pub fn merge_shares(spec: &WindowSpec, shares: &[&Pane]) -> Option<Pane> {
         revision: said - 1,
         open,
         metrics: metrics.iter().map(|metric| metric.stats.report(&metric.name, spec)).collect(),
-        share: None,
+        share: Some(metrics),
         of: None,
         merged: false,
+        version: Vec::new(),
     })
 }
 

@@ -92,6 +92,10 @@ async fn one(call: Call) -> Result<Alert, Problem> {
 async fn act(call: Call, body: NoteBody, action: AlertAction) -> Result<WithInstruction<Alert>, Problem> {
     if call.node().instructions.is_some() || call.who.login.tenant.is_some() || call.who.login.places().is_some() {
         let response = one(call.clone()).await?;
+        if let Some((cell, site)) = response.site.as_ref().and_then(|site| site.rsplit_once('/')) {
+            let why = format!("this cloud does not steer the sites of its cells: do this at {cell} or at {site}");
+            return Err(ApiError::Invalid(why).into());
+        }
         if let Some((target, (_, alert))) =
             Target::named(&call, response.site.clone()).zip(response.id.split_once(OF_SITE))
         {

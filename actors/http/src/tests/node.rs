@@ -300,7 +300,7 @@ impl AlertApi for MemoryBackend {
         let acknowledged = is_acknowledged.map_or(String::new(), |is| format!(" acknowledged {is}"));
         let order = if order == AlertOrder::Urgent { " urgent" } else { "" };
         self.called(format!("alerts {state:?} {rule:?} {limit}{tenant}{search}{acknowledged}{order}"));
-        Ok(Alerts { alerts: vec![], total: Some(0), unacknowledged: Some(0) })
+        Ok(Alerts { total: Some(0), unacknowledged: Some(0), ..Alerts::default() })
     }
 
     async fn alert_action(&self, id: &str, action: AlertAction, by: &str) -> Result<Alert, ApiError> {

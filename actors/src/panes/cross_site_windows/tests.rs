@@ -74,13 +74,12 @@ struct View(BTreeMap<(String, String, Timestamp, Timestamp), Pane>);
 impl View {
     fn see(&mut self, panes: Vec<Pane>) {
         for pane in panes {
-            assert!(pane.merged && pane.share.is_none());
+            assert!(pane.merged);
             let name = (pane.window.clone(), pane.key.clone(), pane.end, pane.start);
-            let next = self.0.get(&name).map_or(0, |known| known.revision + 1);
+            let known = self.0.insert(name, pane.clone());
+            let next = known.as_ref().map_or(0, |known| known.revision + u32::from(known.digest() != pane.digest()));
             assert_eq!(pane.revision, next, "revisions follow each other");
-            if let Some(known) = self.0.insert(name, pane.clone()) {
-                assert_ne!(known.digest(), pane.digest(), "it was said already");
-            }
+            assert!(known.is_none_or(|known| known.version < pane.version), "versions rise");
         }
     }
 
@@ -133,6 +132,7 @@ fn made_up(window: usize, key: u8, slot: i64, values: &[f64]) -> Pane {
         share: None,
         of: None,
         merged: false,
+        version: Vec::new(),
     };
     match panes.open().into_iter().next() {
         Some(pane) => Pane { metrics: pane.metrics, share: pane.share, ..empty },
@@ -247,7 +247,7 @@ proptest! {
         let (own, _store) = journal(9, &own);
         let again = || {
             let mut merged = merged();
-            merged.seed(super::published(&own, Timestamp::MIN).expect("readable"));
+            published(&own, Timestamp::MIN..=Timestamp::MAX, |pane| merged.seed(pane)).expect("readable");
             merged
         };
         let mut second = again();
@@ -264,6 +264,70 @@ proptest! {
         let other = read(&mut merged(), &journals, &picks);
         for spec in windows() {
             prop_assert_eq!(view.of(&spec.name), other.of(&spec.name));
+        }
+    }
+
+    /// One node of the cell fails after some records. The other one gets all, and publishes only now and then.
+    #[test]
+    fn a_cloud_above_ends_with_the_totals_of_the_node_that_has_all_records(
+        journals in any_journals(),
+        repaired_at in vec(0usize..9, 3),
+        of_failed in vec((0usize..3, any::<bool>()), 0..20),
+        of_survivor in vec((0usize..3, any::<bool>()), 0..20),
+        is_failed_last in any::<bool>(),
+    ) {
+        let publish = |picks: &[(usize, bool)]| {
+            let mut cell = merged();
+            let mut next = [0; 3];
+            let mut records = Vec::new();
+            for &(node, publishes) in picks {
+                if let Some(row) = journals[node].get(next[node]) {
+                    next[node] += 1;
+                    let incarnation = Incarnation(1 + u32::from(next[node] > repaired_at[node]));
+                    cell.learn(DEFAULT_TENANT, SITES[node], (origin(node), incarnation), Seq(next[node] as u64), row.kind, &row.payload);
+                }
+                if publishes {
+                    records.push(cell.news());
+                }
+            }
+            records
+        };
+        let rest = (0..21).map(|at| (at % 3, at == 20));
+        let survivor = publish(&Vec::from_iter(of_survivor.into_iter().chain(rest)));
+        let mut expected = View::default();
+        survivor.iter().for_each(|panes| expected.see(panes.clone()));
+
+        let mut nodes = [publish(&of_failed), survivor];
+        nodes.rotate_left(usize::from(is_failed_last));
+        let mut above = merged();
+        let mut found = View::default();
+        for (node, records) in nodes.iter().enumerate() {
+            for (at, pane) in (1..).zip(records.iter().flatten()) {
+                let row = pane_record(std::slice::from_ref(pane));
+                above.learn(DEFAULT_TENANT, "eu", journal_id(7 + node), Seq(at), row.kind, &row.payload);
+            }
+        }
+        found.see(above.news());
+        for spec in windows() {
+            prop_assert_eq!(found.of(&spec.name), expected.of(&spec.name));
+        }
+    }
+
+    #[test]
+    fn the_totals_of_two_cells_are_those_of_one_cloud(journals in any_journals()) {
+        let mut above = merged();
+        for (cell, nodes) in [("eu", 0..2), ("us", 2..3)] {
+            let own = Vec::from_iter((0..3).map(|node| if nodes.contains(&node) { journals[node].clone() } else { Vec::new() }));
+            for (at, pane) in (1..).zip(read(&mut merged(), &own, &[]).0.into_values()) {
+                above.learn(DEFAULT_TENANT, cell, journal_id(9), Seq(at), RecordKind::Panes, &pane_record(&[pane]).payload);
+            }
+        }
+        let mut found = View::default();
+        found.see(above.news());
+        let flat = read(&mut merged(), &journals, &[]);
+        let figures = |view: &View, window| BTreeSet::from_iter(view.of(window).into_iter().map(|(key, start, _, _, metrics)| (key, start, metrics)));
+        for window in ["each", "all", "alone"] {
+            prop_assert_eq!(figures(&found, window), figures(&flat, window));
         }
     }
 
@@ -341,7 +405,7 @@ fn panes_of_two_tenants_never_meet() {
 }
 
 #[test]
-fn what_was_merged_already_is_no_share() {
+fn a_total_without_a_version_is_no_partial_pane() {
     assert_eq!(take(&mut merged(), DEFAULT_TENANT, 0, 1, Pane { merged: true, ..closed("d", 10) }), [""; 0]);
 }
 
@@ -375,11 +439,63 @@ fn what_is_folded_away_takes_nothing_more_and_that_is_counted() {
     let mut merged = Merged::new(&windows(), &[], Span::from_secs(100));
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 0, 1, closed("d", 10)).len(), 1);
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 0, 2, closed("d", 111)).len(), 1);
-    assert_eq!(merged.horizon(), Timestamp(11 * S));
+    assert_eq!(merged.horizon("each", DEFAULT_TENANT), Some(Timestamp(11 * S)));
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 1, 1, closed("d", 10)), [""; 0]);
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 1, 2, closed("e", 11)).len(), 1);
     assert_eq!(merged.counters().late, 1);
     assert_eq!(merged.groups.values().map(|group| group.panes.len()).sum::<usize>(), 2);
+}
+
+#[test]
+fn a_cell_cannot_publish_for_another_tenant() {
+    let total = Pane { merged: true, version: vec![1], ..closed("acme/d", 10) };
+    assert_eq!(take(&mut merged(), DEFAULT_TENANT, 0, 1, total), ["acme~d r0"]);
+}
+
+#[test]
+fn a_restart_reads_one_hour_again_and_an_older_change_is_noted_before_it() {
+    let mut first = merged();
+    take(&mut first, DEFAULT_TENANT, 0, 1, closed("d", 5000));
+    take(&mut first, DEFAULT_TENANT, 2, 1, closed("d", 1400));
+    assert_eq!(first.take_late(), []);
+    take(&mut first, DEFAULT_TENANT, 2, 2, closed("d", 1390));
+    let [late] = first.take_late().try_into().expect("one window is late");
+    assert_eq!(first.dropped(&late), None);
+
+    let mut second = merged();
+    second.seed(closed("d", 5000));
+    assert_eq!(second.horizon("each", DEFAULT_TENANT), Some(Timestamp(1400 * S)));
+    assert_eq!(second.dropped(&late), Some(late));
+}
+
+#[test]
+fn a_query_keeps_the_newest_panes_whole() {
+    let all = Late { window: "all".into(), tenant: DEFAULT_TENANT.into(), first: Timestamp::MIN, last: Timestamp::MAX };
+    let mut newest = merged().newest_of(&all, 2);
+    for node in 0..3 {
+        let sender = Sender {
+            tenant: DEFAULT_TENANT.into(),
+            site: SITES[node].into(),
+            journal: journal_id(node),
+            record: Seq(1),
+        };
+        [3, 0, 4, 1, 2].into_iter().for_each(|slot| newest.relearn(&sender, made_up(1, 0, slot, &[1.0])));
+    }
+    let counts = newest.news().into_iter().map(|pane| (pane.end.0 / S, pane.metrics[0].count));
+    assert_eq!(Vec::from_iter(counts), [(40, 3), (50, 3)]);
+}
+
+#[test]
+fn a_site_is_awaited_until_it_has_had_the_time_to_close_its_pane() {
+    let mut merged = merged();
+    merged.clock(Timestamp(22 * S));
+    for (node, slot) in [(0, 0), (2, 0), (0, 1)] {
+        take(&mut merged, DEFAULT_TENANT, node, 1, made_up(1, 0, slot, &[1.0]));
+    }
+    let awaited = Awaited { window: "all", tenant: DEFAULT_TENANT, site: "b", reached: Timestamp(10 * S) };
+    assert_eq!(merged.awaited(Span::ZERO), [awaited]);
+    merged.clock(Timestamp(55 * S));
+    assert_eq!(merged.awaited(Span::ZERO), []);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use redb::WriteTransaction;
 
 use super::{ReplicaCommit, ReplicaCommitted, ReplicaRun};
 use crate::{
-    commit::{Append, Retention},
+    commit::{Append, Put, Retention},
     entries,
     fault::Fault,
     file::State,
@@ -102,6 +102,16 @@ pub(super) fn shed(txn: &WriteTransaction, state: &mut State, commit: &ReplicaCo
     now.save(txn, &before)?;
     state.held = Some(now);
     Ok(dropped)
+}
+
+pub(super) fn inherit(txn: &WriteTransaction, state: &mut State, floors: [Seq; 4], puts: &[Put]) -> Result<(), Fault> {
+    let before = held(state)?.clone();
+    let mut now = before.clone();
+    Class::ALL.into_iter().for_each(|class| now.raise_floor(class, floors[class as usize]));
+    entries::apply(txn, puts)?;
+    now.save(txn, &before)?;
+    state.held = Some(now);
+    Ok(())
 }
 
 fn held(state: &State) -> Result<&Held, Fault> {

@@ -1,15 +1,22 @@
-//! Reads the events of replicas for the lake.
+//! Reads the records of replicas for the lake.
 
 use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_core::{
+    alert::Alert,
+    batch::Batch,
     block::Decoder,
     exclusions::Exclusions,
     ids::{RecordId, Seq},
-    record::Class,
+    record::{self, Class, RecordKind},
+    time::Timestamp,
+    window::decode_panes,
 };
-use millpond_lake::{Piece, Source, Taken};
-use millpond_proto::RangeSet;
+use millpond_lake::{
+    Piece, Source, Taken,
+    results::{self, Report},
+};
+use millpond_proto::{RangeSet, twins::Reported};
 use millpond_store::{ReadError, Reader};
 
 /// Maximum number of events, and of bytes of blocks, that are in memory at once.
@@ -48,6 +55,7 @@ impl Load {
 
 /// Decodes the records of one journal.
 pub struct Reading {
+    class: Class,
     source: Source,
     tenant: Arc<str>,
     exclusions: Exclusions,
@@ -55,16 +63,37 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// For records from `first` on. Blocks.
-    pub fn new(replica: &Reader, source: Source, tenant: Arc<str>, first: Seq) -> Result<Reading, ReadError> {
-        Ok(Reading { source, tenant, exclusions: replica.exclusions(first)?, decoder: Decoder::new() })
+    pub fn new(class: Class, source: Source, tenant: Arc<str>, exclusions: Exclusions) -> Reading {
+        Reading { class, source, tenant, exclusions, decoder: Decoder::new() }
     }
 
-    pub fn add(&mut self, load: &mut Load, seq: Seq, payload: &[u8]) {
+    /// `None` for a record that belongs in no table.
+    fn rows(&mut self, kind: RecordKind, payload: &[u8]) -> Result<Option<Batch>, Box<dyn std::error::Error>> {
+        Ok(match kind {
+            RecordKind::Events => Some(self.decoder.decode(payload)?),
+            RecordKind::Panes => results::panes(self.source.origin, &decode_panes(payload)?),
+            RecordKind::Alerts => results::alerts(&record::decode::<Vec<Alert>>(payload)?),
+            RecordKind::Twin => {
+                let twins = record::decode::<Vec<(String, Reported)>>(payload)?;
+                let mut reports = Vec::new();
+                for (device, reported) in &twins {
+                    for (path, stamp, value) in reported.leaves() {
+                        reports.push(Report { device, time: Timestamp::from_millis(stamp.hlc.wall_ms()), path, value });
+                    }
+                }
+                results::twins(&reports)
+            }
+            // Late events are among the events, and the saved state has what the others say.
+            RecordKind::Late | RecordKind::DropRange | RecordKind::Homes | RecordKind::LeftOut => None,
+        })
+    }
+
+    pub fn add(&mut self, load: &mut Load, seq: Seq, kind: RecordKind, payload: &[u8]) {
         let Source { site, origin, incarnation } = self.source.clone();
         load.bytes += payload.len();
-        match self.decoder.decode(payload) {
-            Ok(batch) => {
+        match self.rows(kind, payload) {
+            Ok(None) => {}
+            Ok(Some(batch)) => {
                 load.events += batch.rows();
                 let record = RecordId { origin, incarnation, seq };
                 let left_out = self.exclusions.rows(seq.0, &batch);
@@ -84,7 +113,7 @@ impl Reading {
             if load.is_full() {
                 break;
             }
-            replica.scan(Class::Raw, Seq(first), |row| {
+            replica.scan(self.class, Seq(first), |row| {
                 if row.seq.0 > last {
                     return ControlFlow::Break(());
                 }
@@ -92,7 +121,7 @@ impl Reading {
                     last = row.seq.0 - 1;
                     return ControlFlow::Break(());
                 }
-                self.add(load, row.seq, row.payload);
+                self.add(load, row.seq, row.kind, row.payload);
                 ControlFlow::Continue(())
             })?;
             if first <= last {

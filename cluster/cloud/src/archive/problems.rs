@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    record::Class,
+    time::{Span, Timestamp},
+};
 use millpond_env::Mono;
-use millpond_lake::{LakeError, Loss};
+use millpond_lake::{LakeError, Loss, results::noun};
 use millpond_store::ReadError;
 
 use super::Archive;
@@ -43,25 +46,51 @@ impl Failure {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Work {
+    Reading,
+    Archiving,
+    Moving,
+    Tending,
+    Upkeep,
+    Excluding,
+}
+
+impl Work {
+    fn failed(self, class: Class) -> String {
+        let noun = noun(class);
+        let archive = if class == Class::Raw { "the archive".to_owned() } else { format!("the archive of {noun}") };
+        match self {
+            Work::Reading => format!("{archive} could not be read"),
+            Work::Archiving => format!("{noun} could not be archived"),
+            Work::Moving => format!("{noun} could not be moved to their tenant"),
+            Work::Tending => format!("{archive} could not be brought up to date"),
+            Work::Upkeep => format!("maintenance of {archive} failed"),
+            Work::Excluding => format!("excluded {noun} could not be removed from the archive"),
+        }
+    }
+}
+
 /// By what could not be done: since when, and the last cause.
-pub(super) type Failing = BTreeMap<&'static str, (Mono, Failure)>;
+pub(super) type Failing = BTreeMap<Work, (Mono, Failure)>;
 
 impl Archive {
     /// Notes the outcome of some work. Returns whether it has succeeded.
-    pub(super) fn report(&self, what: &'static str, outcome: Result<(), Failure>) -> bool {
+    pub(super) fn report(&self, work: Work, outcome: Result<(), Failure>) -> bool {
         let mut failing = self.failing.lock();
-        let since = failing.remove(what).map_or(self.env.now(), |(since, _)| since);
+        let since = failing.remove(&work).map_or(self.env.now(), |(since, _)| since);
         let Err(failure) = outcome else { return true };
         self.metrics.failures.inc();
-        tracing::warn!(why = failure.why, "{what}; retrying");
-        failing.insert(what, (since, failure));
+        tracing::warn!(why = failure.why, "{}; retrying", work.failed(self.class));
+        failing.insert(work, (since, failure));
         false
     }
 
     /// The reasons for health.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        for (what, (since, Failure { why, is_damage })) in self.failing.lock().iter() {
+        for (work, (since, Failure { why, is_damage })) in self.failing.lock().iter() {
+            let what = work.failed(self.class);
             if *is_damage {
                 problems.push(format!("{what} (MP0406): {why}"));
             } else if self.env.now().since(*since) >= PATIENCE {
@@ -74,7 +103,7 @@ impl Archive {
         }
         let commit = self.lake.newest();
         let open = Vec::from_iter(commit.losses.iter().filter(|loss| !loss.is_accepted));
-        problems.extend(open.iter().take(NAMED_MAX).map(|loss| format!("{} (MP0406)", describe(loss))));
+        problems.extend(open.iter().take(NAMED_MAX).map(|loss| format!("{} (MP0406)", describe(loss, self.class))));
         if open.len() > NAMED_MAX {
             problems.push(format!("the archive has {} further losses", open.len() - NAMED_MAX));
         }
@@ -85,16 +114,21 @@ impl Archive {
     /// What a query of a tenant, or of one of its sites, may lack between two times. With `is_open`, only what no one
     /// has accepted.
     pub(crate) fn lacks(&self, tenant: &str, site: Option<&str>, times: [Timestamp; 2], is_open: bool) -> Vec<String> {
-        let concerns = |loss: &&Loss| {
-            *loss.tenant == *tenant
-                && loss.min_time < times[1]
-                && times[0] <= loss.max_time
-                && !(is_open && loss.is_accepted)
-        };
-        let mut texts = Vec::from_iter(self.lake.newest().losses.iter().filter(concerns).take(NAMED_MAX).map(describe));
+        let concerns = |loss: &&Loss| concerns(loss, tenant, times) && !(is_open && loss.is_accepted);
+        let mut texts = Vec::from_iter(
+            self.lake.newest().losses.iter().filter(concerns).take(NAMED_MAX).map(|loss| describe(loss, self.class)),
+        );
         let is_asked = |of: &str| site.is_none_or(|site| site == of) && *self.tenant_of(of) == *tenant;
         texts.extend(self.awaited_sites(&is_asked));
         texts
+    }
+
+    /// The first of these that may still come back.
+    pub(crate) fn awaits(&self, tenant: &str, times: [Timestamp; 2]) -> Option<String> {
+        let commit = self.lake.newest();
+        let loss = commit.losses.iter().find(|loss| concerns(loss, tenant, times) && !loss.wanted.is_empty());
+        loss.map(|loss| describe(loss, self.class))
+            .or_else(|| self.awaited_sites(&|site| *self.tenant_of(site) == *tenant))
     }
 
     fn awaited_sites(&self, is_asked: &dyn Fn(&str) -> bool) -> Option<String> {
@@ -104,13 +138,20 @@ impl Archive {
         if sites.len() > NAMED_MAX {
             names = format!("{names} and {} further sites", sites.len() - NAMED_MAX);
         }
-        (!sites.is_empty())
-            .then(|| format!("the archive has lost older events of {names}, which are being fetched again"))
+        (!sites.is_empty()).then(|| {
+            format!("the archive has lost older {} of {names}, which are being fetched again", noun(self.class))
+        })
     }
 }
 
-fn describe(loss: &Loss) -> String {
-    let events = loss.rows.map_or("archived events".to_owned(), |rows| format!("{rows} archived events"));
+fn concerns(loss: &Loss, tenant: &str, [start, end]: [Timestamp; 2]) -> bool {
+    *loss.tenant == *tenant && loss.min_time < end && start <= loss.max_time
+}
+
+fn describe(loss: &Loss, class: Class) -> String {
+    // A result can have several rows.
+    let count = loss.rows.filter(|_| class == Class::Raw).map(|rows| format!("{rows} ")).unwrap_or_default();
+    let events = format!("{count}archived {}", noun(class));
     let from = if loss.min_time == Timestamp::MIN { "up".to_owned() } else { format!("from {}", loss.min_time) };
     let state = if loss.wanted.is_empty() { "are missing" } else { "are being fetched again" };
     format!("{events} of the tenant {} {from} to {} {state}: {}", loss.tenant, loss.max_time, loss.cause)

@@ -6,31 +6,29 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
     sync::Arc,
 };
 
 use millpond_core::{
-    ids::Seq,
     planted::{self, Bug},
-    record::{Class, DropRange, RecordKind},
+    record::Class,
     time::Timestamp,
 };
-use millpond_lake::{Commit, Loss, Source, Taken};
+use millpond_lake::{Commit, LakeError, Loss, Source, Taken};
 use millpond_proto::{RangeSet, replication::JournalId, wire::Record};
-use millpond_store::{ReadError, Reader};
+use millpond_store::ReadError;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
-    Archive, Failure, STOPPING, archivable,
+    Archive, Failure, STOPPING,
     load::{Load, Reading},
     source_of,
 };
-use crate::{Cloud, site::SiteMsg};
+use crate::{Cloud, saved::Saved, site::SiteMsg};
 
 #[derive(Default)]
 pub(super) struct Refill {
-    /// The last event that the replica has deleted, for the journals of which the ledger lacks an earlier one.
+    /// The last record that the replica has deleted, for the journals of which the ledger lacks an earlier one.
     floors: BTreeMap<Source, u64>,
     /// The journals whose sites were asked for records.
     asked: BTreeSet<Source>,
@@ -42,7 +40,7 @@ pub(crate) struct Resent {
     pub numbers: RangeSet,
     pub records: Vec<Record>,
     /// The site's stream is not read further while too much waits here.
-    pub _credit: Option<OwnedSemaphorePermit>,
+    pub _credit: Arc<Option<OwnedSemaphorePermit>>,
 }
 
 impl Refill {
@@ -78,15 +76,27 @@ impl Archive {
         self.has_work.notify_one();
     }
 
+    /// A commit that has what replicas have deleted up to these numbers. What it lacks of that counts as lost.
+    pub(crate) async fn commit_for(&self, floors: &[(&Source, u64)]) -> Result<Arc<Commit>, LakeError> {
+        let mut commit = self.lake.newest();
+        if floors.iter().any(|(source, floor)| !commit.ledger.covers(source, 1, *floor)) {
+            commit = self.lake.refresh().await?;
+            let mut refill = self.refill.lock();
+            floors.iter().for_each(|(source, floor)| refill.note_floor(&commit, (*source).clone(), *floor));
+        }
+        Ok(commit)
+    }
+
     /// Compares the ledger with what the replicas have deleted.
     pub(super) async fn find_lacking(&self, cloud: &Cloud) -> Result<(), Failure> {
         let replicas = cloud.inner.replicas.clone();
+        let class = self.class;
         let read = self.env.unblock(move || {
             let mut floors = Vec::new();
             for (site, journals) in replicas.all() {
                 for (journal_id, open) in journals {
                     // A replica that cannot be read is reported when its events are archived.
-                    let floor = open.reader.floors().map_or(0, |floors| floors[Class::Raw as usize].0);
+                    let floor = open.reader.floors().map_or(0, |floors| floors[class as usize].0);
                     floors.push((source_of(&site, journal_id), floor));
                 }
             }
@@ -102,7 +112,7 @@ impl Archive {
     /// Removes damaged files, restores what is at hand, and asks the sites for the rest.
     pub(super) async fn refill(&self, cloud: &Cloud) -> Result<(), Failure> {
         for why in self.lake.remove_damaged(self.now_ms()).await? {
-            tracing::error!(why, "a file was removed from the archive (MP0406); fetching its events again");
+            tracing::error!(why, "a file was removed from the archive (MP0406); fetching its records again");
         }
         let sources = Vec::from_iter(self.refill.lock().resent.keys().cloned());
         for source in sources {
@@ -135,7 +145,7 @@ impl Archive {
         source: &Source,
         numbers: &mut RangeSet,
     ) -> Result<(), Failure> {
-        let journals = archivable(cloud, &source.site).await.unwrap_or_default();
+        let journals = self.archivable(cloud, &source.site).await.unwrap_or_default();
         let Some(journal) = journals.into_iter().find(|journal| journal.journal_id == journal_of(source)) else {
             *numbers = RangeSet::default();
             return Ok(());
@@ -165,7 +175,7 @@ impl Archive {
         before.into_iter().for_each(|source| _ = wanted.entry(source).or_default());
         for (source, numbers) in wanted {
             if let Some(actor) = cloud.site(&source.site).await {
-                let _ = actor.cast(SiteMsg::Wanted(journal_of(&source), numbers));
+                let _ = actor.cast(SiteMsg::Wanted(journal_of(&source), self.class, numbers));
             }
         }
     }
@@ -178,20 +188,24 @@ impl Archive {
         let lacking = commit.ledger.of(source).map_or(numbers.clone(), |archived| numbers.without(archived));
         let tenant = self.tenant_of(&source.site);
         let of = source.clone();
+        let class = self.class;
         let read = self.env.unblock(move || {
-            let records = BTreeMap::from_iter(resent.iter().flat_map(|of| &of.records).map(|of| (of.seq, &of.payload)));
-            let mut reading = Reading::new(&reader, of, tenant, Seq(1))?;
+            let records = BTreeMap::from_iter(resent.iter().flat_map(|of| &of.records).map(|of| (of.seq, of)));
+            let saved = Saved::current(&reader)?;
+            let deleted = saved.head.deleted_among(class, &lacking);
+            let exclusions = if class == Class::Raw { saved.exclusions() } else { Default::default() };
+            let mut reading = Reading::new(class, of, tenant, exclusions);
             let mut load = Load::default();
-            records.into_iter().for_each(|(seq, payload)| reading.add(&mut load, seq, payload));
-            Ok::<_, ReadError>((load.pieces, deleted_at(&reader, &lacking)?))
+            records.into_iter().for_each(|(seq, record)| reading.add(&mut load, seq, record.kind, &record.payload));
+            Ok::<_, ReadError>((load.pieces, deleted))
         });
-        let (pieces, deleted_at) = read.await.ok_or(STOPPING)??;
+        let (pieces, deleted) = read.await.ok_or(STOPPING)??;
         self.prepare(cloud).await?;
-        if let Some(time) = deleted_at {
+        if let Some((missing, time)) = deleted {
             let cause = format!("the archive was lost, and the site {} has deleted some of them", source.site);
-            self.lake
-                .note_loss(&Loss::new(self.tenant_of(&source.site), cause, Timestamp::MIN, time), self.now_ms())
-                .await?;
+            let mut loss = Loss::new(self.tenant_of(&source.site), cause, Timestamp::MIN, time);
+            loss.missing.add(source, &missing);
+            self.lake.note_loss(&loss, self.now_ms()).await?;
         }
         let taken = taken(source, &numbers);
         self.lake.restore(&pieces, &taken, self.now_ms()).await?;
@@ -204,29 +218,11 @@ impl Archive {
         let lacking = self.refill.lock().lacking(&self.lake.newest());
         for (source, numbers) in lacking {
             let cause = format!("the archive was lost, and the site {} has not sent them again", source.site);
-            let loss = Loss::new(self.tenant_of(&source.site), cause, Timestamp::MIN, self.ages.calendar());
+            let mut loss = Loss::new(self.tenant_of(&source.site), cause, Timestamp::MIN, self.ages.calendar());
+            loss.missing.add(&source, &numbers);
             self.lake.note_loss(&loss, self.now_ms()).await?;
             self.lake.append(&[], &taken(&source, &numbers), self.now_ms()).await?;
         }
         Ok(self.lake.accept_losses(self.now_ms()).await?)
     }
-}
-
-/// When the site has last deleted events among these records.
-fn deleted_at(replica: &Reader, numbers: &RangeSet) -> Result<Option<Timestamp>, ReadError> {
-    let mut time = None;
-    if !numbers.is_empty() {
-        replica.scan(Class::State, Seq(1), |row| {
-            let range = Some(row.payload)
-                .filter(|_| row.kind == RecordKind::DropRange)
-                .and_then(|of| DropRange::decode(of).ok());
-            if range
-                .is_some_and(|of| of.class == Class::Raw && numbers.gaps(of.first, of.last) != [(of.first, of.last)])
-            {
-                time = time.max(Some(Timestamp::from_millis(row.hlc.wall_ms())));
-            }
-            ControlFlow::Continue(())
-        })?;
-    }
-    Ok(time)
 }

@@ -87,13 +87,14 @@ fn a_released_archive_is_not_changed_before_it_is_converted() {
     });
 }
 
+async fn convert(lake: Lake) -> crate::Result<Arc<Commit>> {
+    lake.renew(T0).await?;
+    lake.publish().await?;
+    Ok(lake.newest())
+}
+
 #[test]
 fn a_conversion_that_fails_anywhere_is_done_once_and_copies_nothing() {
-    let convert = |lake: Lake| async move {
-        lake.renew(T0).await?;
-        lake.publish().await?;
-        Ok(lake.newest())
-    };
     let is_converted = async |lake: &Lake| {
         assert_eq!((lake.newest().number, lake.newest().is_earlier()), (4, false));
         assert_rows(lake, &released()).await;
@@ -101,6 +102,27 @@ fn a_conversion_that_fails_anywhere_is_done_once_and_copies_nothing() {
         assert_eq!(tables::published(lake).await["current-snapshot-id"], 4);
     };
     crash::check_in(golden_store, async |_| {}, convert, is_converted);
+}
+
+/// These versions have written a table beside their catalog, and have files in both tiers.
+#[test]
+fn the_archives_of_later_releases_are_converted_once_wherever_that_fails() {
+    for folder in ["lake-0.2", "lake-0.3"] {
+        let store = async || with_folder(memory(), folder).await;
+        let before = block_on(async { open(&store().await).await });
+        let rows_before = block_on(rows(&before));
+        let files_before = block_on(objects(&before.inner().store, ".parquet"));
+        assert!(before.newest().is_earlier() && !rows_before.is_empty());
+        let number = before.newest().number + 1;
+        let is_converted = async |lake: &Lake| {
+            assert_eq!((lake.newest().number, lake.newest().is_earlier()), (number, false));
+            assert_eq!(lake.newest().ledger, before.newest().ledger);
+            assert_eq!(rows(lake).await, rows_before);
+            assert_eq!(objects(&lake.inner().store, ".parquet").await, files_before);
+            assert_eq!(lake.get(&crate::names::hint_path("default")).await.unwrap(), number.to_string());
+        };
+        crash::check_in(store, async |_| {}, convert, is_converted);
+    }
 }
 
 #[test]

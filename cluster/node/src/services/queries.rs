@@ -84,7 +84,7 @@ impl Combined {
         if let Some(cloud) = &self.cloud {
             query::join(&mut found, cloud.find(question).await?);
             warnings.add(cloud.warning());
-            warnings.add(millpond_cluster::sites::Intake::warnings_of_loss(cloud, None, question));
+            warnings.add(cloud.warnings_of_loss(question));
             warnings.add(cloud.warning_of_move(question.tenant.as_deref().unwrap_or(query::DEFAULT_TENANT)));
         }
         Ok((found, warnings))

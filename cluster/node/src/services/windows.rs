@@ -20,16 +20,23 @@ impl WindowApi for Combined {
     async fn window(&self, asked: PaneQuery) -> Result<Listed<api::windows::Pane>, ApiError> {
         let spec = self.known_window(&asked.window)?;
         let meter = asked.meter.clone();
-        let asked = PaneQuery { meter: meter.part(), ..asked };
-        let Listed { items, warnings } = match self.with_peers() {
-            Some(site) => site.list_panes(spec, asked).await?,
+        let part = PaneQuery { meter: meter.part(), ..asked.clone() };
+        let mut listed = match self.with_peers() {
+            Some(site) => site.list_panes(spec.clone(), part).await?,
             None => {
                 let own = self.plane.own_journal();
-                Listed::complete(site_windows::list(&self.plane.env, spec, asked, own, Vec::new()).await?.panes)
+                Listed::complete(site_windows::list(&self.plane.env, spec.clone(), part, own, Vec::new()).await?.panes)
             }
         };
+        if let Some(cloud) = &self.cloud {
+            cloud.complete_totals(&spec, &asked, &mut listed).await?;
+        }
+        let Listed { items, warnings } = listed;
         meter.add(items.iter().map(api::windows::Pane::memory_bytes).sum())?;
-        Ok(Listed { items: items.into_iter().map(|pane| api::windows::Pane::from(&pane)).collect(), warnings })
+        Ok(Listed {
+            items: items.into_iter().map(|pane| self.plane.site.lacks.shown(&spec, &pane)).collect(),
+            warnings,
+        })
     }
 
     async fn late(&self, name: &str, limit: usize) -> Result<Vec<api::windows::LateEvent>, ApiError> {

@@ -91,6 +91,7 @@ fn pane(window: &str, key: &str) -> Pane {
         share: None,
         of: None,
         merged: false,
+        version: Vec::new(),
     }
 }
 

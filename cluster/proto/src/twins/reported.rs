@@ -110,6 +110,11 @@ impl Reported {
         Reported { leaves: left.map(|(key, leaf)| (key.clone(), leaf.clone())).collect() }
     }
 
+    /// The JSON pointer, the stamp and the JSON of each leaf. One that was removed has no JSON.
+    pub fn leaves(&self) -> impl Iterator<Item = (&str, Stamp, Option<&str>)> {
+        self.leaves.iter().map(|(path, leaf)| (path.as_str(), leaf.stamp, leaf.value.as_deref()))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.leaves.is_empty()
     }

@@ -49,6 +49,9 @@ pub struct Account {
     /// The number of records that a peer had received and deleted before this node copied their range.
     #[serde(default)]
     pub inherited: u64,
+    /// What `dropped` is at the peers. They may have deleted the drop ranges before this node could copy them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped_at_peers: BTreeMap<String, u64>,
 }
 
 /// A line of the ledger. The parts add up to `records`.
@@ -70,6 +73,15 @@ pub struct Balance {
 }
 
 impl Balance {
+    /// Records were delivered, and the cloud has lost them. It asks the site for the `wanted` ones again.
+    pub fn lose(&mut self, wanted: u64, missing: u64) {
+        for (records, part) in [(missing, &mut self.missing), (wanted, &mut self.at_site)] {
+            let records = records.min(self.delivered);
+            self.delivered -= records;
+            *part += records;
+        }
+    }
+
     pub fn sum(&self) -> u64 {
         self.delivered + self.aggregated + self.expired.values().sum::<u64>() + self.missing + self.at_site
     }
@@ -108,6 +120,16 @@ impl Account {
         *self.dropped.entry(reason_name(range.reason).to_owned()).or_default() += range.records;
     }
 
+    /// The most that any node of the cloud knows to be deleted at the site, by reason.
+    pub fn all_dropped(&self) -> BTreeMap<String, u64> {
+        let mut all = self.dropped_at_peers.clone();
+        for (reason, records) in &self.dropped {
+            let known = all.entry(reason.clone()).or_default();
+            *known = (*records).max(*known);
+        }
+        all
+    }
+
     /// The ledger line, from the covered numbers by track and the number of delivered records.
     pub fn line(&self, covered: [&RangeSet; 2], delivered: u64) -> Balance {
         let head = self.head.head.0.max(covered[0].last()).max(covered[1].last());
@@ -119,10 +141,11 @@ impl Account {
         let aggregated =
             self.passed_at_peers.values().fold(self.passed, |sum, more| sum.saturating_add(*more)).min(closed);
         let left = closed - aggregated;
-        let known: u64 = self.dropped.values().sum();
+        let dropped = self.all_dropped();
+        let known: u64 = dropped.values().sum();
         let mut expired = BTreeMap::new();
         let mut spread = left.min(known);
-        for (reason, records) in &self.dropped {
+        for (reason, records) in &dropped {
             let part = spread.min(*records);
             spread -= part;
             if part > 0 {

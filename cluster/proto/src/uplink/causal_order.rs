@@ -78,6 +78,7 @@ mod tests {
             share: None,
             of: Some(Whose { origin, incarnation, through: Seq(40) }),
             merged: false,
+            version: Vec::new(),
         };
         let record = |seq, kind, payload: Vec<u8>| {
             let (seq, hlc, payload) = (Seq(seq), Hlc(0), payload.into());

@@ -77,10 +77,12 @@ pub struct Holding {
     /// The number of records that these have had.
     pub delivered: u64,
     name: String,
-    head: Seq,
+    pub head: Seq,
     settled: Seq,
     /// By node of the cloud.
     passed: BTreeMap<Origin, u64>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    dropped: BTreeMap<String, u64>,
 }
 
 /// The sender of a delivery, and its acknowledgement. Only deliveries with a run get one.
@@ -203,6 +205,7 @@ impl<S> Intake<S> {
             head: head.head,
             settled,
             passed: all,
+            dropped: self.account.all_dropped(),
         }
     }
 
@@ -221,6 +224,10 @@ impl<S> Intake<S> {
         account.head.head = account.head.head.max(theirs.head);
         if theirs.settled > account.settled {
             account.settles = Some((theirs.settled, Seq(theirs.covered[Track::Results as usize].prefix_end())));
+        }
+        for (reason, records) in theirs.dropped {
+            let known = account.dropped_at_peers.entry(reason).or_default();
+            *known = records.max(*known);
         }
         for (node, passed) in theirs.passed {
             let known = account.passed_at_peers.entry(node).or_default();

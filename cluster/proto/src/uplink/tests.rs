@@ -122,12 +122,13 @@ fn results_are_packed_and_come_out_as_they_were() {
         records: (1..=9).map(record).collect(),
         age_h: 0,
     };
-    let sent = Sent { run: run(Track::Results), passed: vec![(10, 12)], traces: Vec::new(), summary: None };
+    let sent =
+        Sent { run: run(Track::Results), passed: vec![(10, 12)], traces: Vec::new(), summary: None, is_partial: false };
     let Delivery::Packed(packed) = sent.clone().into_delivery() else { panic!("results are packed") };
     assert!(packed.len() < 1_000, "{}", packed.len());
     assert_eq!(Sent::unpack(&packed).expect("it was packed so"), sent);
     assert!(Sent::unpack(&packed[..packed.len() / 2]).is_err());
-    let raw = Sent { run: run(Track::Raw), passed: Vec::new(), traces: Vec::new(), summary: None };
+    let raw = Sent { run: run(Track::Raw), passed: Vec::new(), traces: Vec::new(), summary: None, is_partial: false };
     assert!(matches!(raw.into_delivery(), Delivery::Sent(_)));
     let huge = miniz_oxide::deflate::compress_to_vec(&vec![0; wire::FRAME_BYTES_MAX + 1], 6);
     assert!(Sent::unpack(&huge).is_err(), "data that exceeds a frame is not unpacked");

@@ -62,6 +62,7 @@ impl Reporter {
             unmet: Some(unmet),
             permits: trusted.permits(),
             pause_s: bandwidth::unhurried(trusted, Span::ZERO).as_secs_f64() as u32,
+            lacks: uplink.lacks(),
         };
         // A reason can name devices and metrics.
         let may_have_texts = trusted.terms.has_all_devices() && trusted.terms.masks.is_empty();
@@ -98,6 +99,7 @@ fn fitting(mut report: SiteReport) -> SiteReport {
     {
         report.nodes.remove(&best.clone());
     }
+    while !fits(&report) && report.lacks.as_mut().and_then(Vec::pop).is_some() {}
     report
 }
 

@@ -3,8 +3,8 @@
 //! The cloud may have a revision of a pane that a node had not passed to its peers when it lost its disk. A node that has
 //! lost its disk is not used, because it does not fetch its earlier records.
 
-use millpond_actors::panes::site_windows;
-use millpond_core::window::Pane;
+use millpond_actors::panes::site_windows::Shares;
+use millpond_core::window::{Pane, WindowSpec};
 
 use super::Delivered;
 use crate::{
@@ -19,12 +19,11 @@ use crate::{
 pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     let site = &delivered.site;
     let Some(member) = asked(delivered) else { return 0 };
-    let journals: Vec<_> = delivered.copies.iter().map(|(journal_id, copy)| (&copy.reader, *journal_id)).collect();
     let (mut different, mut unknown, mut compared) = (Tally::default(), Tally::default(), 0);
     let doubts = Doubts::of(site);
     for spec in &member.node.config.windows {
         let at_edge = told_by(member, spec);
-        let in_cloud = match site_windows::of_site(spec, &journals) {
+        let in_cloud = match panes_in_cloud(delivered, spec) {
             Ok(panes) => panes,
             Err(error) => {
                 said.say(format!("the panes of {} cannot be read: {error}", spec.name));
@@ -60,6 +59,20 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     said.tell(&different, &format!("panes of {} are told differently by the cloud", delivered.name));
     said.tell(&unknown, &format!("panes of {} are told by one of both only", delivered.name));
     compared
+}
+
+/// From the replicas and the archive.
+fn panes_in_cloud(delivered: &Delivered<'_>, spec: &WindowSpec) -> Result<Vec<Pane>, Box<dyn std::error::Error>> {
+    let mut shares = Shares::new(spec);
+    for (journal_id, copy) in &delivered.copies {
+        shares.read(&copy.reader, *journal_id, usize::MAX, |pane| pane.window == spec.name)?;
+        shares.void(*journal_id, millpond_cloud::last_exclusion(&copy.reader)?);
+    }
+    let archived = delivered.lake.iter().flat_map(|lake| lake.results.panes(delivered.name));
+    for (journal_id, record, pane) in archived.filter(|(.., pane)| pane.window == spec.name) {
+        shares.take(journal_id, record, pane);
+    }
+    Ok(shares.merged(usize::MAX))
 }
 
 fn version(pane: &Pane) -> String {

@@ -14,7 +14,7 @@ use millpond_core::record::{Class, Track};
 use millpond_lake::{Commit, Filter, Source};
 use millpond_proto::RangeSet;
 
-use super::Delivered;
+use super::{Delivered, tables::Tables};
 use crate::{
     checks::{
         site::{JournalIndex, Reading, short},
@@ -31,6 +31,7 @@ const MOVES_MS: i64 = 60_000;
 /// What a cloud has archived.
 pub struct Archived {
     commit: Arc<Commit>,
+    pub results: Tables,
     /// Rows of readings by record and device, with the count of each.
     rows: BTreeMap<(String, JournalId), BTreeMap<(u64, Reading), u32>>,
 }
@@ -39,7 +40,8 @@ impl Archived {
     /// Reads all of the lake; `None` when the node has none.
     pub fn read(cloud: &NodeEvidence, evidence: &Evidence) -> Result<Option<Archived>, String> {
         let Some(archive) = &cloud.lake else { return Ok(None) };
-        let lake = archive.lake.as_ref().map_err(|why| format!("the lake cannot be opened: {why}"))?;
+        let lakes = archive.lakes.as_ref().map_err(|why| format!("the lake cannot be opened: {why}"))?;
+        let lake = lakes.of(Class::Raw);
         let commit = lake.newest();
         let by_name = &evidence.witness.by_name;
         let mut rows: BTreeMap<(String, JournalId), BTreeMap<(u64, Reading), u32>> = BTreeMap::new();
@@ -55,7 +57,7 @@ impl Archived {
         if counted != commit.rows() {
             return Err(format!("the lake has {counted} rows, and its commit says {}", commit.rows()));
         }
-        Ok(Some(Archived { commit, rows }))
+        Ok(Some(Archived { commit, rows, results: Tables::read(lakes)? }))
     }
 
     pub fn rows(&self) -> u64 {

@@ -52,6 +52,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
 /// Each record that can be delivered is in the cloud.
 fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex, tallies: &mut Tallies) -> u64 {
     let (offer, copy) = (delivered.on_offer(journal_id), delivered.copies.get(&journal_id));
+    let archived = Class::ALL.map(|class| delivered.cloud.archived(class, delivered.name, journal_id));
     let mut compared = 0;
     for (seq, row) in &book.records {
         let covered = copy.is_some_and(|copy| copy.held.track(row.class.track()).contains(*seq));
@@ -63,7 +64,7 @@ fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex
                     tallies.other.add(words);
                 }
             }
-            None if covered && row.class == Class::Raw && delivered.has_moved(journal_id, *seq) => compared += 1,
+            None if covered && archived[row.class as usize].contains(*seq) => compared += 1,
             None if covered => tallies.hollow.add(words),
             None => {
                 let wanted = offer[row.class.track() as usize].contains(*seq);
@@ -110,14 +111,16 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
         };
         let gone =
             |class: &millpond_store::ClassUsage| class.dropped.iter().map(|dropped| dropped.records).sum::<u64>();
-        Ok((account, stats.classes.iter().map(class).sum::<u64>(), gone(stats.class(Class::Raw))))
+        Ok((account, stats.classes.iter().map(class).sum::<u64>(), stats.classes.iter().map(gone).sum::<u64>()))
     });
     let (account, stored, gone) = match read {
         Ok(read) => read,
         Err(why) => return tallies.accounts.add(|| format!("{}: {why}", short(journal_id))),
     };
     let covered = Track::ALL.map(|track| copy.held.track(track));
-    let line = account.line(covered, stored);
+    // A peer had deleted the inherited ones before this node could copy them.
+    let gone = gone + account.inherited;
+    let line = account.line(covered, stored + account.inherited);
     let mut wrong = |what: String| tallies.accounts.add(|| format!("{}: {what}", short(journal_id)));
     if line.sum() != line.records {
         wrong(format!("the parts come to {}, of {} records", line.sum(), line.records));
@@ -127,10 +130,20 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
     if line.delivered != there {
         wrong(format!("{} records are said to be there, and {there} are", line.delivered));
     }
-    let floor = copy.held.class_floor(Class::Raw).0;
-    let archived = delivered.lake.as_ref().map(|lake| lake.ledger(delivered.name, journal_id)).unwrap_or_default();
-    if gone > 0 && copy.held.track(Track::Raw).iter().any(|(first, last)| !archived.covers(first, last.min(floor))) {
-        wrong(format!("{gone} records have gone from the copy, up to {floor}, and not all are archived"));
+    for class in Class::ALL {
+        let floor = copy.held.class_floor(class).0;
+        let archived = delivered.cloud.archived(class, delivered.name, journal_id);
+        if copy
+            .held
+            .track(class.track())
+            .iter()
+            .any(|(first, last)| first <= floor && !archived.covers(first, last.min(floor)))
+        {
+            wrong(format!(
+                "records ({}) have gone from the copy, up to {floor}, and not all are archived",
+                class.name()
+            ));
+        }
     }
     if line.missing > 0 {
         wrong(format!("{} of {} records are missing", line.missing, line.records));

@@ -10,7 +10,7 @@ use millpond_core::{
     record::{self, Class, DropRange, DropReason, Home, RecordKind},
     window::Pane,
 };
-use millpond_lake::{Lake, Options as LakeOptions, Piece, Taken};
+use millpond_lake::{Lakes, Options as LakeOptions, Piece, Taken};
 use millpond_proto::uplink::{Head, account::Account};
 use millpond_store::{Append, ReplicaCommit, ReplicaStore};
 
@@ -301,10 +301,10 @@ fn archived(edit: fn(u64, Batch) -> Option<Batch>, answer: u64) -> Vec<String> {
         ControlFlow::Continue(())
     });
     scanned.unwrap();
-    let lake = at_once(Lake::open(Arc::new(object_store::memory::InMemory::new()), LakeOptions::default()));
-    let lake = lake.unwrap();
+    let lakes = Lakes::unread(Arc::new(object_store::memory::InMemory::new()), LakeOptions::default());
+    let lake = lakes.of(Class::Raw);
     at_once(lake.append(&pieces, &[Taken { site, origin, incarnation, first: 1, last: ARCHIVED }], 1)).unwrap();
-    above(&mut stage).lake = Some(LakeEvidence { lake: Ok(lake), store: Default::default() });
+    above(&mut stage).lake = Some(LakeEvidence { lakes: Ok(lakes), store: Default::default() });
     let (at, node) = (Instant(299_000_000_000), "above".to_owned());
     stage.evidence.witness.counted = vec![Counted { at, node, device: 0, answer: Ok(answer) }];
     said(&mut stage, Promise::OnceInTheLake)

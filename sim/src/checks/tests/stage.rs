@@ -144,6 +144,7 @@ pub fn pane(device: &str, start: i64, readings: std::ops::RangeInclusive<i64>) -
         share: None,
         of: None,
         merged: false,
+        version: Vec::new(),
     }
 }
 

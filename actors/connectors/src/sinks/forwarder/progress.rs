@@ -54,7 +54,7 @@ impl Progress {
         if written.is_none() && floor.is_empty() {
             saved.began = env.wall();
             // A sink that another node of the cloud has begun continues where that one has got to.
-            let is_begun = of.lake.is_some() && of.feed.journals().await.iter().any(|of| of.done != [Seq(0); 2]);
+            let is_begun = of.lakes.is_some() && of.feed.journals().await.iter().any(|of| of.done != [Seq(0); 2]);
             if !is_begun {
                 saved.lanes.resume(&position(of, spec.start().unwrap_or(Start::Oldest)).await?);
             }
@@ -91,28 +91,30 @@ impl Progress {
 
 /// The cursors before the first item of a start.
 pub async fn position(of: &Forwarder, start: Start) -> Result<Cursors> {
-    if start == Start::Oldest && of.lake.is_none() {
+    if start == Start::Oldest && of.lakes.is_none() {
         return Ok(Cursors::new());
     }
-    let (journals, lake) = (of.feed.journals().await, of.lake.clone());
+    let (journals, lakes) = (of.feed.journals().await, of.lakes.clone());
     let mut archived = BTreeMap::new();
-    if let (Some(lake), Start::At(time)) = (&lake, start) {
+    if let (Some(lakes), Start::At(time)) = (&lakes, start) {
         for journal in &journals {
-            archived.insert((journal.origin, journal.incarnation), archive::before(lake, journal, time).await?);
+            for class in [Class::Alert, Class::Pane, Class::Raw] {
+                let cursor = archive::before(lakes.of(class), journal, time).await?;
+                archived.insert((journal.origin, journal.incarnation, class), cursor);
+            }
         }
     }
     let find = move |journal: &Ready| -> Result<[Seq; 2]> {
         let head = Seq(journal.reader.stats()?.next_seq.0 - 1);
         // A cloud may still get records below its last one.
-        let mut cursor = if lake.is_some() { [journal.results, journal.raw] } else { [head; 2] };
+        let mut cursor = if lakes.is_some() { [journal.results, journal.raw] } else { [head; 2] };
         match start {
             Start::Oldest => cursor = [Seq(0), journal.reader.floors()?[Class::Raw as usize]],
             Start::Now => {}
             Start::At(time) => {
                 for class in [Class::Alert, Class::Pane, Class::Raw] {
                     let stored = journal.reader.first_since(class, time)?.map(|first| Seq(first.0 - 1));
-                    let archived = archived.get(&(journal.origin, journal.incarnation)).copied().flatten();
-                    let archived = archived.filter(|_| class.track() == Track::Raw);
+                    let archived = archived.get(&(journal.origin, journal.incarnation, class)).copied().flatten();
                     let at = &mut cursor[class.track() as usize];
                     *at = stored.into_iter().chain(archived).fold(*at, Seq::min);
                 }

@@ -45,6 +45,7 @@ pub struct Packer {
     lengths: Vec<i64>,
     revisions: Vec<i64>,
     states: Vec<i64>,
+    versions: BTreeMap<i64, Vec<u64>>,
     metrics: Vec<Rows>,
     /// Number of rows of all metrics.
     rows: usize,
@@ -126,6 +127,9 @@ impl Packer {
         let state = flag(pane.open, OPEN) | flag(pane.merged, MERGED) | flag(pane.share.is_some(), SHARE);
         let last = self.keys.last().filter(|(key, _)| **key == *pane.key);
         let key = last.map_or_else(|| pane.key.as_str().into(), |(key, _)| key.clone());
+        if !pane.version.is_empty() {
+            self.versions.insert(self.len() as i64, pane.version.clone());
+        }
         self.begin(&key, pane.start, pane.end, pane.revision, state);
         let share = pane.share.as_deref().unwrap_or_default();
         let mut next = 0;
@@ -200,6 +204,7 @@ impl Packer {
             panes: blob(&heads),
             metrics: blob(&metrics),
             rest,
+            versions: std::mem::take(&mut self.versions),
         };
         self.keys.clear();
         self.rows = 0;

@@ -41,6 +41,7 @@ impl Packed {
                     share: (states[row] & SHARE != 0).then(Vec::new),
                     of: None,
                     merged: states[row] & MERGED != 0,
+                    version: self.versions.get(&numbers[row]).cloned().unwrap_or_default(),
                 });
             }
         }

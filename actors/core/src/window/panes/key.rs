@@ -506,5 +506,6 @@ fn pane(
         share: content.share,
         of: None,
         merged: false,
+        version: Vec::new(),
     }
 }

@@ -223,6 +223,7 @@ fn pane(window: &str, key: &str) -> Pane {
         share: Some(vec![share("badge"), share("t")]),
         of: None,
         merged: false,
+        version: Vec::new(),
     }
 }
 

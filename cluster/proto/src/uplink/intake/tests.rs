@@ -30,6 +30,7 @@ fn events(first: u64, last: u64, passed: &[u64]) -> Delivery {
         passed: passed.iter().map(|seq| (*seq, *seq)).collect(),
         traces: Vec::new(),
         summary: None,
+        is_partial: false,
     })
 }
 

@@ -1,0 +1,98 @@
+//! Completes a list of totals from the journals of the cloud's nodes: with older ones, and with what they may lack.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use millpond_actors::{journal::read::unreadable, panes::cross_site_windows::Late};
+use millpond_api::windows::PaneQuery;
+use millpond_core::{
+    record::Class,
+    time::{Span, Timestamp},
+    window::{Pane, WindowSpec},
+};
+use millpond_env::Boxed;
+use millpond_query::{ApiError, warnings::Listed};
+use parking_lot::Mutex;
+
+use super::{
+    late::kept_since,
+    reading::{Reading, length_max},
+    tenants_of,
+};
+use crate::{Cloud, Inner, results::warning};
+
+impl Cloud {
+    /// # Errors
+    /// When the journal cannot be read, or the partial panes exceed the memory of the query.
+    pub fn complete_totals<'a>(
+        &'a self,
+        spec: &'a WindowSpec,
+        asked: &'a PaneQuery,
+        listed: &'a mut Listed<Pane>,
+    ) -> Boxed<'a, Result<(), ApiError>> {
+        Box::pin(async move {
+            let cloud = &self.inner;
+            let last = asked.end.unwrap_or(Timestamp::MAX);
+            let unlisted = unlisted_until(cloud).await?.map(|until| until.saturating_add(length_max(spec)).min(last));
+            let mut tenants = tenants_of(cloud);
+            tenants.retain(|tenant| asked.tenant.as_ref().is_none_or(|asked| asked == tenant));
+            for tenant in tenants {
+                let first = first_needed(asked, &listed.items).max(kept_since(cloud, &tenant));
+                if let Some(last) = unlisted.filter(|last| first <= *last) {
+                    let panes = Late { window: spec.name.clone(), tenant: tenant.clone(), first, last };
+                    let read = add_older(cloud, &panes, asked, &mut listed.items);
+                    listed.warnings.add(cloud.warning_unless(Class::Pane, read).await?);
+                }
+                let times = [first_needed(asked, &listed.items), last.saturating_add(Span(1))];
+                listed.warnings.add(cloud.losses(Class::Pane, &tenant, None, times));
+            }
+            listed.warnings.add(cloud.plane.site.lacks.warnings(asked, listed.items.first().map(|pane| pane.end)));
+            let first = first_needed(asked, &listed.items);
+            let concerns = |late: &Late| {
+                let is_of_tenant = asked.tenant.as_ref().is_none_or(|tenant| *tenant == late.tenant);
+                late.window == spec.name && is_of_tenant && late.first <= last && first <= late.last
+            };
+            let late = cloud.windows.late.panes();
+            let is_late =
+                late.iter().filter_map(|late| cloud.windows.merged.lock().dropped(late)).any(|late| concerns(&late));
+            if is_late || cloud.windows.is_behind(&spec.name) || cloud.is_behind() {
+                let message = "panes may lack results of sites that this node is still adding".to_owned();
+                listed.warnings.add([warning(Class::Pane, message)]);
+            }
+            Ok(())
+        })
+    }
+}
+
+/// The earliest end with which a further pane would be in the list.
+fn first_needed(asked: &PaneQuery, panes: &[Pane]) -> Timestamp {
+    let oldest = panes.last().filter(|_| panes.len() >= asked.limit).map(|pane| pane.end);
+    oldest.or(asked.start).unwrap_or(Timestamp::MIN)
+}
+
+/// The journal may lack the totals that were published before this time: it has deleted them, or the archive is older.
+async fn unlisted_until(cloud: &Inner) -> Result<Option<Timestamp>, ApiError> {
+    let panes = *cloud.plane.read(|journal| journal.stats().map_err(unreadable)).await?.class(Class::Pane);
+    let oldest = if panes.values > 0 { Timestamp::from_millis(panes.oldest_ms) } else { cloud.env.wall() };
+    let periods = cloud.archive(Class::Pane).map(|archive| archive.lake().newest().periods(None)).unwrap_or_default();
+    // A new node merges the totals of these days by itself.
+    let is_older = periods.iter().any(|period| period.times().0 < oldest.saturating_sub(super::KEEP).0);
+    Ok((is_older || panes.dropped.iter().any(|dropped| dropped.records > 0)).then_some(oldest))
+}
+
+async fn add_older(
+    cloud: &Arc<Inner>,
+    panes: &Late,
+    asked: &PaneQuery,
+    listed: &mut Vec<Pane>,
+) -> Result<(), ApiError> {
+    let merged = Arc::new(Mutex::new(cloud.windows.merged.lock().newest_of(panes, asked.limit)));
+    Reading::all(cloud, &merged, panes, PaneQuery { meter: asked.meter.part(), ..asked.clone() }).await?;
+    listed.extend(merged.lock().news());
+    // Of two with one name, the one from the journal stays.
+    listed.sort_by_cached_key(|pane| Reverse((pane.end, pane.start, pane.key.clone())));
+    listed.dedup_by(|later, known| {
+        later.merged && (later.end, later.start, &later.key) == (known.end, known.start, &known.key)
+    });
+    listed.truncate(asked.limit);
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! In a plant with cells, each total has what the level below had 15 s earlier, or its response says what it lacks. In the
+//! end nothing is said to be lacking, and the cloud above has the alerts of all sites.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    checks::tally::{Findings, Tally, at, true_time},
+    evidence::Evidence,
+    floor::analyst::ROUND,
+    scenario::NodeSpec,
+    world::core::Instant,
+};
+
+const ROUNDS_BEHIND: u64 = 3;
+/// Alerts that change so shortly before the end may be in flight at the last look.
+const LAST_MS: i64 = 45_000;
+
+pub fn check(cloud: &NodeSpec, evidence: &Evidence, said: &mut Findings) {
+    let mut below = BTreeMap::<&str, BTreeSet<&str>>::new();
+    evidence.scenario.delivering_to(cloud).for_each(|(node, site)| _ = below.entry(site).or_default().insert(node));
+    totals(&cloud.name, &below, evidence, said);
+    alerts(&cloud.name, &below, evidence, said);
+}
+
+fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Evidence, said: &mut Findings) {
+    let all = &evidence.witness.totals;
+    let mut silent = Tally::default();
+    let mut lasting = Tally::default();
+    for ((_, window), rounds) in all.iter().filter(|((node, _), _)| node == cloud) {
+        let Some((_, last)) = rounds.last_key_value() else { continue };
+        last.warnings.iter().for_each(|warning| lasting.add(|| warning.clone()));
+        for (round, totals) in rounds.iter().filter(|(_, totals)| totals.warnings.is_empty()) {
+            let earlier =
+                |node: &&str| all.get(&((*node).to_owned(), window.clone()))?.get(&round.checked_sub(ROUNDS_BEHIND)?);
+            let sites = Vec::from_iter(below.values().map(|nodes| Vec::from_iter(nodes.iter().map(earlier))));
+            for (pane, final_count) in &last.counts {
+                // A site has what all its nodes return. Some of that may be excluded or lost later.
+                let of_sites = sites.iter().filter_map(|nodes| nodes.iter().map(|of| (*of)?.counts.get(pane)).min()?);
+                let least = of_sites.sum::<u64>().min(*final_count);
+                let found = totals.counts.get(pane).copied().unwrap_or_default();
+                said.compared(u64::from(least > 0));
+                if found < least {
+                    silent.add(|| {
+                        format!("{pane:?} has {found} of {least} values at {}", at(Instant(round * ROUND.0 as u64)))
+                    });
+                }
+            }
+        }
+    }
+    said.tell(&silent, "totals lacked values without a warning");
+    said.tell(&lasting, "warnings about totals have outlasted the faults");
+}
+
+fn alerts(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Evidence, said: &mut Findings) {
+    let all = &evidence.witness.alerts_of_clouds;
+    let Some(above) = all.get(cloud) else { return };
+    let until = true_time(evidence.stopped()).as_millis() - LAST_MS;
+    let mut different = Tally::default();
+    for (cell, nodes) in below {
+        for (id, (state, changed)) in nodes.iter().filter_map(|node| all.get(*node)).flatten() {
+            let found = above.get(&format!("{cell}~{id}"));
+            said.compared(1);
+            if *changed < until && found.is_none_or(|(found, changed)| found != state && *changed < until) {
+                different.add(|| format!("{id} is {state} in {cell}, and {found:?} above"));
+            }
+        }
+    }
+    said.tell(&different, "alerts of sites differ in the cloud above");
+}
