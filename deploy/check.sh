@@ -51,7 +51,9 @@ debian=$!
 cp "$program" "$work/millpond"
 if readelf -SW "$program" | grep -q ' \.symtab'; then strip "$work/millpond"; fi
 export DPKG_DEB_COMPRESSOR_LEVEL=1
-deploy/release.sh --program "$work/millpond" --out "$work/out" >/dev/null
+# One more byte tells the program for clouds from the other.
+(cat "$work/millpond" && echo) >"$work/cloud"
+deploy/release.sh --program "$work/millpond" --cloud "$work/cloud" --out "$work/out" >/dev/null
 (cd "$work/out" && sha256sum --quiet -c SHA256SUMS)
 ok "release.sh makes all files"
 lintian --allow-root --fail-on error --suppress-tags bogus-mail-host "$work"/out/*.deb
@@ -63,6 +65,7 @@ mkdir "$work/layout"
 tar -C "$work/layout" -xf "$work"/out/*.oci.tar
 version=$(basename "$work"/out/millpond-chart-*.tgz .tgz) version=${version#millpond-chart-}
 umoci unpack --image "$work/layout:docker.io/library/millpond:$version" "$work/bundle"
+cmp "$work/cloud" "$work/bundle/rootfs/usr/bin/millpond"
 # As strict as Kubernetes can be: a read-only root, no capabilities, and only loopback.
 python3 - "$work/bundle/config.json" <<'PYTHON'
 import json, sys
@@ -123,7 +126,7 @@ shows() { inside systemctl show -P "$1" millpond; }
 apt() { inside env DEBIAN_FRONTEND=noninteractive apt-get --quiet=2 "$@"; }
 
 files >"$work/before"
-cp "$work"/out/*.deb "$root/opt/millpond.deb"
+cp "$work"/out/millpond_*.deb "$root/opt/millpond.deb"
 apt install /opt/millpond.deb >"$work/install.log" 2>&1 || fail "installation: $(cat "$work/install.log")"
 # Lines of `millpond setup`. apt ends them as on a terminal.
 shown() { tr -d '\r' <"$work/install.log" | awk -v key="$1" '$1 == key { print $2 }'; }
@@ -161,6 +164,14 @@ cat "$work/edge.toml" >"$root/etc/millpond/edge.toml"
 ok "systemd does not restart a node with a wrong configuration"
 inside runuser -u millpond -- millpond journal verify /var/lib/millpond >/dev/null
 ok "the service's user can verify the journal"
+
+cp "$work"/out/millpond-cloud_*.deb "$root/opt/cloud.deb"
+apt install /opt/cloud.deb >"$work/cloud.log" 2>&1 || fail "the package for clouds: $(cat "$work/cloud.log")"
+cmp "$work/cloud" "$root/usr/bin/millpond"
+inside millpond version >/dev/null
+apt purge millpond-cloud >/dev/null 2>&1
+cmp "$work/millpond" "$root/usr/bin/millpond"
+ok "the package for clouds replaces the program until it is removed"
 
 mkdir "$work/newer"
 dpkg-deb -R "$root/opt/millpond.deb" "$work/newer"

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Makes everything that a release consists of: a Debian package, an archive, a container image, a Helm chart, a list of the
 # program's libraries, and checksums. The same commit gives the same bytes.
+#
+# SQL makes the program much larger, and only a cloud needs it. So it is in the image, and in a second package and archive.
 set -euo pipefail
 
 usage() {
@@ -8,6 +10,7 @@ usage() {
 Usage: deploy/release.sh [OPTIONS]
 
   --program FILE   Pack this program instead of building one
+  --cloud FILE     The same for the program with SQL [default: that of --program]
   --arch ARCH      amd64, arm64 or armhf [default: that of this machine]
   --out DIR        Where the files go [default: target/packages]
   --key FILE       Sign the checksums with this SSH key
@@ -21,15 +24,16 @@ fail() {
 }
 
 here=$(cd "$(dirname "$0")" && pwd)
-native=$(dpkg --print-architecture) arch=$native out=$here/../target/packages program='' key=''
+native=$(dpkg --print-architecture) arch=$native out=$here/../target/packages program='' cloud='' key=''
 while [ $# -gt 0 ]; do
   case $1 in
     --help | -h) usage && exit ;;
-    --program | --arch | --out | --key) [ $# -gt 1 ] || fail "$1 needs a value" ;;
+    --program | --cloud | --arch | --out | --key) [ $# -gt 1 ] || fail "$1 needs a value" ;;
     *) usage >&2 && exit 2 ;;
   esac
   case $1 in
     --program) program=$(realpath "$2") ;;
+    --cloud) cloud=$(realpath "$2") ;;
     --arch) arch=$2 ;;
     --out) out=$2 ;;
     --key) key=$(realpath "$2") ;;
@@ -69,12 +73,21 @@ if [ "$arch" != "$native" ]; then
 fi
 [ ${#missing[@]} = 0 ] || fail "missing for $arch:$(printf '\n  %s' "${missing[@]}")"
 
-if [ -z "$program" ]; then
+FEATURES=dtls,opcua,s3
+built=${CARGO_TARGET_DIR:-target}/$target/dist
+# build NAME FEATURES
+build() {
+  local linker
   linker=CARGO_TARGET_$(tr a-z- A-Z_ <<<"$target")_LINKER
   [ "$arch" = "$native" ] || export "$linker=$gnu-gcc" "CC_${target//-/_}=$gnu-gcc"
-  cargo build --profile dist --locked --features dtls,opcua,s3 --target "$target" --bin millpond
-  program=${CARGO_TARGET_DIR:-target}/$target/dist/millpond
-fi
+  cargo build --profile dist --locked --features "$2" --target "$target" --bin millpond
+  cp "$built/millpond" "$built/$1"
+}
+cloud=${cloud:-$program}
+[ -n "$program" ] || build millpond-edge $FEATURES
+[ -n "$cloud" ] || build millpond-cloud $FEATURES,sql
+program=${program:-$built/millpond-edge}
+cloud=${cloud:-$built/millpond-cloud}
 
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
 # With a tilde, Debian sorts 0.3.0-dev before 0.3.0.
@@ -99,7 +112,7 @@ install -m 0755 "$program" "$files/millpond"
 printf '#!/bin/sh\nexec %s "$@"\n' "${run[*]} $files/millpond" >"$work/millpond"
 chmod +x "$work/millpond"
 help2man --no-info --name "edge data mesh in one program" --version-string "$version" --output "$files/millpond.1" "$work/millpond"
-cargo metadata --format-version 1 --locked --features dtls,opcua,s3 --filter-platform "$target" |
+cargo metadata --format-version 1 --locked --features $FEATURES,sql --filter-platform "$target" |
   deploy/dependencies.py "$work/sbom.json" "$files/third-party-licenses.txt"
 # ONNX Runtime for models, from its makers' Python package. They have none for 32 bits. Later versions contain a telemetry client.
 runtime=$files/libonnxruntime.so
@@ -116,11 +129,16 @@ cp deploy/examples/edge.toml deploy/systemd/millpond.service "$files/examples"
 # --- archive -------------------------------------------------------------------------------------------------------------------
 
 pack -C "$work" -c "millpond-$version" | gzip -n >"$out/millpond-$version-linux-$arch.tar.gz"
+of_cloud=$work/millpond-cloud-$version
+cp -r "$files" "$of_cloud"
+install -m 0755 "$cloud" "$of_cloud/millpond"
+pack -C "$work" -c "millpond-cloud-$version" | gzip -n >"$out/millpond-cloud-$version-linux-$arch.tar.gz"
 cp "$work/sbom.json" "$out/millpond-$version-linux-$arch.cdx.json"
 
 # --- Debian package ------------------------------------------------------------------------------------------------------------
 
 cp -r deploy/debian "$files/debian"
+install -D -m 0755 "$cloud" "$files/cloud/millpond"
 [ ! -e "$runtime" ] || echo "libonnxruntime.so usr/lib/millpond" >>"$files"/debian/millpond.install
 cp deploy/systemd/millpond.service "$files/debian/millpond.service"
 cat >"$files/debian/changelog" <<TEXT
@@ -132,13 +150,13 @@ millpond ($debian_version-1) unstable; urgency=medium
 TEXT
 (cd "$files" && dpkg-architecture --host-arch "$arch" --command debian/rules binary) >"$work/log" 2>&1 ||
   fail "the Debian package failed: $(cat "$work/log")"
-mv "$work"/millpond_*.deb "$out"
+mv "$work"/millpond{,-cloud}_*.deb "$out"
 
 # --- container image: the program, its libraries and nothing else -----------------------------------------------------------------
 
 image=$work/image
 mkdir -p "$image"/{usr/bin,etc/ssl/certs,etc/millpond,lib/"$gnu",usr/share/doc/millpond}
-cp "$files/millpond" "$image/usr/bin"
+cp "$of_cloud/millpond" "$image/usr/bin"
 cp "$files"/{LICENSE*,third-party-licenses.txt.gz} "$image/usr/share/doc/millpond"
 cp deploy/container/edge.toml "$image/etc/millpond"
 cp /etc/ssl/certs/ca-certificates.crt "$image/etc/ssl/certs"
@@ -154,7 +172,7 @@ add_libraries() {
     add_libraries "$file"
   done
 }
-add_libraries "$program"
+add_libraries "$cloud"
 if [ -e "$runtime" ]; then
   install -D -m 0644 -t "$image/usr/lib/millpond" "$runtime"
   add_libraries "$runtime"
@@ -194,6 +212,6 @@ pack -C "$layout" -cf "$out/millpond-$version-linux-$arch.oci.tar" .
 
 pack -C deploy/helm -c millpond | gzip -n >"$out/millpond-chart-$version.tgz"
 cd "$out"
-sha256sum "millpond-$version"-linux-* "millpond_$debian_version"-* "millpond-chart-$version.tgz" >SHA256SUMS
+sha256sum millpond{,-cloud}"-$version"-linux-* millpond{,-cloud}"_$debian_version"-* "millpond-chart-$version.tgz" >SHA256SUMS
 [ -z "$key" ] || ssh-keygen -q -Y sign -f "$key" -n file SHA256SUMS
 cat SHA256SUMS
