@@ -12,7 +12,10 @@ counts. It computes such a window from all its events, so merged files and a res
 import argparse
 import functools
 import json
+import os
+import sys
 import time
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
@@ -21,21 +24,38 @@ from pyspark.sql.types import DoubleType, StringType, StructField, StructType, T
 
 DAY_S = 86_400
 TIME_ID = 2
+S3_VARIABLES = {"s3.endpoint": "AWS_ENDPOINT", "s3.region": "AWS_REGION"}
 
 
 def load(folder: str) -> Any:
     from pyiceberg.table import StaticTable
 
-    return StaticTable.from_metadata(folder)
+    # The same variables as for a node.
+    settings = {key: os.environ[name] for key, name in S3_VARIABLES.items() if name in os.environ}
+    return StaticTable.from_metadata(folder, settings)
 
 
 def read(spark: SparkSession, table: Any, metric: str, start_s: int) -> DataFrame:
-    """For a Spark without Iceberg's runtime: pyiceberg finds the files, and Spark their columns by identifier."""
-    files = [task.file.file_path for task in table.scan(row_filter=f"time >= {start_s * 10**6}").plan_files()]
-    types = {"time": TimestampType(), "quality": StringType(), metric: DoubleType()}
-    ids = {field.name: {"parquet.field.id": field.field_id} for field in table.schema().fields}
-    spark.conf.set("spark.sql.parquet.fieldId.read.enabled", "true")
-    return spark.read.schema(StructType([StructField(name, kind, metadata=ids[name]) for name, kind in types.items()])).parquet(*files)
+    """For a Spark without the runtimes of Iceberg and S3: pyiceberg finds the files, and the executors read them with pyarrow."""
+    import pyarrow
+    import pyarrow.parquet
+
+    ids = {field.name: field.field_id for field in table.schema().fields}
+    types = {"time": pyarrow.timestamp("us", "UTC"), "quality": pyarrow.string(), metric: pyarrow.float64()}
+    store = table.io
+
+    def read_files(lists: Iterable[Any]) -> Iterator[Any]:
+        for path in (path for paths in lists for path in paths["path"].to_pylist()):
+            file = pyarrow.parquet.ParquetFile(store.new_input(path).open())
+            # Files of version 0.1.0 have only names.
+            names = {int((of.metadata or {}).get(b"PARQUET:field_id", ids.get(of.name, -1))): of.name for of in file.schema_arrow}
+            if ids.get(metric) in names:
+                for batch in file.iter_batches(columns=[names[ids[name]] for name in types]):
+                    yield pyarrow.record_batch({name: batch[names[ids[name]]].cast(kind, safe=False) for name, kind in types.items()})
+
+    files = [[task.file.file_path] for task in table.scan(row_filter=f"time >= {start_s * 10**6}").plan_files()]
+    columns = [StructField("time", TimestampType()), StructField("quality", StringType()), StructField(metric, DoubleType())]
+    return spark.createDataFrame(files, "path string").mapInArrow(read_files, StructType(columns))
 
 
 def changed_from(table: Any, seen: int | None) -> float:
@@ -71,6 +91,8 @@ def main(args: argparse.Namespace) -> None:
     printed: dict[int, str] = {}
     while True:
         loaded = {name: load(name) for name in args.tables if "/" in name}
+        if len(loaded) == len(args.tables) and not any(args.metric in table.schema().column_names for table in loaded.values()):
+            sys.exit(f"no table has a column `{args.metric}`")
         changed = min(changed_from(table, seen.get(name)) for name, table in loaded.items()) if seen else 0
         seen = {name: table.current_snapshot().snapshot_id for name, table in loaded.items()}
         oldest = time.time() - DAY_S

@@ -141,6 +141,7 @@ class Node(Process):
         joins: "Node | None" = None,
         logs: bool = False,
         sets: dict[str, Any] | None = None,
+        env: dict[str, str] | None = None,
     ) -> None:
         """With `logs`, the node writes its most detailed log to a file."""
         port, self.mqtt, self.data = free_port(), free_port(), case.folder / name
@@ -156,7 +157,8 @@ class Node(Process):
         keys |= {"http.listen": f"127.0.0.1:{port}", "mqtt.listen": f"127.0.0.1:{self.mqtt}", "mqtt.anonymous": "true"} | (sets or {})
         command = [MILLPOND, role, "--config", self.config, *(f"--set={key}={value}" for key, value in keys.items())]
         self.starts = 0
-        super().__init__(case, command, port, stderr=case.enterContext((case.folder / f"{name}.stderr").open("w")) if logs else None)
+        stderr = case.enterContext((case.folder / f"{name}.stderr").open("w")) if logs else None
+        super().__init__(case, command, port, stderr=stderr, env=os.environ | (env or {}))
 
     def start(self) -> None:
         self.starts += 1

@@ -61,6 +61,13 @@ class Benchmarks(Case):
         found = json.loads(run(MILLPOND, "bench", "cloud", "--only=sites", "--sites=250", "--duration=2s", "--json"))["sites"]
         assert found["events_per_s"] > 0 and found["threads"] < 80 and found["open_files"] < 200, found
 
+    def test_growth(self) -> None:
+        rows = json.loads(run(MILLPOND, "bench", "cloud", "--only=growth", "--sites=2", "--duration=10s", "--json"))["growth"]
+        assert {row["grows"] for row in rows if row["before"] and row["after"]} == {"files", "reports", "sites"}, rows
+
+    def test_global_alerts(self) -> None:
+        self.assertRegex(script("connectors/cells.py", "--alerts=3"), "3 global alerts: p50")
+
     def test_memory_over_time(self) -> None:
         self.assertRegex(script("peers/memory_over_time.py", MILLPOND, "--duration=5s", "--rate=20000"), r"\nMiB by minute: [1-9]")
 

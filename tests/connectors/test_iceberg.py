@@ -5,16 +5,12 @@ Needs Python with tests/requirements.txt, SeaweedFS and Java.
 
 import http.server
 import json
-import os
-import pathlib
 import shutil
-import sys
-import sysconfig
 import threading
 from typing import Any
 
-import duckdb
 import pyarrow.dataset
+from engines import SPARK_ENV, SPARK_JOB, sql, windows_in
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import StaticTable
 from servers import Seaweed
@@ -22,12 +18,6 @@ from support import ALL, MILLPOND, ROOT, START, Case, Node, Process, request, ru
 
 WINDOW = '[[windows]]\nname = "minute"\nsize = "1m"\nby = "type"\nidle_after = "1s"\nlateness = "1h"\nmetrics = ["n"]\n'
 WINDOW += 'aggregates = ["count", "sum", "min", "max", "mean"]\n[[device_types]]\nname = "press"\ndevices = ["*"]\n'
-
-
-def sql(query: str) -> Any:
-    extensions = pathlib.Path(sysconfig.get_path("purelib"), "duckdb_ext/extensions")
-    database = duckdb.connect(config={"extension_directory": str(extensions), "autoinstall_known_extensions": False})
-    return database.execute(f"LOAD avro; LOAD iceberg; {query}").fetchone()
 
 
 def numbers(table: Any, **scan: Any) -> list[int]:
@@ -68,16 +58,8 @@ class Iceberg(Case):
             len(ALL),
             sum(pane["sum"] for pane in panes().values()),
         )
-        local = os.environ | {
-            "SPARK_LOCAL_IP": "127.0.0.1",
-            "PYSPARK_SUBMIT_ARGS": "--master local[1] -c spark.ui.enabled=false pyspark-shell",
-        }
-        command = [sys.executable, ROOT / "deploy/scale/global_windows.py", self.table, "n"]
-        job = Process(self, [*command, "--follow", "--pause=0.2"], None, env=local)
-
-        def windows_in(output: str) -> dict[int, Any]:
-            lines = [line for line in output.splitlines() if line.startswith("{") and line.endswith("}")]
-            return {row.pop("start"): row for row in map(json.loads, lines)}
+        command = [*SPARK_JOB, self.table, "n"]
+        job = Process(self, [*command, "--follow", "--pause=0.2"], None, env=SPARK_ENV)
 
         def of_spark() -> dict[int, Any]:
             return windows_in(job.log.read_text())
@@ -92,7 +74,7 @@ class Iceberg(Case):
         mill.send(range(3000, 3003))
         total = sum(n for n in range(3003) if n % 10 != 3)
         until("Spark's next window", lambda: sum(row["sum"] for row in of_spark().values()) == total)
-        assert windows_in(run(*command, env=local)) == of_spark()
+        assert windows_in(run(*command, env=SPARK_ENV)) == of_spark()
 
     def test_columns_stay_snapshots_append_and_rows_have_their_units(self) -> None:
         self.start()
@@ -152,7 +134,7 @@ class Iceberg(Case):
         server = Seaweed(self, with_login=False)
         create = {"X-Amz-Target": "S3Tables.CreateTableBucket", "Content-Type": "application/x-amz-json-1.1"}
         until("a warehouse", lambda: request(server.url, {"name": "warehouse"}, headers=create))
-        self.start(f'cloud.iceberg.catalog = "{server.catalog}"')
+        self.start(f'cloud.iceberg.catalog = "{server.catalog}"\ncloud.iceberg.results = true')
         mill, catalog = self.site("mill"), RestCatalog("test", uri=server.catalog)
         mill.call("/v1/telemetry", {"device": "first", "other": 1})
         until("the table", lambda: catalog.table_exists("millpond.default") and catalog.load_table("millpond.default").snapshots())
@@ -164,6 +146,9 @@ class Iceberg(Case):
         until("all events", lambda: numbers(catalog.load_table("millpond.default")) == ALL)
         table: Any = catalog.load_table("millpond.default")
         assert table.snapshot_by_id(table.current_snapshot().parent_snapshot_id) and table.spec().fields[0].name == "day"
+        panes = "millpond_panes.default"
+        until("the panes", lambda: catalog.table_exists(panes) and catalog.load_table(panes).snapshots())
+        assert set(catalog.load_table(panes).scan().to_arrow()["window_name"].to_pylist()) == {"minute"}
 
     def test_the_archive_of_an_earlier_version_is_a_table(self) -> None:
         shutil.copytree(ROOT / "tests/golden/lake", self.folder / "old")

@@ -92,6 +92,8 @@ class Lake(Case):
         self.cloud.cli("lake", "repair", "--accept-loss")
         values, [warning, *_] = self.answer()
         assert values == [] and "are missing" in warning and "MP0406" not in self.reasons(), warning
+        [row] = self.cloud.call("/v1/cloud/sites/mill/ledger")["rows"]
+        assert row["missing"] and not row["closed"], row
 
     def test_a_node_starts_with_a_damaged_commit_and_a_repair_returns_to_the_one_before(self) -> None:
         self.start()
