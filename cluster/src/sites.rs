@@ -51,7 +51,7 @@ use millpond_proto::{
     uplink::{cloud_definitions::Outcome, progress::Progress},
     wire,
 };
-use millpond_query::{ApiError, Json, PartialResult, Query, warnings::Warning};
+use millpond_query::{ApiError, Json};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::{Notify, Semaphore, oneshot};

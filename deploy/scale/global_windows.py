@@ -23,7 +23,6 @@ from pyspark.sql import functions as f
 from pyspark.sql.types import DoubleType, StringType, StructField, StructType, TimestampType
 
 DAY_S = 86_400
-TIME_ID = 2
 S3_VARIABLES = {"s3.endpoint": "AWS_ENDPOINT", "s3.region": "AWS_REGION"}
 
 
@@ -38,7 +37,8 @@ def load(folder: str) -> Any:
 def read(spark: SparkSession, table: Any, metric: str, start_s: int) -> DataFrame:
     """For a Spark without the runtimes of Iceberg and S3: pyiceberg finds the files, and the executors read them with pyarrow."""
     import pyarrow
-    import pyarrow.parquet
+    import pyarrow.compute
+import pyarrow.parquet
 
     ids = {field.name: field.field_id for field in table.schema().fields}
     types = {"time": pyarrow.timestamp("us", "UTC"), "quality": pyarrow.string(), metric: pyarrow.float64()}
@@ -66,7 +66,8 @@ def changed_from(table: Any, seen: int | None) -> float:
         if operation == "append":
             for manifest in (of for of in snapshot.manifests(table.io) if of.added_snapshot_id == snapshot.snapshot_id):
                 for entry in manifest.fetch_manifest_entry(table.io):
-                    earliest = min(earliest, int.from_bytes(entry.data_file.lower_bounds[TIME_ID], "little", signed=True) / 10**6)
+                    file = pyarrow.parquet.ParquetFile(table.io.new_input(entry.data_file.file_path).open())
+                    earliest = min(earliest, pyarrow.compute.min(file.read(["time"])["time"]).as_py().timestamp())
         elif operation != "replace":
             return 0
         snapshot = table.snapshot_by_id(snapshot.parent_snapshot_id)

@@ -94,12 +94,14 @@ fn location_of(config: &Config) -> String {
 /// The object store in which a cloud node archives.
 fn lake_of(config: &Config) -> anyhow::Result<Arc<dyn ObjectStore>> {
     let lake = &config.cloud.lake;
-    #[cfg(feature = "s3")]
     if lake.starts_with("s3://") {
         let told = |error: io::Error| {
             UserError::new(format!("cannot archive to {lake}")).failure(Failure::BadConfig).because(error)
         };
-        return Ok(millpond_lake::bucket(lake).map_err(told)?);
+        match millpond_lake::bucket(lake) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+            bucket => return Ok(bucket.map_err(told)?),
+        }
     }
     if lake.contains("://") {
         let told = UserError::new(format!("`cloud.lake` is {lake}, but this program can only archive to directories"));

@@ -69,6 +69,8 @@ class Results(Case):
         [example] = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/guides/connect/results.md").read_text(), re.DOTALL)
         found = rows(example.replace("cloud/lake", str(self.lake)).replace("per-10s", "ten").replace("temperature", "n"))
         assert found == [(START + 10_000 * n, 100, sum(range(100 * n, 100 * n + 100))) for n in range(3)], found
+        events = f"SELECT count(*) FROM iceberg_scan('{self.lake}/iceberg/default') WHERE"
+        assert rows(f"{events} t IS NULL") + rows(f"{events} t IS NOT NULL") == [(300,), (3,)]
         states = rows(f"SELECT device, max(state) FROM {self.table('alerts')} WHERE rule = 'hot' GROUP BY device ORDER BY device")
         assert states == [("kiln", "resolved"), ("oven", "firing")], states
         reports = rows(f"SELECT path, value FROM {self.table('twins')} ORDER BY record, path")
@@ -86,7 +88,7 @@ class Results(Case):
 
     def test_totals_that_the_journal_has_deleted_come_from_the_table(self) -> None:
         self.start()
-        self.cloud.config.write_text(f'retention.pane.max_age = "1s"\n{self.config}')
+        self.cloud.config.write_text(f'retention.pane.max_age = "1m"\n{self.config}')
         self.cloud.restart()
         until("the deletion", lambda: self.cloud.call("/v1/telemetry", {"device": "own", "x": 1}) and self.cloud.metric(DROPPED))
         assert counts(self.cloud) == [100] * 3

@@ -576,8 +576,10 @@ async fn panes_of_other_sites_are_kept_and_judged_once_whatever_happens_to_the_n
     let node = start().await;
     assert!(node.merge(vec![merged_pane(0, 90.0), merged_pane(1, 10.0)]).await);
     alerts(&node, &["resolved"]).await;
-    let said = crate::panes::cross_site_windows::published(&node.reader, BASE).expect("readable");
-    assert_eq!(said.iter().map(|said| (said.key.as_str(), said.revision)).collect::<Vec<_>>(), [("acme/site", 1)]);
+    let mut said = Vec::new();
+    crate::panes::cross_site_windows::published(&node.reader, BASE..=Timestamp::MAX, |pane| said.push(pane))
+        .expect("readable");
+    assert_eq!(said.first().map(|said| (said.key.as_str(), said.revision)), Some(("acme/site", 1)));
     assert_eq!(panes(&node, "all").await.len(), 1);
     assert!(node.merge(vec![merged_pane(2, 95.0)]).await);
     alerts(&node, &["firing", "resolved"]).await;

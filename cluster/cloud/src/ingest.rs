@@ -103,7 +103,12 @@ pub(super) async fn answer(
             let answer = found.map_or(Answer::Busy { retry_ms: 1000 }, Answer::Stamps);
             respond(replies, &answer).await;
         }
-        Question::Instructions(poll) => respond(replies, &cloud.answer_poll(site, from, poll).await).await,
+        // A site with news does not wait for the end of its poll.
+        Question::Instructions(poll) => tokio::select! {
+            biased;
+            answer = cloud.answer_poll(site, from, poll) => respond(replies, &answer).await,
+            () = replies.abandoned() => {}
+        },
         Question::Corrections(request) => respond(replies, &cloud.take_corrections(site, &request).await).await,
         Question::Shifts(request) => respond(replies, &cloud.take_shifts(site, &request).await).await,
         Question::Wishes(request) => respond(replies, &cloud.compare_wishes(site, &request).await).await,

@@ -121,6 +121,13 @@ pub fn bucket(url: &str) -> std::io::Result<std::sync::Arc<dyn ObjectStore>> {
     Ok(std::sync::Arc::new(PrefixStore::new(store, prefix)))
 }
 
+/// # Errors
+/// Always, with the kind `Unsupported`: this build lacks the feature `s3`.
+#[cfg(not(feature = "s3"))]
+pub fn bucket(_url: &str) -> std::io::Result<std::sync::Arc<dyn ObjectStore>> {
+    Err(std::io::ErrorKind::Unsupported.into())
+}
+
 #[cfg(feature = "s3")]
 fn s3_client(builder: object_store::aws::AmazonS3Builder) -> object_store::Result<object_store::aws::AmazonS3> {
     // reqwest takes its cryptography from the process. An error means that an earlier client has installed it.

@@ -96,6 +96,14 @@ impl Replies {
         }
     }
 
+    /// Returns when the caller no longer waits for the response. Its stream counts against the limit of the connection until
+    /// this is dropped.
+    pub async fn abandoned(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            let _ = stream.stopped().await;
+        }
+    }
+
     pub fn finish(mut self) {
         if let Some(mut stream) = self.stream.take() {
             let _ = stream.finish();

@@ -37,7 +37,7 @@ pub(super) use self::{
     book::{JournalIndex, Reading, Row, sequence_of},
     converges::is_settled,
     doubts::Doubts,
-    panes::{Name, describe, told_by},
+    panes::{Name, describe, with_totals},
 };
 use super::{JournalCounts, tally::Findings};
 use crate::{

@@ -153,19 +153,18 @@ pub fn encode(entries: &[Entry], number: u64, location: &str) -> (Vec<u8>, Manif
         longs(&[1, file.day.into(), 1], out);
         bytes(units(&file.metrics), out);
         longs(&[file.rows as i64, file.bytes as i64], out);
-        for (device, time) in [(&file.min_device, file.min_time), (&file.max_device, file.max_time)] {
-            // The bounds of a deleted file could name a forgotten device.
-            if *status == Status::Deleted {
-                long(0, out);
-                continue;
-            }
+        // No lower bounds. When a file has both, DuckDB 1.4 skips it for `IS NULL` and `IS NOT NULL` on any column without a count
+        // of nulls, and a column that is added later cannot have one.
+        long(0, out);
+        // The bounds of a deleted file could name a forgotten device.
+        if *status != Status::Deleted {
             // Not null, two pairs, and the columns 1 and 2.
             longs(&[1, 2, 1], out);
-            bytes(&**device, out);
+            bytes(&*file.max_device, out);
             long(2, out);
-            bytes(time.0.div_euclid(1000).to_le_bytes(), out);
-            long(0, out);
+            bytes(file.max_time.0.div_euclid(1000).to_le_bytes(), out);
         }
+        long(0, out);
     }
     let stored = Stored::of(entries);
     let (key, own) = header(&stored);

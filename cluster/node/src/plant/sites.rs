@@ -1,10 +1,17 @@
 //! Reports of a cloud, from the shifts that its sites have delivered. A range has the shifts that begin in it.
 
-use std::ops::Range;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use millpond_api::plant::{ALL_SITES, Report, ReportQuery, Start};
 use millpond_core::{
-    plant::{clock::Date, day::Changes},
+    plant::{
+        clock::Date,
+        day::{Changes, Day},
+        ledger::{Packed, Stamp},
+    },
     time::{Span, Timestamp},
 };
 use millpond_query::{
@@ -61,14 +68,25 @@ async fn add_site(
         let message = format!("the site {site} has delivered its shifts only until {last}");
         sums.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
     }
-    let machines = Vec::from_iter(rows.ledger().stamps(site).keys().cloned());
+    let stored = BTreeSet::from_iter(rows.ledger().stamps(site).keys().cloned());
+    let mut machines = stored.clone();
+    machines.extend(rows.corrections().of(site).new_names().map(str::to_owned));
     // The site's days follow its own clocks.
     let dates = Date::in_utc(range.start).plus(-2)..=Date::in_utc(range.end).plus(1);
     for machine in &machines {
         let names = Changes::of_names(machine, rows.corrections().of(site));
         let meter = asked.meter.part();
-        let packed = floor.plane.days(site, machine, dates.clone(), meter.clone()).await?;
-        let days = Vec::from_iter(packed.iter().filter_map(|day| day.day()).filter(|day| names.owns(day)));
+        // A box that has lost a rename stores its days under the former name.
+        let mut stored_as = BTreeSet::from_iter(names.sources().chain([machine.as_str()]));
+        stored_as.retain(|name| stored.contains(*name));
+        if stored_as.is_empty() {
+            continue;
+        }
+        let mut packed = Vec::new();
+        for name in stored_as {
+            packed.extend(floor.plane.days(site, name, dates.clone(), meter.clone()).await?);
+        }
+        let days = newest_days(machine, &names, packed);
         let label = days.last().and_then(|day| day.label.as_ref()).unwrap_or(machine);
         let mut tally = Tally::new(machine, label, is_compared.then_some(site));
         for day in &days {
@@ -80,4 +98,17 @@ async fn add_site(
         sums.end(tally)?;
     }
     Ok(())
+}
+
+/// The last version of each day that belongs to a machine.
+fn newest_days(machine: &str, names: &Changes, mut all: Vec<Packed>) -> Vec<Day> {
+    all.sort_by_key(|packed| packed.stamp);
+    let mut days = BTreeMap::new();
+    for packed in all {
+        if packed.stamp == Stamp::ERASED && packed.machine == machine {
+            days.remove(&packed.date);
+        }
+        days.extend(packed.day().filter(|day| names.owns(day)).map(|day| (day.date, day)));
+    }
+    days.into_values().collect()
 }

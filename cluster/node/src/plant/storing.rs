@@ -174,7 +174,8 @@ impl Agenda {
                 if current.stored_as.as_deref() != Some(machine.name) {
                     let stops = Some(days.stops(*date, &current.stops).await?).filter(|_| current.day.has_stops);
                     let ledger = floor.plane.site.rows.ledger();
-                    let known = ledger.stamps("").get(machine.name).and_then(|stamps| stamps.get(date));
+                    let names = days.changes.sources().chain([machine.name]);
+                    let known = names.filter_map(|name| ledger.stamps("").get(name)?.get(date)).max();
                     let known = known.copied().unwrap_or_default();
                     rows.extend(Packed::rows(machine.name, &current.day, stops.as_deref(), known, now));
                 }

@@ -9,7 +9,7 @@ use millpond_core::window::{Pane, WindowSpec};
 use super::Delivered;
 use crate::{
     checks::{
-        site::{Doubts, Member, Name, Site, describe, is_settled, told_by},
+        site::{Doubts, Member, Name, Site, describe, is_settled, with_totals},
         tally::{Findings, Tally},
     },
     scenario::Fault,
@@ -22,7 +22,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     let (mut different, mut unknown, mut compared) = (Tally::default(), Tally::default(), 0);
     let doubts = Doubts::of(site);
     for spec in &member.node.config.windows {
-        let at_edge = told_by(member, spec);
+        let at_edge = with_totals(member, spec);
         let in_cloud = match panes_in_cloud(delivered, spec) {
             Ok(panes) => panes,
             Err(error) => {

@@ -11,7 +11,7 @@ use super::{Delivered, agree};
 use crate::{
     checks::{
         panes::{Panes, Row},
-        site::{Doubts, Name, describe, told_by},
+        site::{Doubts, Name, describe, with_totals},
         tally::{Findings, Tally},
     },
     evidence::{Evidence, NodeEvidence},
@@ -84,7 +84,7 @@ fn expected(spec: &WindowSpec, sites: &[Delivered<'_>]) -> Option<Expected> {
         // A site computes a window by its own definition of it.
         let Some(own) = member.node.config.windows.iter().find(|own| own.name == spec.name) else { continue };
         let doubts = Doubts::of(&delivered.site);
-        for (name, pane) in told_by(member, own) {
+        for (name, pane) in with_totals(member, own) {
             if let Some(excused) = doubts.about_revisions(own, &name) {
                 all.excused.insert(name.clone(), excused);
             }

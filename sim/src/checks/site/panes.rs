@@ -38,13 +38,19 @@ struct Modelled {
 
 /// The panes of a window, as a node computes them from its journal and replicas.
 pub fn told_by(member: &Member<'_>, spec: &WindowSpec) -> BTreeMap<Name, Pane> {
+    let mut panes = with_totals(member, spec);
+    panes.retain(|_, pane| !pane.merged);
+    panes
+}
+
+/// The same with the totals that a cloud has merged from its sites.
+pub fn with_totals(member: &Member<'_>, spec: &WindowSpec) -> BTreeMap<Name, Pane> {
     let own = [(&member.reader, member.node.journal_id)];
     let copies = member.copies.iter().map(|(journal_id, copy)| (&copy.reader, *journal_id));
     let journals: Vec<_> = own.into_iter().chain(copies).collect();
     // Read errors are reported elsewhere.
     let panes = site_windows::of_site(spec, &journals).unwrap_or_default();
-    let own = panes.into_iter().filter(|pane| !pane.merged);
-    own.map(|pane| ((pane.key.clone(), pane.start.0, pane.end.0), pane)).collect()
+    panes.into_iter().map(|pane| ((pane.key.clone(), pane.start.0, pane.end.0), pane)).collect()
 }
 
 pub fn describe(spec: &WindowSpec, (key, start, end): &Name) -> String {

@@ -6,11 +6,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use millpond_actors::journal::feed::Ready;
-use millpond_core::{
-    ids::Seq,
-    record::{Class, Track},
-    time::Timestamp,
-};
+use millpond_core::{ids::Seq, record::Class, time::Timestamp};
 use millpond_env::{Encoding, StateFile};
 use serde::{Deserialize, Serialize};
 
