@@ -37,8 +37,7 @@ def load(folder: str) -> Any:
 def read(spark: SparkSession, table: Any, metric: str, start_s: int) -> DataFrame:
     """For a Spark without the runtimes of Iceberg and S3: pyiceberg finds the files, and the executors read them with pyarrow."""
     import pyarrow
-    import pyarrow.compute
-import pyarrow.parquet
+    import pyarrow.parquet
 
     ids = {field.name: field.field_id for field in table.schema().fields}
     types = {"time": pyarrow.timestamp("us", "UTC"), "quality": pyarrow.string(), metric: pyarrow.float64()}
@@ -60,6 +59,9 @@ import pyarrow.parquet
 
 def changed_from(table: Any, seen: int | None) -> float:
     """The earliest second whose events may differ from those in the snapshot `seen`."""
+    import pyarrow.compute
+    import pyarrow.parquet
+
     earliest, snapshot = float("inf"), table.current_snapshot()
     while snapshot and snapshot.snapshot_id != seen:
         operation = snapshot.summary.operation.value

@@ -4,11 +4,11 @@ Needs Python with tests/requirements.txt, SeaweedFS and Java.
 """
 
 import http.server
-import json
 import shutil
 import threading
 from typing import Any
 
+import duckdb
 import pyarrow.dataset
 from engines import SPARK_ENV, SPARK_JOB, sql, windows_in
 from pyiceberg.catalog.rest import RestCatalog

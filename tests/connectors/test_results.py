@@ -74,7 +74,7 @@ class Results(Case):
         states = rows(f"SELECT device, max(state) FROM {self.table('alerts')} WHERE rule = 'hot' GROUP BY device ORDER BY device")
         assert states == [("kiln", "resolved"), ("oven", "firing")], states
         reports = rows(f"SELECT path, value FROM {self.table('twins')} ORDER BY record, path")
-        assert reports == [("/mode", '"auto"'), ("/speed", "1"), ("/speed", "2")], reports
+        assert reports == [("/mode", '"auto"'), ("/speed", "1"), ("/mode", '"auto"'), ("/speed", "2")], reports
 
     def test_a_late_site_is_added_to_the_archived_panes_of_the_others(self) -> None:
         self.start()
@@ -88,7 +88,7 @@ class Results(Case):
 
     def test_totals_that_the_journal_has_deleted_come_from_the_table(self) -> None:
         self.start()
-        self.cloud.config.write_text(f'retention.pane.max_age = "1m"\n{self.config}')
+        self.cloud.config.write_text(f'retention.pane.max_age = "1m"\nsite.replicas = 0\n{self.config}')
         self.cloud.restart()
         until("the deletion", lambda: self.cloud.call("/v1/telemetry", {"device": "own", "x": 1}) and self.cloud.metric(DROPPED))
         assert counts(self.cloud) == [100] * 3

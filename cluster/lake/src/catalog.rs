@@ -2,12 +2,15 @@
 //!
 //! Nothing else says which files count, so each of these objects has a copy. A reader that finds one of the two damaged
 //! or missing replaces it with the other.
+//!
+//! A commit can get its copy only when it has won its number. Until then, the *proposal* that its writer has stored before
+//! takes that place.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt, future::try_join_all};
-use object_store::ObjectStoreExt;
+use object_store::{ObjectStore, ObjectStoreExt};
 
 use crate::{
     Commit, File, Period,
@@ -149,12 +152,28 @@ impl Lake {
             read => return read,
         };
         let (value, bytes) = match self.read_one(&names::copy_of(path), path, decode).await {
-            Err(error) if error.is_damage() => return Err(damage),
+            Err(error) if error.is_damage() => self.read_proposal(path, decode).await?.ok_or(damage)?,
             read => read?,
         };
         // The store may be one that this handle can only read.
         let _ = put(&self.inner().store, path, bytes.clone()).await;
         Ok((value, bytes))
+    }
+
+    /// The proposal from which a damaged commit was made. Several writers may have proposed its number, so it must resemble
+    /// what is left.
+    async fn read_proposal<T>(&self, path: &str, decode: Decode<T>) -> Result<Option<(T, Bytes)>> {
+        let Some(number) = names::number_of_commit(path) else { return Ok(None) };
+        let Some(damaged) = self.find(path).await? else { return Ok(None) };
+        let mut proposals = Vec::new();
+        for proposal in paths_in(&self.inner().store, names::PROPOSALS).await? {
+            if names::number_of_metadata(&proposal) == Some(number) {
+                proposals.extend(self.find(&proposal).await?);
+            }
+        }
+        let likeness = |bytes: &Bytes| bytes.iter().zip(&damaged).filter(|(a, b)| a == b).count();
+        let best = proposals.into_iter().max_by_key(likeness).filter(|bytes| likeness(bytes) * 10 >= bytes.len() * 9);
+        Ok(best.and_then(|bytes| Some((decode(path, &bytes).ok()?, bytes))))
     }
 
     pub(crate) async fn check_both<T>(&self, path: &str, decode: Decode<T>) -> Result<()> {
@@ -183,6 +202,11 @@ impl Lake {
             read => read.map(Some),
         }
     }
+}
+
+pub(crate) async fn paths_in(store: &Arc<dyn ObjectStore>, folder: &str) -> Result<Vec<String>> {
+    let objects = store.list(Some(&parse(folder)?)).map_ok(|object| object.location.to_string());
+    objects.try_collect().await.map_err(LakeError::store(folder))
 }
 
 pub(crate) fn check_hash(path: &str, bytes: &[u8]) -> Result<()> {

@@ -199,6 +199,8 @@ impl Lake {
         let path = next.path();
         let bytes = Bytes::from(packed::pack(&next));
         let hash = hash_of(&bytes);
+        let proposal = names::proposal_path(number, &hash);
+        put(&self.0.store, &proposal, bytes.clone()).await?;
         let (place, payload) = (parse(&path)?, PutPayload::from_bytes(bytes.clone()));
         if let Err(error) = self.0.store.put_opts(&place, payload, PutMode::Create.into()).await {
             // The write may have succeeded nevertheless, now or in an earlier attempt. Then the bytes are the same.
@@ -222,8 +224,10 @@ impl Lake {
             return Ok(is_built_upon);
         }
         self.learn(Known { commit: Arc::new(next), hash });
-        // The commit counts without its copy. If this fails, a scrub writes it.
-        let _ = put(&self.0.store, &names::copy_of(&path), bytes).await;
+        // The commit counts without its copy. If this fails, a scrub writes it, and a sweep deletes the proposal.
+        if put(&self.0.store, &names::copy_of(&path), bytes).await.is_ok() {
+            let _ = self.remove(&self.0.store, &proposal).await;
+        }
         Ok(true)
     }
 

@@ -17,6 +17,8 @@ const ESCAPE: &str = "metric:";
 pub const COMMITS: &str = "events/_manifests";
 /// Sorts before all commits.
 pub const PROOF: &str = "events/_manifests/-kept";
+/// Commits that writers are about to make, until they have their copy.
+pub const PROPOSALS: &str = "copies/proposals";
 pub const EVENTS: &str = "events";
 pub const COLD: &str = "cold";
 pub const RESULTS: &str = "results";
@@ -92,6 +94,10 @@ pub fn copy_of(path: &str) -> String {
     format!("copies/{path}")
 }
 
+pub fn proposal_path(number: u64, hash: &str) -> String {
+    format!("{PROPOSALS}/v{number}.{hash}.zst")
+}
+
 pub fn table_folder(tenant: &str) -> String {
     format!("iceberg/{}", folder_value(tenant))
 }
@@ -117,7 +123,7 @@ pub fn hash_in(avro_path: &str) -> Option<&str> {
     avro_path.rsplit('.').nth(1)
 }
 
-/// The number in the name of an object in a [`metadata_folder`].
+/// The number in the name of an object in a [`metadata_folder`], or of a proposal.
 pub fn number_of_metadata(path: &str) -> Option<u64> {
     path.rsplit('/').next()?.strip_prefix('v')?.split('.').next()?.parse().ok()
 }

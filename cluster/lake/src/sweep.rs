@@ -9,12 +9,12 @@ use std::{
     sync::Arc,
 };
 
-use futures_util::TryStreamExt;
 use millpond_core::ids::device_hash;
 use object_store::{ObjectStore, ObjectStoreExt};
 
 use crate::{
     Commit, Tier,
+    catalog::paths_in,
     commit::FRESH,
     error::{LakeError, Result},
     lake::Lake,
@@ -62,6 +62,8 @@ impl Lake {
                 self.sweep_metadata(&oldest, tenant).await?;
             }
         }
+        let is_useless = |path: &str| is_too_old(names::number_of_metadata(path), &oldest);
+        self.remove_where(&self.inner().store, names::PROPOSALS, &is_useless).await?;
         for path in expired.into_iter().map(names::commit_path) {
             self.remove(&self.inner().store, &names::copy_of(&path)).await?;
             self.remove(&self.inner().store, &path).await?;
@@ -147,8 +149,7 @@ impl Lake {
         folder: &str,
         is_useless: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<u64> {
-        let objects = store.list(Some(&parse(folder)?)).map_ok(|object| object.location.to_string());
-        let mut paths: Vec<String> = objects.try_collect().await.map_err(LakeError::store(folder))?;
+        let mut paths = paths_in(store, folder).await?;
         paths.retain(|path| is_useless(path));
         let mut removed = 0;
         for path in paths {

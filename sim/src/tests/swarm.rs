@@ -31,6 +31,16 @@ fn more_seeds_find_nothing() {
     finds_nothing(11..=60);
 }
 
+#[test]
+fn a_cell_with_frequent_news_is_still_heard() {
+    finds_nothing(14_600..=14_600);
+}
+
+#[test]
+fn the_cloud_has_the_shifts_of_a_box_that_has_lost_a_rename() {
+    finds_nothing(14_618..=14_618);
+}
+
 /// A change elsewhere gives a seed another course, so the faults of a trace are tried with further seeds.
 #[test]
 #[ignore = "slow: a long simulation"]

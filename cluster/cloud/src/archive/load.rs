@@ -77,9 +77,10 @@ impl Reading {
                 let twins = record::decode::<Vec<(String, Reported)>>(payload)?;
                 let mut reports = Vec::new();
                 for (device, reported) in &twins {
-                    for (path, stamp, value) in reported.leaves() {
-                        reports.push(Report { device, time: Timestamp::from_millis(stamp.hlc.wall_ms()), path, value });
-                    }
+                    // With their own times, unchanged values would add files to old days.
+                    let Some(stamp) = reported.latest() else { continue };
+                    let time = Timestamp::from_millis(stamp.hlc.wall_ms());
+                    reports.extend(reported.leaves().map(|(path, _, value)| Report { device, time, path, value }));
                 }
                 results::twins(&reports)
             }

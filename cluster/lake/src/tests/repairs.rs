@@ -103,6 +103,25 @@ fn a_damaged_file_does_not_hold_up_the_merging_of_other_days() {
 }
 
 #[test]
+fn a_commit_survives_its_rot_wherever_its_writer_has_died() {
+    block_on(async {
+        for step in 0.. {
+            let (store, _) = filled().await;
+            let dying = Arc::new(faulty::Faulty::new(store.clone(), step, faulty::Fault::DiedAfter));
+            if let Ok(lake) = Lake::open(dying.clone(), small()).await {
+                let _ = lake.append(&records(13, 14), &[taken(13, 14)], T0).await;
+            }
+            let before = open(&store).await;
+            rot(&store, &before.newest().path()).await;
+            assert_rows(&open(&store).await, &records(1, if before.newest().number == 3 { 12 } else { 14 })).await;
+            if dying.operations() < step {
+                return assert_eq!(objects(&store, names::PROPOSALS).await, [""; 0]);
+            }
+        }
+    });
+}
+
+#[test]
 fn a_repair_returns_to_the_last_intact_commit() {
     block_on(async {
         let (store, lake) = filled().await;

@@ -7,6 +7,7 @@ use std::{
 
 use millpond_api::plant::{ALL_SITES, Report, ReportQuery, Start};
 use millpond_core::{
+    correction::Book,
     plant::{
         clock::Date,
         day::{Changes, Day},
@@ -86,7 +87,7 @@ async fn add_site(
         for name in stored_as {
             packed.extend(floor.plane.days(site, name, dates.clone(), meter.clone()).await?);
         }
-        let days = newest_days(machine, &names, packed);
+        let days = newest_days(machine, rows.corrections().of(site), packed);
         let label = days.last().and_then(|day| day.label.as_ref()).unwrap_or(machine);
         let mut tally = Tally::new(machine, label, is_compared.then_some(site));
         for day in &days {
@@ -100,15 +101,24 @@ async fn add_site(
     Ok(())
 }
 
-/// The last version of each day that belongs to a machine.
-fn newest_days(machine: &str, names: &Changes, mut all: Vec<Packed>) -> Vec<Day> {
+/// The last version of each day whose readings appear under the name of a machine. Of several devices that were renamed to
+/// it, the one that the site would choose counts.
+fn newest_days(machine: &str, book: &Book, mut all: Vec<Packed>) -> Vec<Day> {
+    let names = Changes::of_names(machine, book);
+    let sources = book.targets(machine, Timestamp::MIN..Timestamp::MAX);
+    let appears =
+        |day: &Day| sources.iter().any(|of| *of.device == day.source && (of.start..of.end).contains(&day.start()));
     all.sort_by_key(|packed| packed.stamp);
     let mut days = BTreeMap::new();
     for packed in all {
         if packed.stamp == Stamp::ERASED && packed.machine == machine {
             days.remove(&packed.date);
         }
-        days.extend(packed.day().filter(|day| names.owns(day)).map(|day| (day.date, day)));
+        if let Some(day) = packed.day().filter(appears)
+            && days.get(&day.date).is_none_or(|known| names.owns(&day) || !names.owns(known))
+        {
+            days.insert(day.date, day);
+        }
     }
     days.into_values().collect()
 }
