@@ -7,6 +7,8 @@ last digits of sums with fractions depend on the order in which Spark adds them.
 
 With --follow it goes on, and prints a window again whenever a new snapshot has changed it. The last line of a window
 counts. It computes such a window from all its events, so merged files and a restart count nothing twice.
+
+For a table that is given by its address, Python needs pyiceberg, pyarrow and pandas.
 """
 
 import argparse

@@ -204,8 +204,11 @@ async fn of_reports(env: &Env, reports: u64) -> Result<Costs> {
 async fn of_sites(env: &Env, count: u64, panes: i64) -> Result<Costs> {
     let mut rng = env.rng("bench/cell");
     let config = format!("[[windows]]\n{WINDOW}");
-    let name = Name::found(env, &mut rng, "cell");
-    let (name_above, above, client_above) = cloud(env, &mut rng, &config, &[], &[&name]).await?;
+    let name = Name::found(env, &mut rng, "cloud");
+    let name_above = Name::found(env, &mut rng, "world");
+    let launch = name_above.node(env, &mut rng, "world", &[name.trusted(&[], Vec::new())])?;
+    let above = ChildNode::start(env, Launch { role: Role::Cloud, config: Some(config.clone()), ..launch }).await?;
+    let client_above = above.client(env, None)?;
     let names = Vec::from_iter((0..count).map(|number| Name::found(env, &mut rng, &format!("site-{number}"))));
     let mut trusts = Vec::from_iter(names.iter().map(|site| site.trusted(&[], Vec::new())));
     trusts.push(name_above.trusted(&Class::ALL, vec![above.site().context("the cloud has no address")?.to_string()]));
