@@ -472,13 +472,9 @@ fn a_restart_reads_one_hour_again_and_an_older_change_is_noted_before_it() {
 fn a_query_keeps_the_newest_panes_whole() {
     let all = Late { window: "all".into(), tenant: DEFAULT_TENANT.into(), first: Timestamp::MIN, last: Timestamp::MAX };
     let mut newest = merged().newest_of(&all, 2);
-    for node in 0..3 {
-        let sender = Sender {
-            tenant: DEFAULT_TENANT.into(),
-            site: SITES[node].into(),
-            journal: journal_id(node),
-            record: Seq(1),
-        };
+    for (node, site) in SITES.into_iter().enumerate().take(3) {
+        let sender =
+            Sender { tenant: DEFAULT_TENANT.into(), site: site.into(), journal: journal_id(node), record: Seq(1) };
         [3, 0, 4, 1, 2].into_iter().for_each(|slot| newest.relearn(&sender, made_up(1, 0, slot, &[1.0])));
     }
     let counts = newest.news().into_iter().map(|pane| (pane.end.0 / S, pane.metrics[0].count));
