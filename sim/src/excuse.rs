@@ -25,6 +25,7 @@ pub enum Excuse {
     EditNotShared,
     TooManyDisksLost,
     ReplicaAtCapacity,
+    LastCopyDamaged,
     LostBeforeComparison,
     ResentWhileApart,
     ForwardedByTwo,
@@ -77,6 +78,9 @@ impl Excuse {
             Excuse::EditNotShared => site("edits, acknowledgements of alerts and mutes that no peer had yet"),
             Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
             Excuse::ReplicaAtCapacity => site("history that exceeded the capacity of its replica"),
+            Excuse::LastCopyDamaged => {
+                Limit { page: "operations/archive.md", words: "when no site has the events any more" }
+            }
             Excuse::LostBeforeComparison => {
                 site("the node that stored an event first is lost before the two have compared it")
             }
@@ -122,6 +126,7 @@ mod tests {
             let text = match page {
                 "guides/site.md" => include_str!("../../docs/guides/site.md"),
                 "guides/failover.md" => include_str!("../../docs/guides/failover.md"),
+                "operations/archive.md" => include_str!("../../docs/operations/archive.md"),
                 "reference/mqtt.md" => include_str!("../../docs/reference/mqtt.md"),
                 other => panic!("{other} is not included here"),
             };

@@ -131,7 +131,10 @@ impl CloudApi for Cloud {
 
     #[cfg(not(feature = "sql"))]
     async fn sql(&self, _: SqlQuery, _: Meter) -> Result<SqlAnswer, ApiError> {
-        Err(ApiError::Invalid("this program was built without SQL support: build it with `--features sql`".into()))
+        Err(ApiError::Invalid(
+            "this program was built without SQL support: install `millpond-cloud`, or build it with `--features sql`"
+                .into(),
+        ))
     }
 }
 

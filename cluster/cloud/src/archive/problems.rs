@@ -153,6 +153,10 @@ fn describe(loss: &Loss, class: Class) -> String {
     let count = loss.rows.filter(|_| class == Class::Raw).map(|rows| format!("{rows} ")).unwrap_or_default();
     let events = format!("{count}archived {}", noun(class));
     let from = if loss.min_time == Timestamp::MIN { "up".to_owned() } else { format!("from {}", loss.min_time) };
-    let state = if loss.wanted.is_empty() { "are missing" } else { "are being fetched again" };
+    let state = if loss.wanted.is_empty() {
+        "are missing"
+    } else {
+        "are being fetched again, or are lost if their site has lost them too"
+    };
     format!("{events} of the tenant {} {from} to {} {state}: {}", loss.tenant, loss.max_time, loss.cause)
 }

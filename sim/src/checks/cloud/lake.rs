@@ -10,7 +10,10 @@ use std::{
 };
 
 use millpond_cloud::account_of;
-use millpond_core::record::{Class, Track};
+use millpond_core::{
+    record::{Class, Track},
+    time::Timestamp,
+};
 use millpond_lake::{Commit, Filter, Source};
 use millpond_proto::RangeSet;
 
@@ -62,6 +65,14 @@ impl Archived {
 
     pub fn rows(&self) -> u64 {
         self.commit.rows()
+    }
+
+    /// Whether it says that a damaged file had events of this device and time.
+    pub fn names_loss(&self, device: &str, time: Timestamp) -> bool {
+        let mut files = self.commit.losses.iter().flat_map(|loss| &loss.files);
+        files.any(|file| {
+            (file.min_time..=file.max_time).contains(&time) && (&*file.min_device..=&*file.max_device).contains(&device)
+        })
     }
 
     /// Sequence numbers of the event records that count in the lake.

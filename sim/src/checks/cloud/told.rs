@@ -9,6 +9,7 @@ use super::{Delivered, Reading};
 use crate::{
     checks::tally::{Findings, Tally, at},
     evidence::{NodeEvidence, Sample},
+    excuse::Excuse,
     scenario::Fault,
     witness::Sent,
 };
@@ -20,6 +21,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
     let (evidence, mut gone) = (delivered.site.evidence, Tally::default());
     let copied = delivered.copies.values().flat_map(|copy| copy.book.readings.keys().copied());
     let there: BTreeSet<Reading> = copied.chain(delivered.counts().into_keys()).collect();
+    let has_rotted = evidence.injections.iter().any(|injection| matches!(injection.fault, Fault::Rot { .. }));
     for (member, _) in delivered.site.members.iter().zip(&delivered.delivers).filter(|(_, delivers)| **delivers) {
         let told = told(delivered, member.node);
         let devices = (0..).zip(&evidence.witness.devices);
@@ -32,7 +34,13 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
                 let is_there = there.contains(&(number, seq));
                 let is_rejected = delivered.site.books().any(|(_, book)| book.letters.contains(&(number, seq)));
                 if !is_there && !is_rejected {
-                    gone.add(|| format!("{} seq {seq}, acknowledged at {}", device.name, at(sent.acked)));
+                    let is_named =
+                        delivered.lake.as_ref().is_some_and(|lake| lake.names_loss(&device.name, sent.stamp));
+                    let is_at_site = delivered.site.books().any(|(_, book)| book.readings.contains_key(&(number, seq)));
+                    let excused = (has_rotted && is_named && !is_at_site).then(|| Excuse::LastCopyDamaged.by("rot"));
+                    gone.add_unless(excused, || {
+                        format!("{} seq {seq}, acknowledged at {}", device.name, at(sent.acked))
+                    });
                 }
             }
         }

@@ -12,9 +12,10 @@ use millpond_actors::settings::Ack;
 use millpond_cluster::rehearsal::Dialect;
 use millpond_core::{
     alert::{Alert, AlertState},
-    record,
+    record::{self, Class},
     time::Span,
 };
+use millpond_lake::{Loss, Source};
 use millpond_store::Table;
 
 use super::{Member, Site};
@@ -171,8 +172,21 @@ fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
             let has_aged = site.deleted_until() > true_time(Instant(0));
             has_aged || !faults::disk_losses(site.evidence, site.any_node()).is_empty()
         }
+        "millpond-archive" => site.members.iter().any(|member| has_lost_last_copy(site, member)),
         _ => false,
     }
+}
+
+/// Whether the archive has lost files, and each had records of a journal that no node writes any more. The checks of the cloud
+/// find what a peer could have sent again.
+fn has_lost_last_copy(site: &Site<'_>, cloud: &Member<'_>) -> bool {
+    let Some(Ok(lakes)) = cloud.node.lake.as_ref().map(|archive| &archive.lakes) else { return false };
+    let losses = Vec::from_iter(Class::ALL.into_iter().flat_map(|class| lakes.of(class).newest().losses.clone()));
+    let is_gone = |of: &Source| site.evidence.nodes.iter().all(|node| node.journal_id != (of.origin, of.incarnation));
+    let is_final = |loss: &Loss| {
+        !loss.files.is_empty() && loss.wanted.iter().chain(loss.missing.iter()).any(|(source, _)| is_gone(source))
+    };
+    !losses.is_empty() && losses.iter().all(is_final)
 }
 
 pub(super) fn is_up(member: &Member<'_>, (from, to): (Instant, Instant)) -> bool {
