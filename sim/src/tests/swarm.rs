@@ -41,6 +41,11 @@ fn the_cloud_has_the_shifts_of_a_box_that_has_lost_a_rename() {
     finds_nothing(14_618..=14_618);
 }
 
+#[test]
+fn a_node_whose_only_peer_was_removed_has_reached_its_site() {
+    finds_nothing(14_819..=14_819);
+}
+
 /// A change elsewhere gives a seed another course, so the faults of a trace are tried with further seeds.
 #[test]
 #[ignore = "slow: a long simulation"]

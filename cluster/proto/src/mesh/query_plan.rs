@@ -175,7 +175,7 @@ impl<R: RngExt> MeshCore<R> {
 
     /// Whether the site has other nodes, but this one knows none of them: it has just joined, or has a new disk.
     pub fn is_isolated(&self) -> bool {
-        self.has_peers && self.has_no_other_journals()
+        self.has_peers && self.removed().next().is_none() && self.has_no_other_journals()
     }
 
     /// Whether this node knows no other node, and no other journal than its own.
