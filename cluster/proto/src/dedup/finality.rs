@@ -82,8 +82,10 @@ pub(super) struct Attendance {
     alone_after: Span,
     peers: BTreeMap<Origin, Attendee>,
     majority_since: Option<Mono>,
-    /// Since when no round could begin.
+    /// Since when no round could begin, or none was answered.
     waits_since: Option<Mono>,
+    /// The same before the present round. That wait goes on if the round fails.
+    waited_since: Option<Mono>,
 }
 
 #[derive(Debug, Default)]
@@ -104,7 +106,7 @@ pub(super) struct Attending {
 
 impl Attendance {
     pub fn new(alone_after: Span) -> Attendance {
-        Attendance { alone_after, peers: BTreeMap::new(), majority_since: None, waits_since: None }
+        Attendance { alone_after, peers: BTreeMap::new(), majority_since: None, waits_since: None, waited_since: None }
     }
 
     /// `known` are all peers, and whether each is linked. `None` while a round must wait.
@@ -129,6 +131,7 @@ impl Attendance {
         // Peers that leave one after the other must not make it wait on and on.
         let has_waited = has_majority && self.waits_since.is_some_and(|since| now.since(since) >= patience);
         let waits = shortest.is_some_and(|away| away < patience && !has_waited || planted::is(Bug::WaitForAbsentNodes));
+        self.waited_since = self.waits_since;
         self.waits_since = waits.then(|| self.waits_since.unwrap_or(now));
         (!waits).then_some(Attending { present, is_complete: shortest.is_none() })
     }
@@ -143,8 +146,11 @@ impl Attendance {
 
     /// A peer did not respond in the round that began at `begun`.
     pub fn failed(&mut self, now: Mono, origin: Origin, begun: Mono) {
+        self.waits_since = self.waited_since.or(Some(begun));
+        let is_long = |since: Option<Mono>| since.is_some_and(|since| now.since(since) >= SILENCE);
+        let has_waited = is_long(self.waits_since) && is_long(self.majority_since);
         let peer = self.peers.entry(origin).or_default();
-        if now.since(*peer.away_since.get_or_insert(begun)) >= SILENCE {
+        if now.since(*peer.away_since.get_or_insert(begun)) >= SILENCE || has_waited {
             peer.rests_until = now.after(REST);
         }
     }
@@ -190,6 +196,18 @@ mod tests {
         assert!(call(0, true, true).is_some());
         let calls = [call(50, false, true), call(55, false, false), call(60, false, false)];
         assert_eq!(calls, [None, None, without(&[B, C])]);
+    }
+
+    #[test]
+    fn a_second_peer_that_falls_silent_costs_one_round() {
+        const D: Origin = Origin([4; 16]);
+        const E: Origin = Origin([5; 16]);
+        let known = |has_d| [(B, true), (C, true), (D, has_d), (E, true)];
+        let mut attendance = Attendance::new(Span::from_secs(300));
+        attendance.call(at(0), &known(true));
+        assert_eq!([50, 60].map(|second| attendance.call(at(second), &known(false))), [None, without(&[B, C, E])]);
+        attendance.failed(at(65), E, at(60));
+        assert_eq!(attendance.call(at(65), &known(false)), without(&[B, C]));
     }
 
     #[test]
