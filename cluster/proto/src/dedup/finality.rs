@@ -84,7 +84,7 @@ pub(super) struct Attendance {
     majority_since: Option<Mono>,
     /// Since when no round could begin, or none was answered.
     waits_since: Option<Mono>,
-    /// The same before the present round. That wait goes on if the round fails.
+    /// The same before the present round. That wait continues if the round fails.
     waited_since: Option<Mono>,
 }
 

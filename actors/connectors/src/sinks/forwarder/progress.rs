@@ -90,7 +90,8 @@ pub async fn position(of: &Forwarder, start: Start) -> Result<Cursors> {
     if start == Start::Oldest && of.lakes.is_none() {
         return Ok(Cursors::new());
     }
-    let (journals, lakes) = (of.feed.journals().await, of.lakes.clone());
+    let journals = of.feed.journals().await;
+    let lakes = of.lakes.clone();
     let mut archived = BTreeMap::new();
     if let (Some(lakes), Start::At(time)) = (&lakes, start) {
         for journal in &journals {
