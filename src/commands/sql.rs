@@ -17,7 +17,8 @@ use crate::{
 /// The table `readings` has one row for each value of each event of all sites, recent and archived. Restrict `time`, `device` and `metric` in the
 /// query: then the cloud reads only the matching parts of the archive.
 ///
-/// The cloud node must be built with `--features sql`. It supports the functions of DataFusion: datafusion.apache.org/user-guide/sql
+/// The cloud node needs the package millpond-cloud, the image, or a build with `--features sql`.
+/// It supports the functions of DataFusion: datafusion.apache.org/user-guide/sql
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Columns of `readings`:
   time, device, metric, site

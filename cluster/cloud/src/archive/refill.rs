@@ -45,7 +45,9 @@ pub(crate) struct Resent {
 
 impl Refill {
     pub fn note_floor(&mut self, commit: &Commit, source: Source, floor: u64) {
-        if !commit.ledger.covers(&source, 1, floor) && !planted::is(Bug::ReleaseBeforeManifest) {
+        // The sites would resend what these bugs delete.
+        let is_unnoticed = planted::is(Bug::ReleaseBeforeManifest) || planted::is(Bug::DeleteUnarchivedResults);
+        if !commit.ledger.covers(&source, 1, floor) && !is_unnoticed {
             self.floors.insert(source, floor);
         }
     }
