@@ -4,7 +4,8 @@
 //! its length limits its cost.
 //!
 //! Differences from standard CEL:
-//! - A name is a metric of the event, including dots (`motor.temperature`); `metrics["any name"]` accesses the others.
+//! - A name is a metric of the event, including dots (`motor.temperature`); others are in backticks, or in
+//!   `metrics["any name"]`.
 //!   `device`, `device_type` and `quality` (`good`, `uncertain`, `bad`) are text, and `ts` is the event's time in epoch
 //!   milliseconds.
 //! - Every number of an event is a double, whether its device wrote `20` or `20.0`. An integer that is combined with a
@@ -13,8 +14,7 @@
 //!   true nor false but [`Truth::Missing`], unless `||`, `&&` or `?:` can be decided without it.
 //! - There are no macros (`all`, `exists`, `map` …), no maps, no messages and no `null`.
 //!
-//! Functions: `size contains startsWith endsWith int uint double string`, and `math.` with `abs ceil floor round trunc
-//! sign sqrt isNaN isInf isFinite greatest least`.
+//! `docs/reference/expressions.md` lists the functions, and a test runs its examples.
 
 use std::{fmt, sync::Arc};
 
@@ -30,6 +30,8 @@ use crate::{
 mod compile;
 mod eval;
 mod held;
+mod math;
+mod quoted;
 
 pub(crate) use held::Held;
 

@@ -1,19 +1,47 @@
 //! Compiles expressions: checks the parser's output against the dialect, and replaces names by numbers.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use cel::{
     Env,
     common::ast::{CallExpr, Expr as Node, IdedExpr, LiteralValue, SourceInfo, operators},
 };
 
-use super::{Expr, ExprError, Variable};
+use super::{Expr, ExprError, Variable, quoted::Unquoted};
 use crate::limits::{EXPR_BRACKETS_MAX, EXPR_BYTES_MAX, EXPR_DEPTH_MAX};
 
 /// Functions on text and for conversion, called as `f(x)` or `x.f(y)`.
 const FUNCTIONS: [&str; 8] = ["size", "contains", "startsWith", "endsWith", "int", "uint", "double", "string"];
-/// Functions called as `math.f(x)`.
+/// CEL's own functions, called as `math.f(x)`.
 const MATH: [&str; 10] = ["abs", "ceil", "floor", "round", "trunc", "sign", "sqrt", "isNaN", "isInf", "isFinite"];
+/// Functions on doubles, with the numbers of their arguments. They need no `math.` before them.
+const ON_DOUBLES: [(&str, RangeInclusive<usize>); 15] = [
+    ("abs", 1..=1),
+    ("bit", 2..=2),
+    ("bits", 3..=3),
+    ("ceil", 1..=1),
+    ("exp", 1..=1),
+    ("floor", 1..=1),
+    ("ln", 1..=1),
+    ("log10", 1..=1),
+    ("max", 2..=32),
+    ("min", 2..=32),
+    ("pow", 2..=2),
+    ("round", 1..=2),
+    ("sign", 1..=1),
+    ("sqrt", 1..=1),
+    ("trunc", 1..=1),
+];
+/// What other languages write, and what to write here.
+const HABITS: [(&str, &str); 7] = [
+    ("and", "write `&&` for AND"),
+    ("or", "write `||` for OR"),
+    ("not", "write `!` for NOT"),
+    ("=", "write `==` to compare"),
+    ("<>", "write `!=` for unequal"),
+    ("&", "`bit(word, 3)` tests a bit, and `&&` joins conditions"),
+    ("^", "write `pow(x, 2)` for a power"),
+];
 const ARITHMETIC: [&str; 4] = [operators::ADD, operators::SUBSTRACT, operators::MULTIPLY, operators::DIVIDE];
 const OTHER_OPERATORS: [&str; 12] = [
     operators::CONDITIONAL,
@@ -34,6 +62,18 @@ pub(super) fn compile(source: &str) -> Result<Expr, ExprError> {
     if source.len() > EXPR_BYTES_MAX {
         return Err(plain(format!("an expression has at most {EXPR_BYTES_MAX} bytes, this one has {}", source.len())));
     }
+    let compiled = compile_cel(source);
+    if compiled.is_ok() || !source.contains('`') {
+        return compiled;
+    }
+    let unquoted = Unquoted::new(source);
+    match compile_cel(&unquoted.text) {
+        Ok(expr) => Ok(Expr { source: source.into(), ..expr }),
+        Err(error) => Err(ExprError { column: error.column.map(|column| unquoted.column(column)), ..error }),
+    }
+}
+
+fn compile_cel(source: &str) -> Result<Expr, ExprError> {
     // Macros are disabled: they are CEL's loops, and the parser can fail while it expands them in incomplete sources.
     let parser = Env::default()
         .with_optional_support(false)
@@ -104,6 +144,13 @@ impl Dialect<'_> {
     fn lower_call(&mut self, id: u64, call: &mut CallExpr, depth: usize) -> Result<Static, ExprError> {
         let in_math =
             call.target.as_ref().is_some_and(|target| matches!(&target.expr, Node::Ident(name) if name == "math"));
+        let is_of_cel = in_math && call.args.len() == 1 && MATH.contains(&call.func_name.as_str());
+        if let Some((_, counts)) = ON_DOUBLES.iter().find(|(name, _)| *name == call.func_name)
+            && (call.target.is_none() || in_math && !is_of_cel)
+        {
+            self.lower_on_doubles(id, call, counts, depth)?;
+            return Ok(Static::Other);
+        }
         if in_math {
             self.lower_math(id, call)?;
         } else {
@@ -137,11 +184,38 @@ impl Dialect<'_> {
         Ok(if int { Static::Int } else { Static::Other })
     }
 
+    fn lower_on_doubles(
+        &mut self,
+        id: u64,
+        call: &mut CallExpr,
+        counts: &RangeInclusive<usize>,
+        depth: usize,
+    ) -> Result<(), ExprError> {
+        if !counts.contains(&call.args.len()) {
+            let needed = match (counts.start(), counts.end()) {
+                (1, 1) => "one number".to_owned(),
+                (min, max) if min == max => format!("{min} numbers"),
+                (min, max) => format!("{min} to {max} numbers"),
+            };
+            return Err(self.at(id, &format!("`{}` takes {needed}, not {}", call.func_name, call.args.len())));
+        }
+        for arg in &mut call.args {
+            self.lower(arg, depth + 2)?;
+            convert(arg, "double");
+        }
+        if matches!(call.func_name.as_str(), "min" | "max") {
+            return self.lower_math(id, call);
+        }
+        call.target = None;
+        call.func_name.insert_str(0, "math.");
+        Ok(())
+    }
+
     /// In standard CEL `math.greatest` and `math.least` are macros; here they are the functions behind them.
     fn lower_math(&mut self, id: u64, call: &mut CallExpr) -> Result<(), ExprError> {
         let extreme = match call.func_name.as_str() {
-            "greatest" => "math.@max",
-            "least" => "math.@min",
+            "greatest" | "max" => "math.@max",
+            "least" | "min" => "math.@min",
             name if MATH.contains(&name) => return Ok(()),
             name => return Err(self.at(id, &format!("there is no function `math.{name}`"))),
         };
@@ -165,7 +239,10 @@ impl Dialect<'_> {
         }
         let message = match name {
             "all" | "exists" | "exists_one" | "map" | "filter" => format!("loops such as `{name}` are not supported"),
-            _ => match crate::problem::did_you_mean(name, FUNCTIONS) {
+            _ => match crate::problem::did_you_mean(
+                &name.to_lowercase(),
+                FUNCTIONS.into_iter().chain(ON_DOUBLES.map(|(name, _)| name)),
+            ) {
                 Some(hint) => format!("there is no function `{name}`; {hint}"),
                 None => format!("there is no function `{name}`"),
             },
@@ -245,9 +322,23 @@ fn syntax_error(source: &str, errors: cel::ParseErrors) -> ExprError {
     if let Some(cut) = message.find(" expecting ") {
         message.truncate(cut);
     }
+    if let Some(hint) = hint(source) {
+        message = format!("{message}; {hint}");
+    }
     let (line, column) = (first.pos.0.max(1) as usize, first.pos.1.max(1) as usize);
     let before: usize = source.split_inclusive('\n').take(line - 1).map(|line| line.chars().count()).sum();
     ExprError { message: message.replace('\n', " "), column: Some((before + column) as u32) }
+}
+
+/// A likely cause of a syntax error.
+fn hint(source: &str) -> Option<&'static str> {
+    let code = String::from_iter(source.split(['"', '\'']).step_by(2));
+    let words = Vec::from_iter(code.split_whitespace());
+    let habit = HABITS.iter().find(|(habit, _)| words.iter().any(|word| word.eq_ignore_ascii_case(habit)));
+    let is_name = |word: &&str| *word != "in" && word.chars().all(char::is_alphanumeric);
+    let has_odd_name = !code.is_ascii() || words.windows(2).any(|pair| pair.iter().all(is_name));
+    let of_name = has_odd_name.then_some("put a name with spaces or special letters in backticks: `oil level`");
+    habit.map(|(_, hint)| *hint).or(of_name)
 }
 
 fn plain(message: String) -> ExprError {

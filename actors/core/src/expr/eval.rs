@@ -18,6 +18,7 @@ use crate::value::Value;
 static FUNCTIONS: LazyLock<Arc<Env>> = LazyLock::new(|| {
     let mut env = Env::default().with_optional_support(false).with_stdlib();
     env.add_extension(cel::extensions::math).expect("nothing of `math` is in the standard library");
+    env.add_extension(super::math::extension).expect("`math` has none of these");
     Arc::new(env)
 });
 

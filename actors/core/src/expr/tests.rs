@@ -13,6 +13,8 @@ fn event() -> Batch {
     builder.cell("state", Value::Text("warm-up"));
     builder.cell("motor.current", Value::F64(12.0));
     builder.cell("druck [bar]", Value::F64(6.5));
+    builder.cell("oil level", Value::F64(42.0));
+    builder.cell("status", Value::I64(0x1238));
     builder.end();
     builder.finish().remove(0)
 }
@@ -49,6 +51,58 @@ fn conditions_read_the_event() {
     check("math.abs(temperature - 90) < 10 && math.greatest(temperature, 90, 3) == 90.0", true);
     check("running ? temperature > 100 : temperature > 10", false);
     check("-temperature < 0 && size(state) == 7", true);
+}
+
+/// The rows of its tables that have an example and a result in their last two columns.
+#[test]
+fn the_examples_of_the_reference_have_their_results() {
+    let page = include_str!("../../../../docs/reference/expressions.md");
+    let tables = page.split("| example | result |\n").skip(1);
+    let rows = Vec::from_iter(tables.flat_map(|table| table.lines().skip(1).take_while(|row| row.starts_with('|'))));
+    assert!(rows.len() > 30);
+    for row in rows {
+        let mut cells = row.trim_end_matches(" |").rsplit(" | ");
+        let result = cells.next().unwrap();
+        let source = cells.next().unwrap().trim_matches('`').trim().replace("\\|", "|");
+        assert_eq!(ask(&source).expect(row).expect(row).to_string(), result, "{source}");
+    }
+}
+
+#[test]
+fn habits_of_other_languages_get_a_hint() {
+    for (source, hint) in [
+        ("a > 1 AND b", "`&&`"),
+        ("a = 1", "`==`"),
+        ("a & 4", "bit("),
+        ("oil level > 1", "backticks"),
+        ("Öl > 1", "backticks"),
+    ] {
+        let error = Expr::compile(source).expect_err(source);
+        assert!(error.message.contains(hint), "{source}: {error}");
+    }
+}
+
+#[test]
+fn a_word_that_is_not_exact_has_no_bits() {
+    for source in ["bit(temperature, 0)", "bit(9007199254740993, 0)", "bit(status, 64)", "bits(status, 0, 0)"] {
+        assert!(ask(source).expect_err(source).message.contains("not a whole number"), "{source}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn signed_and_unsigned_words_have_the_same_bits(word: u32, number in 0..32) {
+        for written in [i64::from(word), i64::from(word as i32)] {
+            let expected = Outcome::Bool(word >> number & 1 == 1);
+            prop_assert_eq!(ask(&format!("bit({written}, {number})")), Ok(Some(expected)));
+        }
+    }
+
+    #[test]
+    fn any_name_can_be_in_backticks(name in "[a-zÄ°\"'\\\\ ./\\[\\]-]{3,5}") {
+        let expr = Expr::compile(&format!("`{name}` > 1 && device != '`\\'`'")).unwrap();
+        prop_assert_eq!(Vec::from_iter(expr.metrics()), [&*name]);
+    }
 }
 
 #[test]
@@ -88,7 +142,10 @@ fn what_the_dialect_lacks_is_refused_with_its_place() {
     check("state.startWith('a')", "did you mean `startsWith`?", Some(16));
     check("{'a': 1}['a']", "only `metrics", Some(9));
     check("temperature > null", "`null`", Some(15));
-    check("math.exp(1.0) > 2.0", "`math.exp`", Some(9));
+    check("math.tan(1.0) > 2.0", "`math.tan`", Some(9));
+    check("`a b` + now()", "no function `now`", Some(12));
+    check("bit(status)", "takes 2 numbers, not 1", Some(4));
+    check("SQRT(cycles)", "did you mean `sqrt`?", Some(5));
     check(&"(".repeat(2000), "at most 1024 bytes", None);
     assert!(Expr::compile("").is_err());
     assert_eq!(Expr::compile("temperature > ").expect_err("an operand is missing").column, Some(15));
@@ -169,6 +226,8 @@ fn pieces() -> impl Strategy<Value = String> {
         Just("math.".to_owned()),
         Just("greatest(".to_owned()),
         Just("has(".to_owned()),
+        Just("bits(".to_owned()),
+        Just("round(".to_owned()),
         Just("size(".to_owned()),
         Just("'text'".to_owned()),
         Just("b'\\xff'".to_owned()),
