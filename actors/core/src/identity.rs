@@ -96,6 +96,7 @@ pub fn of_condition(condition: &Condition) -> String {
             "Zscore",
             &[("metric", metric.written()), ("limit", limit.written()), ("samples", samples.to_string())],
         ),
+        Condition::State { is } => with_fields("State", &[("is", (*is as u8).to_string())]),
         Condition::Expression { expr } => with_fields("Expression", &[("expr", expr.written())]),
         // What the rule has learned stays valid when the other keys change.
         Condition::Learned(LearnedSpec {

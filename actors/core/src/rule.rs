@@ -17,8 +17,8 @@
 //! 1. Signals of one rule and key alternate: `Pending`? `Firing` `Standing`* `Cleared`, or `Pending` `Withdrawn`. After
 //!    a recovery some of them may be repeated, each with its original `since`.
 //! 2. Two occurrences of one rule and key have different `since`.
-//! 3. Signals depend only on the events and their order, not on the time of evaluation. Silence is the exception,
-//!    because it depends on the time of receipt.
+//! 3. Signals depend only on the events and their order, not on the time of evaluation. Silence and the `for`
+//!    of a [`state`] are the exceptions, because they depend on the time of receipt.
 //!
 //! Clocks: silence uses the node's clock, everything else event time. A backlog neither raises an alert that is over
 //! nor ends one that is still true: events older than the device's newest one with the rule's metrics are not
@@ -48,6 +48,7 @@ mod pace;
 mod pane;
 mod phase;
 pub mod spec;
+mod state;
 pub mod tally;
 mod trial;
 mod watch;

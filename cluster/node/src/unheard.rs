@@ -11,7 +11,9 @@ use std::{
 use millpond_actors::DataPlaneHandle;
 use millpond_api::queries::QueryApi;
 use millpond_core::{
+    plant::Plant,
     problem::did_you_mean,
+    rule::{Condition, RuleSpec},
     time::{Mono, Span, Timestamp},
 };
 use millpond_query::{ApiError, NEWEST_VALUES, Query};
@@ -54,12 +56,20 @@ pub fn notice<'a>(metric: &str, sender: Option<&str>, arrived: impl IntoIterator
     }
 }
 
+/// Says that a rule on states applies to no machine.
+pub fn without_machines(rule: &RuleSpec, plant: &Plant) -> Option<&'static str> {
+    let mut machines = plant.spec.machines.iter().filter(|machine| plant.selects(&machine.name, &rule.places));
+    let is_idle = matches!(rule.when, Condition::State { .. }) && machines.all(|machine| machine.state.is_none());
+    is_idle.then_some("none of its machines has a state: name the metric of the state under Setup, Machines")
+}
+
 impl Unheard {
     pub async fn watch(self: Arc<Self>) {
         let env = &self.plane.env;
         let mut heard = BTreeSet::new();
         let mut missing_since = BTreeMap::<Need, Mono>::new();
         let mut looked = env.now();
+        let mut reported_idle = Vec::new();
         loop {
             env.sleep(EVERY).await;
             let mut needs = self.needs();
@@ -67,19 +77,28 @@ impl Unheard {
             needs.retain(|need| !heard.contains(need));
             let is_old = |need: &Need| missing_since.get(need).is_some_and(|since| env.now().since(*since) > RARELY);
             let is_unchanged = needs.len() == missing_since.len() && needs.iter().all(is_old);
-            if is_unchanged && env.now().since(looked) < RARELY {
+            let idle = self.idle_rules();
+            if is_unchanged && idle == reported_idle && env.now().since(looked) < RARELY {
                 continue;
             }
             looked = env.now();
             match self.look(needs, &mut heard, &missing_since).await {
                 Ok((missing, problems)) => {
                     missing_since = missing;
-                    *self.problems.lock() = problems;
+                    *self.problems.lock() = [problems, idle.clone()].concat();
+                    reported_idle = idle;
                 }
                 // The queries of users report the same.
                 Err(error) => tracing::debug!(%error, "the names of metrics cannot be checked now"),
             }
         }
+    }
+
+    fn idle_rules(&self) -> Vec<String> {
+        let settings = self.plane.settings.now();
+        let plant = settings.plant.now();
+        let problem = |rule: &RuleSpec| Some(format!("rule {}: {}", rule.name, without_machines(rule, &plant)?));
+        settings.rules.iter().filter_map(problem).take(REPORTED_MAX).collect()
     }
 
     fn needs(&self) -> BTreeSet<Need> {

@@ -2,6 +2,7 @@
 
 use crate::{
     learned::REASON,
+    plant::StateKind,
     rule::{Condition, Operator, RuleSpec, Signal},
     time::Span,
 };
@@ -29,11 +30,23 @@ pub(super) fn default_text(spec: &RuleSpec) -> String {
         }
         Condition::Learned(_) => "{metric} of {device} is {reason}".to_owned(),
         Condition::Expression { expr } => format!("{{device}}: {expr}"),
+        Condition::State { is } => format!("{{device}} has been {}", in_words(*is)),
     };
     if spec.hold > Span::ZERO {
         text.push_str(&format!(" for {}", spec.hold));
     }
     text
+}
+
+fn in_words(kind: StateKind) -> &'static str {
+    match kind {
+        StateKind::Running => "running",
+        StateKind::Idle => "idle",
+        StateKind::PlannedStop => "in a planned stop",
+        StateKind::Fault => "in fault",
+        StateKind::Setup => "in setup",
+        StateKind::NoData => "without data",
+    }
 }
 
 /// Replaces the placeholders of a template by the signal's values. Unknown ones stay unchanged.
@@ -64,9 +77,11 @@ pub fn limit(condition: &Condition) -> Option<(Operator, f64)> {
     match condition {
         Condition::Threshold { op, value, .. } | Condition::Window { op, value, .. } => Some((*op, *value)),
         Condition::Rate { op, per_second, .. } => Some((*op, *per_second)),
-        Condition::Silence { .. } | Condition::Zscore { .. } | Condition::Learned(_) | Condition::Expression { .. } => {
-            None
-        }
+        Condition::State { .. }
+        | Condition::Silence { .. }
+        | Condition::Zscore { .. }
+        | Condition::Learned(_)
+        | Condition::Expression { .. } => None,
     }
 }
 

@@ -7,6 +7,7 @@ use super::{
     judge::{Estimate, Previous, Test},
     pace::Pace,
     phase::{Slot, Step},
+    state::Deadline,
     watch::{Events, Plan, Rule, RuleCounters, of_device},
 };
 use crate::{
@@ -95,6 +96,9 @@ struct SavedRule {
     estimates: Vec<Estimate>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     models: Option<Blob>,
+    /// With the `for` that they were computed from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deadlines: Option<(Span, BTreeMap<u32, Deadline>)>,
 }
 
 impl RuleBook {
@@ -143,8 +147,17 @@ impl RuleBook {
             for ((run, device), since) in batch.runs().iter().zip(devices).zip(&self.since) {
                 if rule.concerns(&self.plant, batch.device(run), device.device_type) {
                     let (run, device, (since, high)) = (*run, *device, *since);
-                    let events =
-                        Events { batch, run, device, rows, types: &self.types, plant: &self.plant, since, high };
+                    let events = Events {
+                        batch,
+                        run,
+                        device,
+                        rows,
+                        types: &self.types,
+                        plant: &self.plant,
+                        since,
+                        high,
+                        received,
+                    };
                     match plan {
                         Some(plan) => rule.judge(plan, &events, out),
                         None => rule.run_on(&events, out),
@@ -170,6 +183,9 @@ impl RuleBook {
     /// Those from after the jump become `now`.
     pub fn clock_jumped(&mut self, by: Span, now: Timestamp) {
         self.heard.iter_mut().for_each(|heard| heard.received = heard.received.saturating_add(by).min(now));
+        for deadline in self.rules.iter_mut().flat_map(|rule| rule.deadlines.values_mut()) {
+            deadline.due = deadline.due.saturating_add(by);
+        }
         self.started = self.started.map(|started| started.saturating_add(by));
         self.quiet_until = Timestamp::MIN;
     }
@@ -183,7 +199,15 @@ impl RuleBook {
     /// The same, with silence only for the devices that are `watched`. With `None`, silence is evaluated later.
     pub fn tick_watching(&mut self, now: Timestamp, watched: Option<&dyn Fn(&str) -> bool>, out: &mut Vec<Signal>) {
         out.extend(self.rules.iter_mut().flat_map(|rule| std::mem::take(&mut rule.standing).into_values()));
+        if self.started.is_none() {
+            for rule in &mut self.rules {
+                rule.deadlines.values_mut().for_each(|deadline| deadline.resume(now, rule.hold));
+            }
+        }
         let started = *self.started.get_or_insert(now);
+        if let Some(is_watched) = watched {
+            self.rules.iter_mut().for_each(|rule| rule.fire_due(now, is_watched, out));
+        }
         let Some(is_watched) = watched.filter(|_| now >= self.quiet_until) else { return };
         self.quiet_until = Timestamp::MAX;
         for rule in &mut self.rules {
@@ -221,6 +245,7 @@ impl RuleBook {
             }
             let at = index as usize;
             rule.standing.remove(&index);
+            rule.deadlines.remove(&index);
             rule.slots.get_mut(at).map(std::mem::take);
             rule.newest.get_mut(at).map(std::mem::take);
             rule.held.get_mut(at).map(std::mem::take);
@@ -248,6 +273,7 @@ impl RuleBook {
             previous: rule.previous.clone(),
             estimates: rule.estimates.clone(),
             models: matches!(rule.test, Test::Learned(_)).then(|| Blob(rule.models.save())),
+            deadlines: (!rule.deadlines.is_empty()).then(|| (rule.hold, rule.deadlines.clone())),
         };
         let (heard, paces) = (self.heard.clone(), self.paces.clone());
         let saved = Saved { rules: self.rules.iter().map(rule).collect(), heard, paces };
@@ -269,6 +295,11 @@ impl RuleBook {
                 (rule.newest, rule.held) = (before.newest, before.held);
                 (rule.previous, rule.estimates) = (before.previous, before.estimates);
                 rule.models = before.models.map(|saved| Models::load(&saved.0)).unwrap_or_default();
+                let (hold, deadlines) = before.deadlines.unwrap_or_default();
+                rule.deadlines = deadlines;
+                for deadline in rule.deadlines.values_mut() {
+                    deadline.due = deadline.due.saturating_sub(hold).saturating_add(rule.hold);
+                }
             }
         }
         (self.heard, self.paces) = (saved.heard, saved.paces);

@@ -5,6 +5,7 @@ use crate::{
     expr::Expr,
     learned::REASON,
     limits::{EXPR_BYTES_MAX, METRIC_NAME_BYTES_MAX, RULE_FACTS_MAX, RULES_MAX},
+    plant::StateKind,
     problem::{SpecProblem, did_you_mean, is_name},
     time::Span,
     window::{Aggregate, WindowSpec},
@@ -98,6 +99,11 @@ fn check_condition(place: &str, when: &Condition, found: &mut Vec<SpecProblem>) 
             found.extend(learned.problems(place));
         }
         Condition::Expression { expr } => check_expr(key("expr"), expr, found),
+        Condition::State { is } => {
+            if *is == StateKind::NoData {
+                found.push(SpecProblem::new(key("is"), "must not be `no_data`").hint("use the condition `silence`"));
+            }
+        }
     }
 }
 
@@ -176,11 +182,11 @@ fn check_text(place: &str, spec: &RuleSpec, found: &mut Vec<SpecProblem>) {
             found.push(problem.hint("known are {device}, {rule}, {value} and {metric}"));
         }
     }
-    let eventless = matches!(spec.when, Condition::Window { .. } | Condition::Silence { .. });
+    let eventless = matches!(spec.when, Condition::Window { .. } | Condition::Silence { .. } | Condition::State { .. });
     if eventless && !spec.enrich.is_empty() {
         found.push(SpecProblem::new(
             format!("{place}.enrich"),
-            "is only possible for rules on events, not on windows or silence",
+            "is only possible for rules on events, not on states, windows or silence",
         ));
     }
     if spec.enrich.len() > RULE_FACTS_MAX {

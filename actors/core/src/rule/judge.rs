@@ -12,6 +12,7 @@ use super::{
 use crate::{
     expr::Expr,
     learned::LearnedSpec,
+    plant::StateKind,
     time::{Span, Timestamp},
 };
 
@@ -24,6 +25,7 @@ pub(super) enum Test {
     Learned(Arc<LearnedSpec>),
     Expression(Expr),
     Silence { after: Span },
+    State(StateKind),
 }
 
 impl Test {
@@ -40,6 +42,7 @@ impl Test {
             Condition::Learned(learned) => Test::Learned(Arc::new(learned.clone())),
             Condition::Expression { expr } => Test::Expression(Expr::compile(expr).ok()?),
             Condition::Silence { after } => Test::Silence { after: *after },
+            Condition::State { is } => Test::State(*is),
             Condition::Window { .. } => return None,
         })
     }
@@ -48,7 +51,7 @@ impl Test {
         match self {
             Test::Threshold(levels) | Test::Rate(levels) => levels.worse(),
             Test::Zscore(_) | Test::Learned(_) => Worse::Away,
-            Test::Expression(_) | Test::Silence { .. } => Worse::Greater,
+            Test::Expression(_) | Test::Silence { .. } | Test::State(_) => Worse::Greater,
         }
     }
 }

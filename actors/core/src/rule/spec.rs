@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{expr::Expr, learned::LearnedSpec, time::Span, value::Quality};
+use crate::{expr::Expr, learned::LearnedSpec, plant::StateKind, time::Span, value::Quality};
 
 /// A condition that raises an alert for each device (or window key) for which it holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -12,7 +12,7 @@ pub struct RuleSpec {
     /// Name of the rule: letters, digits, `-` and `_`. Alerts are at `alerts/{name}/{device}` (MQTT) and `/v1/alerts`
     /// (HTTP).
     pub name: String,
-    /// The condition, as a table with `type`: `threshold`, `rate`, `silence`, `window`, `zscore`, `learned` or
+    /// The condition, as a table with `type`: `threshold`, `rate`, `state`, `silence`, `window`, `zscore`, `learned` or
     /// `expression`.
     pub when: Condition,
     /// How long the condition must hold, in event time, before the alert fires. For a threshold or an expression, every
@@ -121,6 +121,11 @@ pub enum Condition {
         /// The CEL expression.
         expr: String,
     },
+    /// A machine of the plant is in a state of this kind. Its `for` also runs on while the machine sends nothing.
+    State {
+        /// `fault`, `idle`, `setup`, `planned_stop` or `running`, as the machine's `states` say.
+        is: StateKind,
+    },
 }
 
 impl Condition {
@@ -135,7 +140,7 @@ impl Condition {
             Condition::Expression { expr } => {
                 Expr::compile(expr).iter().flat_map(Expr::metrics).map(str::to_owned).collect()
             }
-            Condition::Silence { .. } => Vec::new(),
+            Condition::Silence { .. } | Condition::State { .. } => Vec::new(),
         }
     }
 }

@@ -579,6 +579,7 @@ fn a_firing_alert_says_how_it_stands() {
 
 mod changes;
 mod handover;
+mod states;
 
 #[test]
 fn a_clock_that_is_set_right_neither_raises_nor_hides_silence() {

@@ -9,6 +9,7 @@ use super::{
     judge::{Estimate, Previous, Test},
     phase::{Levels, Slot, Step},
     spec::Condition,
+    state::Deadline,
 };
 use crate::{
     batch::{Batch, Column, ColumnValues, DeviceRef, Run, Shape},
@@ -32,7 +33,7 @@ pub(super) struct Rule {
     pub types: Option<Vec<u32>>,
     places: Vec<String>,
     pub facts: Vec<(String, Expr)>,
-    qualities: Qualities,
+    pub qualities: Qualities,
     /// The subject of the condition. Statistics from another one are discarded.
     pub condition: String,
     pub slots: Vec<Slot>,
@@ -45,6 +46,8 @@ pub(super) struct Rule {
     pub counters: RuleCounters,
     /// The changed values of firing alerts since this was last read, by device.
     pub standing: BTreeMap<u32, Signal>,
+    /// Of the pending conditions on states, by device.
+    pub deadlines: BTreeMap<u32, Deadline>,
 }
 
 /// The positions of a rule's columns in a shape.
@@ -79,14 +82,15 @@ pub(super) struct Events<'a> {
     pub since: Timestamp,
     /// The time of the newest row.
     pub high: Timestamp,
+    pub received: Timestamp,
 }
 
 impl<'a> Events<'a> {
-    fn name(&self) -> &'a str {
+    pub fn name(&self) -> &'a str {
         self.batch.device(&self.run)
     }
 
-    fn rows(&self, qualities: Qualities) -> impl Iterator<Item = usize> + use<'a> {
+    pub fn rows(&self, qualities: Qualities) -> impl Iterator<Item = usize> + use<'a> {
         let Events { rows, batch, since, .. } = *self;
         let counts = move |row: &usize| batch.times[*row] >= since && qualities.has(batch.quality_of(*row));
         self.run.rows().filter(move |row| rows.is_none_or(|rows| rows[*row]) && counts(row))
@@ -129,6 +133,7 @@ impl Rule {
             models: Models::default(),
             counters: RuleCounters::default(),
             standing: BTreeMap::new(),
+            deadlines: BTreeMap::new(),
         })
     }
 
@@ -140,7 +145,7 @@ impl Rule {
         of_device(&mut self.slots, index)
     }
 
-    fn is_active(&self, index: u32) -> bool {
+    pub fn is_active(&self, index: u32) -> bool {
         self.slots.get(index as usize).is_some_and(Slot::is_active)
     }
 
@@ -154,6 +159,8 @@ impl Rule {
         let given = [None; GIVEN_MAX];
         match &self.test {
             Test::Silence { .. } => None,
+            // Each machine names its own metric.
+            Test::State(_) => Some(Plan { column: usize::MAX, binding: None, given }),
             Test::Expression(expr) => {
                 let mut metrics = expr.metrics().peekable();
                 let concerned = metrics.peek().is_none() || metrics.any(|metric| shape.position(metric).is_some());
@@ -186,6 +193,18 @@ impl Rule {
     }
 
     pub fn judge(&mut self, plan: &Plan, events: &Events<'_>, out: &mut Vec<Signal>) {
+        let mut plan = plan;
+        let of_machine;
+        if let Test::State(_) = self.test {
+            let metric = events.plant.machine(events.name()).and_then(|machine| machine.state.as_ref());
+            let Some(metric) = metric else {
+                let end = self.abandon(events.device.index);
+                return out.extend(end.map(|step| self.signal(events.name(), step, events.high, 0.0)));
+            };
+            let Some(column) = events.batch.shape.position(metric) else { return };
+            of_machine = Plan { column, binding: None, given: plan.given };
+            plan = &of_machine;
+        }
         let newest = of_device(&mut self.newest, events.device.index);
         let since = newest.map_or(events.since, |newest| newest.min(events.since));
         *newest = Some(events.high.max(since));
@@ -207,6 +226,9 @@ impl Rule {
             return self.judge_learned(&learned.clone(), plan, events, out);
         }
         let column = &events.batch.columns[plan.column];
+        if let Test::State(kind) = self.test {
+            return self.judge_state(kind, column, events, out);
+        }
         let index = events.device.index;
         if let Test::Threshold(levels) = &self.test
             && !self.is_active(index)
@@ -228,7 +250,7 @@ impl Rule {
                 Test::Zscore(zscore) => zscore
                     .score(of_device(&mut self.estimates, index), value)
                     .map(|score| (score, score.abs() > zscore.limit)),
-                Test::Learned(_) | Test::Expression(_) | Test::Silence { .. } => None,
+                Test::Learned(_) | Test::Expression(_) | Test::Silence { .. } | Test::State(_) => None,
             };
             if let Some((value, holds)) = judged
                 && (holds || active)

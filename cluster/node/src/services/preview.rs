@@ -67,6 +67,9 @@ impl Combined {
             let message = crate::unheard::notice(metric, None, arrived.keys().map(String::as_str));
             warnings.add([Warning::new(String::new(), Missing::Events, message)]);
         }
+        if let Some(message) = crate::unheard::without_machines(&rule, &self.plane.settings.now().plant.now()) {
+            warnings.add([Warning::new(String::new(), Missing::Events, message.to_owned())]);
+        }
         Ok(Preview { alerts, events, start: start.as_millis(), end: end.as_millis(), truncated, warnings })
     }
 

@@ -13,6 +13,7 @@ use crate::{
         judge::{Estimate, Previous, Test},
         pace::Pace,
         phase::{Slot, Step},
+        state::Deadline,
         watch::{Rule, of_device},
     },
     time::Timestamp,
@@ -40,6 +41,8 @@ struct OfRule {
     newest: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     held: Option<super::Held>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deadline: Option<Deadline>,
 }
 
 impl OfDevice {
@@ -66,7 +69,8 @@ impl RuleBook {
                 || estimate.is_some()
                 || model.is_some();
             let (name, condition) = (rule.name.to_string(), device_hash(&rule.condition));
-            has_state.then_some(OfRule { name, condition, slot, previous, estimate, model, newest, held })
+            let deadline = rule.deadlines.get(&index).cloned();
+            has_state.then_some(OfRule { name, condition, slot, previous, estimate, model, newest, held, deadline })
         };
         let state = OfDevice {
             heard: self.heard.get(at).filter(|heard| !heard.name.is_empty()).map(|heard| heard.received),
@@ -89,6 +93,7 @@ impl RuleBook {
         *of_device(&mut self.paces, index) = pace;
         for rule in &mut self.rules {
             rule.standing.remove(&index);
+            rule.deadlines.remove(&index);
             *of_device(&mut rule.newest, index) = Some(pace.newest());
             rule.held.get_mut(index as usize).map(std::mem::take);
             let Some(of) = theirs.extract_if(.., |of| *of.name == *rule.name).next() else {
@@ -101,6 +106,7 @@ impl RuleBook {
                 continue;
             }
             rule.newest[index as usize] = of.newest.or(Some(pace.newest()));
+            rule.deadlines.extend(of.deadline.map(|deadline| (index, deadline)));
             of.held.into_iter().for_each(|held| *of_device(&mut rule.held, index) = held);
             of.previous.into_iter().for_each(|previous| *of_device(&mut rule.previous, index) = previous);
             of.estimate.into_iter().for_each(|estimate| *of_device(&mut rule.estimates, index) = estimate);
@@ -113,7 +119,10 @@ impl RuleBook {
 
     /// A device begins to publish here, so it is not silent now. It may be later, even if no event of it follows.
     pub fn expect(&mut self, device: DeviceRef, name: &str, now: Timestamp) {
-        for rule in &self.rules {
+        for rule in &mut self.rules {
+            if let Some(deadline) = rule.deadlines.get_mut(&device.index) {
+                deadline.resume(now, rule.hold);
+            }
             let Test::Silence { after } = rule.test else { continue };
             let heard = of_device(&mut self.heard, device.index);
             *heard = Heard {
