@@ -119,7 +119,9 @@ struct Demo {
 impl Demo {
     async fn start(env: &Env, options: &Options) -> anyhow::Result<Demo> {
         let tokens = config::Tokens::new(env);
-        let mesh = Mesh::start(env, options.data.as_deref(), &tokens, options.machines).await?;
+        let mesh = Mesh::start(env, options.data.as_deref(), &tokens).await?;
+        eprintln!("storing a week of history …");
+        plant::store_history(&mesh.nodes[0].client(env, Some(&tokens.history))?, env.wall()).await?;
         let clients: Vec<HttpClient> =
             mesh.nodes.iter().map(|node| node.client(env, Some(&tokens.view))).collect::<anyhow::Result<_>>()?;
         let cloud = mesh.cloud.client(env, Some(&tokens.view))?;

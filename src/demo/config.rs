@@ -25,6 +25,7 @@ const BASE: &str = include_str!("rules.toml");
 pub struct Tokens {
     pub fleet: String,
     pub view: String,
+    pub history: String,
 }
 
 impl Tokens {
@@ -32,7 +33,7 @@ impl Tokens {
     pub fn new(env: &Env) -> Tokens {
         let mut rng = env.rng("demo.tokens");
         let mut token = || format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64());
-        Tokens { fleet: token(), view: token() }
+        Tokens { fleet: token(), view: token(), history: token() }
     }
 }
 
@@ -54,6 +55,7 @@ pub fn site(tokens: &Tokens) -> String {
     let filters = [&["devices/#"], &foreign::FILTERS[..]].concat();
     push_user(&mut text, FLEET_USER, "device", &tokens.fleet, &format!("publish = {filters:?}\nsubscribe = []\n"));
     push_user(&mut text, VIEW_USER, "operator", &tokens.view, "");
+    push_user(&mut text, "demo-history", "admin", &tokens.history, "");
     text
 }
 
@@ -90,13 +92,13 @@ mod tests {
 
     #[test]
     fn the_configurations_have_no_problems() {
-        let tokens = Tokens { fleet: "a".repeat(32), view: "b".repeat(32) };
+        let tokens = Tokens { fleet: "a".repeat(32), view: "b".repeat(32), history: "c".repeat(32) };
         let load = |text: &str| {
             let loaded = crate::config::load_text("demo", text, &[]);
             loaded.map_err(|problems| format!("{problems:?}")).unwrap()
         };
         load(&cloud(&tokens));
-        let loaded = load(&(site(&tokens) + &crate::demo::plant::text(4)));
+        let loaded = load(&(site(&tokens) + &crate::demo::plant::text()));
         assert!(loaded.config.windows.iter().any(|window| window.name == WINDOW));
         assert!(loaded.config.rules.iter().any(|rule| rule.name == "vibration-high"));
         assert_eq!(loaded.config.schemas.len(), 4);

@@ -1,9 +1,12 @@
 //! Devices that send in their vendors' formats once a second: a Tasmota plug, a machine behind a production line's
-//! gateway with its own topics, and a LoRaWAN sensor behind ChirpStack.
+//! gateway with its own topics, and a LoRaWAN sensor behind ChirpStack. The machines of the [plant](super::plant) send with them.
 
 use millpond_core::time::{Span, Timestamp};
 
-use super::mesh::{REMOTE, SITES};
+use super::{
+    mesh::{REMOTE, SITES},
+    plant::MACHINES,
+};
 
 /// The nodes' configuration for their topics.
 pub const TOPICS: &str = r#"
@@ -26,7 +29,7 @@ const PERIOD: Span = Span::from_secs(1);
 /// The devices of a site.
 #[derive(Debug)]
 pub struct Foreign {
-    devices: [Device; 3],
+    devices: Vec<Device>,
     next: Timestamp,
 }
 
@@ -37,22 +40,29 @@ pub struct Device {
     pub topic: String,
     /// A metric that is in each message.
     pub metric: &'static str,
-    payload: fn(Second) -> String,
+    /// By the number of the device.
+    payload: fn(usize, Second) -> String,
 }
 
 /// A second, by its number since 1970.
-type Second = i64;
+pub type Second = i64;
 
 impl Foreign {
     pub fn new(site: usize, start: Timestamp) -> Foreign {
         let prefix = if site == REMOTE { format!("{}-", SITES[site]) } else { String::new() };
         let eui = format!("025e1afffe2b3c4{site}");
-        let devices = [
+        let machines = MACHINES.iter().filter(|_| site != REMOTE).map(|machine| Device {
+            name: machine.name.clone(),
+            topic: format!("devices/{}/telemetry", machine.name),
+            metric: "oil",
+            payload: |number, second| MACHINES[number].reading(second).to_string(),
+        });
+        let others = [
             Device {
                 name: format!("{prefix}compressor-plug"),
                 topic: format!("tele/{prefix}compressor-plug/SENSOR"),
                 metric: "ENERGY.Power",
-                payload: |second| {
+                payload: |_, second| {
                     let power = 400 + second % 60;
                     let time = text(second);
                     format!(r#"{{"Time":"{time}","ENERGY":{{"Total":312.408,"Power":{power},"Voltage":229}}}}"#)
@@ -62,13 +72,13 @@ impl Foreign {
                 name: format!("{prefix}line-3-labeler"),
                 topic: format!("packing/{prefix}line-3/labeler/state"),
                 metric: "speed",
-                payload: |second| format!(r#"{{"TS":{second},"speed":"{},5","running":true}}"#, 40 + second % 7),
+                payload: |_, second| format!(r#"{{"TS":{second},"speed":"{},5","running":true}}"#, 40 + second % 7),
             },
             Device {
                 topic: format!("application/air/device/{eui}/event/up"),
                 name: eui,
                 metric: "flow",
-                payload: |second| {
+                payload: |_, second| {
                     let (time, flow) = (text(second), 3.0 + (second % 10) as f64 / 10.0);
                     format!(
                         r#"{{"time":"{time}Z","deviceInfo":{{"deviceName":"air-leak"}},"fCnt":{second},"object":{{"flow":{flow}}}}}"#
@@ -76,6 +86,7 @@ impl Foreign {
                 },
             },
         ];
+        let devices = machines.chain(others).collect();
         Foreign { devices, next: Timestamp(start.0 - start.0.rem_euclid(PERIOD.0)).saturating_add(PERIOD) }
     }
 
@@ -88,7 +99,7 @@ impl Foreign {
         let mut sent = Vec::new();
         while self.next <= now {
             let second = self.next.0 / PERIOD.0;
-            sent.extend(self.devices.iter().enumerate().map(|(at, device)| (at, (device.payload)(second))));
+            sent.extend(self.devices.iter().enumerate().map(|(at, device)| (at, (device.payload)(at, second))));
             self.next = self.next.saturating_add(PERIOD);
         }
         sent

@@ -61,7 +61,7 @@ impl Mesh {
     ///
     /// # Errors
     /// When a node does not start or cannot join. The error includes its stderr.
-    pub async fn start(env: &Env, dir: Option<&Path>, tokens: &Tokens, machines: u32) -> anyhow::Result<Mesh> {
+    pub async fn start(env: &Env, dir: Option<&Path>, tokens: &Tokens) -> anyhow::Result<Mesh> {
         let dir = DataDir::new(dir.map(Path::to_owned))?;
         let above = Place { dir: dir.path.clone(), site: CLOUD, name: CLOUD };
         let name = above.found()?;
@@ -80,7 +80,7 @@ impl Mesh {
         for _ in SITES {
             relays.push(Relay::open(env, address).await.context("an uplink to the cloud")?);
         }
-        let plant = |at: usize| if at == 0 { super::plant::text(machines) } else { String::new() };
+        let plant = |at: usize| if at == 0 { super::plant::text() } else { String::new() };
         let site =
             |at: usize| start_site(env, &founders[at], at, (&name, &relays[at]), config::site(tokens) + &plant(at));
         let (first, second) = tokio::try_join!(site(0), site(1))?;
