@@ -27,16 +27,11 @@ impl Answers {
     /// Uses the options, and prompts for the missing ones.
     pub fn new(args: &Args) -> anyhow::Result<Answers> {
         let asks = !args.yes && io::stdin().is_terminal();
-        let given = |value: &Option<String>, question: &str, default: String| match value {
-            Some(value) => Ok(value.clone()),
-            None if asks => ask(question, &default),
-            None => Ok(default),
+        let given = |value: &Option<String>, question: &str, default: String, check: Check| match value {
+            None if asks => ask_until_valid(question, &default, check),
+            _ => checked(value.clone().unwrap_or(default), check),
         };
-        let name = given(&args.name, "Name of this node", node_name(&os::host_name()))?;
-        if !is_name(&name) {
-            let told = UserError::new(format!("{name:?} is not a valid name for a node")).failure(Failure::BadInput);
-            return Err(told.hint("1 to 64 letters, digits, `-` and `_`").into());
-        }
+        let name = given(&args.name, "Name of this node", node_name(&os::host_name()), check_node)?;
         let local = args.local || asks && ask("May other machines connect? (yes/no)", "yes")?.starts_with(['n', 'N']);
         let filled = |text: Option<String>| text.filter(|text| !text.is_empty());
         let is_first =
@@ -51,24 +46,53 @@ impl Answers {
         if invitation.is_some() {
             return Ok(Answers { name, local, user: None, password: None, invitation, time_zone: None });
         }
-        let user = given(&args.user, "Name of the first user, an administrator", "admin".to_owned())?;
-        if user.is_empty() || user.len() > 128 || user.contains(|c: char| "/+#%".contains(c) || c.is_control()) {
-            let told = UserError::new(format!("{user:?} is not a valid name for a user")).failure(Failure::BadInput);
-            return Err(told.hint("1 to 128 bytes without / + # %").into());
-        }
+        let user = given(&args.user, "Name of the first user, an administrator", "admin".to_owned(), check_user)?;
         let password = match &args.password_file {
             Some(file) => Some(secrets::read_password(file)?),
             None if asks => Some(ask("Password (it is shown; empty for a random one)", "")?),
             None => None,
         };
-        let time_zone = match &args.time_zone {
-            None if asks => Some(ask("Time zone of the plant", &zone_of_machine().unwrap_or_else(|| "UTC".into()))?),
-            given => given.clone(),
-        };
-        if let Some(problem) = time_zone.as_deref().and_then(|name| millpond_core::zone::problem("--time-zone", name)) {
-            return Err(UserError::new(problem.to_string()).failure(Failure::BadInput).into());
+        let mut time_zone = None;
+        if asks || args.time_zone.is_some() {
+            let default = zone_of_machine().unwrap_or_else(|| "UTC".into());
+            time_zone = Some(given(&args.time_zone, "Time zone of the plant", default, check_zone)?);
         }
         Ok(Answers { name, local, user: Some(user), time_zone, password: filled(password), invitation })
+    }
+}
+
+/// Returns what is wrong with an answer.
+type Check = fn(&str) -> Option<String>;
+
+fn check_node(name: &str) -> Option<String> {
+    let hint = format!("use 1 to 64 letters, digits, `-` and `_`, as in {}", node_name(name));
+    (!is_name(name)).then(|| format!("{name:?} is not a valid name for a node: {hint}"))
+}
+
+fn check_user(user: &str) -> Option<String> {
+    let is_bad = user.is_empty() || user.len() > 128 || user.contains(|c: char| "/+#%".contains(c) || c.is_control());
+    is_bad.then(|| format!("{user:?} is not a valid name for a user: use 1 to 128 bytes without / + # %"))
+}
+
+fn check_zone(name: &str) -> Option<String> {
+    millpond_core::zone::problem("--time-zone", name).map(|problem| problem.to_string())
+}
+
+fn checked(answer: String, check: Check) -> anyhow::Result<String> {
+    match check(&answer) {
+        Some(problem) => Err(UserError::new(problem).failure(Failure::BadInput).into()),
+        None => Ok(answer),
+    }
+}
+
+fn ask_until_valid(question: &str, default: &str, check: Check) -> anyhow::Result<String> {
+    loop {
+        let answer = ask(question, default)?;
+        match check(&answer) {
+            // The end of the input gives the default each time.
+            Some(problem) if answer != default => eprintln!("{problem}"),
+            _ => return checked(answer, check),
+        }
     }
 }
 
