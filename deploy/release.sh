@@ -73,7 +73,7 @@ if [ "$arch" != "$native" ]; then
 fi
 [ ${#missing[@]} = 0 ] || fail "missing for $arch:$(printf '\n  %s' "${missing[@]}")"
 
-FEATURES=dtls,opcua,s3
+FEATURES=full
 built=${CARGO_TARGET_DIR:-target}/$target/dist
 # build NAME FEATURES
 build() {

@@ -70,7 +70,7 @@ impl Excuse {
     }
 
     pub fn limit(self) -> Limit {
-        let site = |words| Limit { page: "guides/site.md", words };
+        let site = |words| Limit { page: "reference/site.md", words };
         let failover = |words| Limit { page: "guides/failover.md", words };
         let mqtt = |words| Limit { page: "reference/mqtt.md", words };
         match self {
@@ -124,7 +124,7 @@ mod tests {
         for excuse in Excuse::ALL {
             let Limit { page, words } = excuse.limit();
             let text = match page {
-                "guides/site.md" => include_str!("../../docs/guides/site.md"),
+                "reference/site.md" => include_str!("../../docs/reference/site.md"),
                 "guides/failover.md" => include_str!("../../docs/guides/failover.md"),
                 "operations/archive.md" => include_str!("../../docs/operations/archive.md"),
                 "reference/mqtt.md" => include_str!("../../docs/reference/mqtt.md"),
