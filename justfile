@@ -52,7 +52,7 @@ demo:
 package *flags:
     deploy/release.sh {{ flags }}
 
-# Write the tables of the reference and the JSON schema of the configuration, which are made from the code
+# Write the tables of the reference, the JSON schema of the configuration and the console's types, which are made from the code
 generate:
     cargo build
     target/debug/millpond reference configuration > docs/reference/configuration.md
@@ -60,6 +60,7 @@ generate:
     target/debug/millpond reference metrics > docs/reference/metrics.md
     target/debug/millpond reference promises > docs/reference/sim.md
     target/debug/millpond config schema > deploy/millpond.schema.json
+    target/debug/millpond reference openapi | node src/console/schemas.mjs > src/console/schemas.ts
 
 # Give all tests one set of features again, after a change of dependencies; needs cargo-hakari
 features:

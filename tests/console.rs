@@ -26,7 +26,7 @@ pub fn user(name: &str, role: &str) -> (String, String) {
     (token.trim().to_owned(), table.to_owned())
 }
 
-fn script(path: &str) -> String {
+pub fn script(path: &str) -> String {
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/").to_owned() + path
 }
 
@@ -111,7 +111,7 @@ fn a_doubted_figure_is_corrected_in_the_console() {
     node.terminate();
 }
 
-/// Runs a script that sets up the line of `line.mjs` in an empty site.
+/// Runs a script that uses `line.mjs` in an empty site.
 fn at_the_line(name: &str) {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", "");
@@ -191,7 +191,9 @@ fn admin(data: &Path) -> String {
 }
 
 fn names_of_files(folder: &Path) -> BTreeSet<OsString> {
-    std::fs::read_dir(folder).expect("a folder").map(|file| file.expect("an entry").file_name()).collect()
+    let names = std::fs::read_dir(folder).expect("a folder").map(|file| file.expect("an entry").file_name());
+    // Drawings are no pictures of the console.
+    names.filter(|name| !name.to_string_lossy().ends_with(".svg")).collect()
 }
 
 #[test]
@@ -209,7 +211,7 @@ fn the_pictures_of_the_guides_can_be_made_again() {
     let mut plant = plant.stdout(Stdio::piped()).spawn().expect("node runs");
     let mut lines = BufReader::new(plant.stdout.take().expect("piped")).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.starts_with("running")), "the plant has ended");
-    let pictures = folder.path().join("pictures");
+    let pictures = std::env::var_os("MILLPOND_PICTURES").map_or(folder.path().join("pictures"), Into::into);
     let made = Command::new("node")
         .args([&script("console/pictures.mjs"), &format!("http://{}", node.http), &login])
         .arg(&pictures)
@@ -250,4 +252,36 @@ fn every_panel_of_the_dashboards_has_the_data_that_prometheus_has() {
         .args([address.as_str(), token.trim()])
         .arg(folder.path()));
     node.terminate();
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn a_month_is_exported_whatever_its_size() {
+    at_the_line("console/export.mjs");
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn a_newcomer_finds_help_and_removes_a_dead_box() {
+    let folder = folder();
+    let config = write(folder.path(), "edge.toml", "");
+    let (place, north) = Place::found("mill", "north", &config, &LOGINS);
+    let other = Place::join(&place, "west");
+    let west = other.start(&config, &[]);
+    crate::support::site::has_members(&west, 2);
+    west.kill();
+    let arguments = [script("console/newcomer.mjs"), format!("http://{}", north.http), admin(&place.data())];
+    run(Command::new("node").args(arguments).arg(folder.path()));
+    north.terminate();
+}
+
+#[test]
+#[ignore = "needs Node.js with src/console/package.json"]
+fn the_types_of_the_console_are_those_of_the_api() {
+    let folder = folder();
+    let document = write(folder.path(), "openapi.json", &run(Command::new(MILLPOND).args(["reference", "openapi"])));
+    let document = std::fs::File::open(document).expect("a file");
+    let types = run(Command::new("node").arg(script("../src/console/schemas.mjs")).stdin(document));
+    let committed = std::fs::read_to_string(script("../src/console/schemas.ts")).expect("a file");
+    assert!(types.trim() == committed.trim(), "run `just generate`");
 }

@@ -1,6 +1,7 @@
 //! The demo, as a user sees it right after building the program.
 
 use std::{
+    io::{BufRead, BufReader},
     path::Path,
     process::{Command, Stdio},
     time::{Duration, Instant},
@@ -110,4 +111,22 @@ fn the_nodes_of_the_demo_die_with_it() {
     demo.kill().expect("it runs");
     demo.wait().expect("it ends");
     wait("nobody", || processes(&data) == 0);
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn the_demo_opens_on_a_week_of_history_with_a_counter_to_correct() {
+    let folder = folder();
+    let mut command = Command::new(MILLPOND);
+    command.args(["demo", "--plain", "--machines", "4", "--rate", "4", "--data"]).arg(folder.path());
+    let mut demo = command.stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut lines = BufReader::new(demo.stdout.take().expect("piped")).lines().map_while(Result::ok);
+    let link = lines.find_map(|line| Some(line.split_once("console: ")?.1.to_owned()));
+    std::thread::spawn(move || lines.count());
+    let script = crate::console::script("console/demo.mjs");
+    let visit = Command::new("node").arg(script).args(link).arg(folder.path()).output();
+    demo.kill().expect("it runs");
+    demo.wait().expect("it ends");
+    let visit = visit.expect("node runs");
+    assert!(visit.status.success(), "{}", String::from_utf8_lossy(&visit.stderr));
 }

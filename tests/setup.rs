@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use crate::support::{MILLPOND, Node, folder};
+use crate::support::{MILLPOND, Node, folder, run, write};
 
 const PORTS: [&str; 4] = ["--set", "mqtt.listen=127.0.0.1:0", "--set", "http.listen=127.0.0.1:0"];
 
@@ -164,4 +164,32 @@ fn systemd_learns_that_a_node_is_ready_alive_and_stopping() {
     node.terminate();
     let last = std::iter::repeat_with(next).find(|state| state != "WATCHDOG=1");
     assert_eq!(last.as_deref(), Some("STOPPING=1"));
+}
+
+#[test]
+#[ignore = "needs script, which gives it a terminal"]
+fn setup_asks_again_after_a_bad_answer() {
+    let home = folder();
+    let typed = "Press Hall\nPress-Hall\nno\n\na/b\nanna\n\nBerlin/Europe\nEurope/Berlin\n";
+    let typed = std::fs::File::open(write(home.path(), "typed", typed)).expect("a file");
+    let mut terminal = Command::new("script");
+    terminal.args(["-qec", "\"$MILLPOND\" setup --config edge.toml --data data", "/dev/null"]);
+    let shown = run(terminal.env("MILLPOND", MILLPOND).current_dir(home.path()).stdin(typed));
+    for question in ["Name of this node", "Name of the first user", "Time zone of the plant"] {
+        assert_eq!(shown.matches(question).count(), 2, "{shown}");
+    }
+    assert!(std::fs::read_to_string(home.path().join("edge.toml")).expect("a file").contains("\"Press-Hall\""));
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn the_four_steps_of_the_manual_lead_to_a_wall_screen() {
+    let home = folder();
+    let shown = String::from_utf8(setup(home.path(), &[]).stdout).expect("text");
+    let password = shown.lines().find_map(|line| line.strip_prefix("Password ")?.split_whitespace().next());
+    let node = Node::launch(edge(home.path()));
+    let mut walk = Command::new("node");
+    walk.args([crate::console::script("console/start.mjs"), format!("http://{}", node.http)]);
+    println!("{}", run(walk.arg(password.expect("a password")).arg(home.path())));
+    node.terminate();
 }

@@ -24,6 +24,8 @@ enum Page {
     Metrics,
     /// docs/reference/sim.md
     Promises,
+    /// The OpenAPI document, as a node serves it
+    Openapi,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -37,6 +39,7 @@ impl Page {
             Page::Configuration => config::reference_page(),
             Page::Routes => with_tables(include_str!("../../docs/reference/http.md"), &route_tables()),
             Page::Metrics => with_tables(include_str!("../../docs/reference/metrics.md"), &metric_tables()?),
+            Page::Openapi => format!("{:#}\n", millpond_http::openapi_document()),
             Page::Promises => {
                 with_tables(include_str!("../../docs/reference/sim.md"), &[Promise::table(), Excuse::table()])
             }
@@ -82,7 +85,7 @@ mod tests {
         ] {
             assert!(page.text().unwrap() == text, "{page:?}: run `just generate`");
         }
-        assert_eq!(Page::value_variants().len(), 4);
+        assert_eq!(Page::value_variants().len(), 5, "a test of the console has the fifth");
     }
 
     #[test]

@@ -1,19 +1,20 @@
 // Bundles the console into built/, which the server embeds, or into the folder built/ below its argument. The same sources give the
 // same files.
-import { copyFile, readFile, rm, writeFile } from 'node:fs/promises';
+import { copyFile, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import { build } from 'esbuild';
 
-const BYTES_MAX = 120_000;
-const bundled = ['@preact/signals', 'preact', 'smol-toml', 'uplot'];
+/** With the first responses of the API, the first view must stay under 150 kB. */
+const BYTES_MAX = 135_000;
+const bundled = ['@preact/signals', 'marked', 'minisearch', 'preact', 'smol-toml', 'uplot'];
 
 const here = new URL('.', import.meta.url);
 const built = new URL('built/', process.argv[2] ? pathToFileURL(`${process.argv[2]}/`) : here);
 await rm(built, { recursive: true, force: true });
 await build({
   absWorkingDir: here.pathname,
-  entryPoints: { app: 'main.tsx' },
+  entryPoints: { app: 'main.tsx', help: 'help/manual.ts' },
   outdir: fileURLToPath(built),
   bundle: true,
   format: 'esm',
@@ -24,9 +25,12 @@ await build({
 });
 await copyFile(new URL('index.html', here), new URL('index.html', built));
 
-const licenses = await Promise.all(
-  bundled.map(async (name) => `${name}\n\n${await readFile(new URL(`node_modules/${name}/LICENSE`, here), 'utf8')}`),
-);
+async function licenseOf(name) {
+  const folder = new URL(`node_modules/${name}/`, here);
+  const file = (await readdir(folder)).find((file) => file.startsWith('LICENSE'));
+  return `${name}\n\n${await readFile(new URL(file, folder), 'utf8')}`;
+}
+const licenses = await Promise.all(bundled.map(licenseOf));
 await writeFile(new URL('LICENSES.txt', built), licenses.join('\n\n'));
 
 let total = 0;

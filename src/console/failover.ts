@@ -1,15 +1,11 @@
 // Moves the page to another node of the site when its own no longer responds. The view and the login come along.
+
 import { effect, signal } from '@preact/signals';
 import { isReachable, recoveries } from './api';
 import { isWall } from './node';
 import { route } from './router';
+import type { Consoles } from './schemas';
 import { session } from './session';
-
-interface Consoles {
-  site_address: string | null;
-  others: string[];
-  pass: string | null;
-}
 
 const LOOK_EVERY_MS = 1000;
 const ANSWER_MS_MAX = 2000;

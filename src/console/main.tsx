@@ -22,7 +22,9 @@ import { Definitions } from './pages/definitions';
 import { DevicePage } from './pages/device';
 import { Devices } from './pages/devices';
 import { Explore } from './pages/explore';
+import { Export } from './pages/export';
 import { Firmware } from './pages/firmware';
+import { Help } from './pages/help';
 import { Overview } from './pages/overview';
 import { Sinks } from './pages/sinks';
 import { Sources } from './pages/sources';
@@ -37,6 +39,7 @@ import './styles.css';
 import './plant/plant.css';
 import './operate/operate.css';
 import './setup/setup.css';
+import './help/help.css';
 import { t } from './texts';
 
 function Page() {
@@ -57,6 +60,8 @@ function Page() {
   if (page === 'sources') return <Sources />;
   if (page === 'sinks') return <Sinks />;
   if (page === 'corrections') return <Corrections />;
+  if (page === 'export') return <Export />;
+  if (page === 'help') return <Help />;
   if (page === 'audit') return <Audit />;
   if (page === 'cloud') return <Cloud />;
   return (
@@ -75,6 +80,16 @@ function SafePage() {
 function Console() {
   if (session.value === undefined) return isReachable.value ? <Loading /> : <Empty title={t.reconnecting} />;
   if (isWall.value && (session.value || route.value.params.has('key'))) return <Wall name={route.value.path[1]} />;
+  if (session.value === null && route.value.path[0] === 'help') {
+    return (
+      <main>
+        <a class="back" href={href([])}>
+          {t.login.title}
+        </a>
+        <Help />
+      </main>
+    );
+  }
   if (session.value === null) return <LoginPage />;
   return (
     <>

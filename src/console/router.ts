@@ -1,5 +1,7 @@
 // The view is in the fragment of the address, so that a link opens it: `#/devices/press-1?metric=force`.
 import { signal } from '@preact/signals';
+import { useLayoutEffect } from 'preact/hooks';
+import { t } from './texts';
 
 export interface Route {
   /** Decoded segments: `['devices', 'press-1']`. */
@@ -9,9 +11,31 @@ export interface Route {
 
 export const route = signal(parse(location.hash));
 
-addEventListener('hashchange', () => {
+let hasUnsaved = false;
+
+addEventListener('beforeunload', (event) => {
+  if (hasUnsaved) event.preventDefault();
+});
+addEventListener('hashchange', (event) => {
+  if (hasUnsaved && !confirm(t.discard)) {
+    history.pushState(null, '', event.oldURL);
+    event.stopImmediatePropagation();
+    return;
+  }
   route.value = parse(location.hash);
 });
+
+/** While a form has changes, the console asks before it leaves the view. Returns the function for after they are saved. */
+export function useUnsaved(isChanged: boolean): () => void {
+  const release = () => {
+    hasUnsaved = false;
+  };
+  useLayoutEffect(() => {
+    hasUnsaved = isChanged;
+    return release;
+  }, [isChanged]);
+  return release;
+}
 
 export function parse(hash: string): Route {
   const [path = '', query = ''] = hash.replace(/^#\/?/, '').split(/\?(.*)/s);

@@ -31,7 +31,8 @@ const STARTED_AFTER: Span = Span::from_secs(1);
 /// A [`UserError`] with code and hint. Nothing is left running.
 pub async fn open(config: &Config, role: Role, source: Option<Source>) -> anyhow::Result<Node> {
     let (mut config, data) = (config.clone(), &config.node.data);
-    config.http.pages = &console::PAGES;
+    config.http.pages = console::PAGES;
+    config.http.own_address = crate::world::os::addresses().first().copied();
     let env = World::new(data).map_err(|error| {
         UserError::new(format!("cannot use the data directory {}", data.display()))
             .code("MP0405")

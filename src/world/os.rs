@@ -322,7 +322,10 @@ pub fn addresses() -> Vec<IpAddr> {
     let own =
         all.iter().filter(|interface| v4(interface).is_none_or(|of| of.prefixlen < 32 || !is_in_a_network(of.ip)));
     let mut found: Vec<IpAddr> = own.map(if_addrs::Interface::ip).filter(is_reachable).collect();
-    found.sort();
+    // The bridges of containers and virtual machines come last.
+    let is_bridge =
+        |name: &str| ["docker", "br-", "virbr", "cni", "flannel", "podman"].iter().any(|of| name.starts_with(of));
+    found.sort_by_key(|ip| (all.iter().any(|of| of.ip() == *ip && is_bridge(&of.name)), *ip));
     found
 }
 

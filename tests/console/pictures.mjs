@@ -25,7 +25,7 @@ const PINS = [
 
 const METER = {
   name: 'meter',
-  url: 'tcp://10.0.0.7',
+  url: '10.0.0.7',
   registers: [{ name: 'flow', address: 100, type: 'f32', unit: 'l/min' }],
 };
 
@@ -34,7 +34,44 @@ async function tiles(page) {
   await page.waitForFunction(() => !document.querySelector('.loading, .strip:empty'));
 }
 const chart = (page) => page.locator('.chart canvas').waitFor();
+const form = (kind, entry, height = 700) => ({
+  route: `#/setup/${kind}?new=${encodeURIComponent(JSON.stringify(entry))}`,
+  ready: (page) => page.waitForFunction((name) => document.querySelector('form input')?.value === name, entry.name),
+  height,
+});
+const FORCE = { name: 'force', address: 'DB1.DBD4', type: 'real', unit: 'kN' };
+const forms = {
+  source: form('sources', METER, 960),
+  opcua: form('sources', { kind: 'opcua', name: 'welder', url: '10.0.0.8', folders: ['Line1/Welder'] }, 1100),
+  s7: form('sources', { kind: 's7', name: 'press', url: '10.0.0.12', variables: [FORCE] }),
+  sink: form('sinks', { kind: 'postgres', name: 'plant', target: '10.0.0.20/plant', login: { user: 'millpond' } }, 860),
+  machine: form(
+    'machines',
+    { name: 'press-1', label: 'Press 1', place: 'Line 1', state: 'state', pieces: 'strokes', cycle: '1 s' },
+    960,
+  ),
+  shift: form('shifts', {
+    name: 'Early shift',
+    hours: '06:00-14:00',
+    breaks: ['09:00-09:15'],
+    days: ['mon', 'tue', 'wed', 'thu', 'fri'],
+  }),
+  receiver: form(
+    'receivers',
+    { name: 'maintenance', server: 'mail.example.com', from: 'mill@example.com', to: ['shift@example.com'] },
+    860,
+  ),
+  user: form('users', { name: 'plug-1', role: 'device', publish: ['tele/#'] }),
+};
 const views = {
+  ...forms,
+  tile: { route: '#/plant/bottling', ready: newTile },
+  export: {
+    route: '#/export?devices=Stamping&metrics=force%0Atemperature',
+    ready: (page) => page.getByLabel('strokes').waitFor(),
+    height: 700,
+  },
+  audit: { route: '#/audit', ready: (page) => page.locator('.audit details').first().waitFor(), height: 700 },
   first: { route: '#/rules', ready: firstEvent, height: 600 },
   wall: { route: '#/wall/hall', ready: tiles },
   line: { route: '#/plant/stamping', ready: tiles, height: 1000 },
@@ -45,11 +82,6 @@ const views = {
     height: 1640,
   },
   setup: { route: '#/setup', ready: (page) => page.getByText('Get data in').waitFor(), height: 960 },
-  source: {
-    route: `#/setup/sources?new=${encodeURIComponent(JSON.stringify(METER))}`,
-    ready: (page) => page.locator('.inputs').waitFor(),
-    height: 960,
-  },
   overview: { route: '#/', ready: overview },
   devices: { route: '#/devices?type=press', ready: (page) => page.locator('.devices a').first().waitFor() },
   device: { route: '#/devices/press-04?metric=temperature&range=6h', ready: chart, height: 960 },
@@ -60,6 +92,13 @@ const views = {
   rule: { route: '#/rules/rules/bearing-worn', ready: preview, height: 1060 },
   cloud: { route: '#/cloud', ready: (page) => page.getByText('mill', { exact: true }).waitFor(), height: 480 },
 };
+
+async function newTile(page) {
+  await tiles(page);
+  await page.getByRole('button', { name: 'Edit' }).click();
+  await page.getByRole('button', { name: 'Add a tile' }).click();
+  await page.getByRole('button', { name: 'A line or machine' }).click();
+}
 
 /** What a new node shows. */
 async function firstEvent(page) {
@@ -178,7 +217,10 @@ try {
     'line',
     'reports',
     'setup',
-    'source',
+    ...Object.keys(forms),
+    'tile',
+    'export',
+    'audit',
     'devices',
     'device',
     'state',

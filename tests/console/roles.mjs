@@ -28,7 +28,7 @@ const picture = (name) => page.screenshot({ path: join(folder, `${name}.png`) })
 try {
   await logIn(page, address, admin);
   await open('Audit');
-  await page.getByText(`devices/${ODD}`).click();
+  await page.getByText(`lena tried to delete the device ${ODD}`).click();
   await picture('audit');
   await page.getByLabel('Outcome').selectOption('refused');
   await rows(1);

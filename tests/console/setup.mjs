@@ -64,7 +64,7 @@ try {
 
   await open('Overview');
   await follow('A PLC or meter');
-  await fill({ Name: 'plc', Address: `tcp://127.0.0.1:${modbusPort}`, Every: 'often' });
+  await fill({ Name: 'plc', Address: `127.0.0.1:${modbusPort}`, Every: 'often' });
   await press('Browse');
   await page.locator('.offered button').first().click();
   await fill({ Name: 'count' });
@@ -78,7 +78,7 @@ try {
   await sees('Line 4 is left out');
   await press('Check');
   await page.locator('.field.wrong', { hasText: 'Every' }).waitFor();
-  await fill({ Every: '500ms' });
+  await fill({ Every: '0,5 s' });
   await press('Save and test');
   await sees(/mode \d/);
 
@@ -111,6 +111,7 @@ try {
   await begin('Lines and areas', { Name: 'line-1' });
   await press('Save');
   await sees('is taken');
+  page.once('dialog', (discard) => discard.accept());
 
   await begin('Computed metrics', {
     Name: 'power',

@@ -64,6 +64,9 @@ struct Known {
     registered: Option<Registered>,
     #[serde(flatten)]
     sites: Option<Sites>,
+    /// Only in a list with `sources=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source_down: Option<bool>,
     /// Only for a single device.
     warnings: Option<Warnings>,
 }

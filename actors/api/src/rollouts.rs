@@ -125,6 +125,7 @@ pub struct Rollout {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[schemars(rename = "RolloutEvent")]
 pub struct Event {
     /// Epoch milliseconds.
     pub at: i64,

@@ -107,6 +107,7 @@ pub(super) struct Audited {
     operation: String,
     /// The handler checks a secret itself.
     is_open: bool,
+    has_dry_run: bool,
     recording: Recording,
 }
 
@@ -174,6 +175,7 @@ impl Audited {
             server: server.clone(),
             path: route.path,
             operation: format!("{} {}", route.method.to_uppercase(), route.path),
+            has_dry_run: route.params.iter().any(|param| param.name == "dry_run"),
             is_open: route.access == Access::Open,
             recording: route.recording.clone()?,
         }))
@@ -191,6 +193,14 @@ impl Audited {
         let mut record = self.record(call.as_ref().map(|call| &call.who.login), address);
         if !self.is_open {
             record.request = self.recording.request.map_or_else(|| value_of(&sent), |fields| fields_of(&sent, fields));
+        }
+        // The parameter decides, whatever the body says.
+        if self.has_dry_run {
+            let dry_run = matches!(params::read(request.uri()), Ok(Trial { dry_run: true }));
+            if !record.request.is_object() {
+                record.request = Value::Null;
+            }
+            record.request["dry_run"] = dry_run.into();
         }
         let tenant = params::read(request.uri()).ok().and_then(|OfTenant { tenant }| tenant);
         let tenant = tenant.or_else(|| Some(record.request["tenant"].as_str()?.to_owned()));
@@ -268,6 +278,11 @@ impl Audited {
 #[derive(Deserialize)]
 struct OfTenant {
     tenant: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Trial {
+    dry_run: bool,
 }
 
 fn address_of(request: &Request) -> Option<std::net::IpAddr> {

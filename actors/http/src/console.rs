@@ -1,14 +1,19 @@
 //! The web console: its files are part of the program, and need no login. The pages log in by themselves.
 
-use std::{io::Write, sync::Arc};
+use std::{
+    io::Write,
+    sync::{Arc, OnceLock},
+};
 
 use axum::{
     extract::{Path, State},
     response::{IntoResponse, Response},
     routing::get,
 };
+use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use hyper::{HeaderMap, StatusCode, header};
+use millpond_env::Env;
 
 use crate::{
     Server,
@@ -33,31 +38,40 @@ pub struct Page {
     pub content: &'static [u8],
 }
 
-/// The files as they are sent.
+/// A file is packed when it is first requested, so the manual takes no memory until then.
 #[derive(Debug)]
-pub(super) struct Console(Vec<Packed>);
+pub(super) struct Console(Vec<(Page, Arc<OnceLock<Packed>>)>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Packed {
-    page: Page,
-    gzip: Vec<u8>,
+    /// Only of text.
+    gzip: Option<Bytes>,
     tag: String,
+}
+
+impl Packed {
+    fn new(page: Page) -> Packed {
+        let gzip = || {
+            let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
+            gzip.write_all(page.content)?;
+            gzip.finish().map(Bytes::from)
+        };
+        let gzip = page.media_type.starts_with("text/").then(|| gzip().expect("writing to memory does not fail"));
+        Packed { gzip, tag: format!("\"{}\"", &blake3::hash(page.content).to_hex()[..16]) }
+    }
 }
 
 impl Console {
     pub fn new(pages: &[Page]) -> Console {
-        let pack = |page: &Page| {
-            let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
-            // Writing to memory cannot fail.
-            let _ = gzip.write_all(page.content);
-            let gzip = gzip.finish().unwrap_or_default();
-            Packed { page: *page, gzip, tag: format!("\"{}\"", &blake3::hash(page.content).to_hex()[..16]) }
-        };
-        Console(pages.iter().map(pack).collect())
+        Console(pages.iter().map(|page| (*page, Arc::default())).collect())
     }
 
-    fn answer(&self, name: &str, headers: &HeaderMap) -> Option<Response> {
-        let Packed { page, gzip, tag } = self.0.iter().find(|packed| packed.page.name == name)?;
+    async fn answer(&self, env: &Env, name: &str, headers: &HeaderMap) -> Option<Response> {
+        let (page, packed) = self.0.iter().find(|(page, _)| page.name == name)?.clone();
+        let Packed { gzip, tag } = match packed.get().cloned() {
+            Some(packed) => packed,
+            None => env.unblock(move || packed.get_or_init(|| Packed::new(page)).clone()).await?,
+        };
         let common = [
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -68,14 +82,14 @@ impl Console {
             (header::CONTENT_TYPE, page.media_type),
         ];
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let tag = [(header::ETAG, tag.clone())];
+        let tag = [(header::ETAG, tag)];
         if text(header::IF_NONE_MATCH).split(',').any(|known| known.trim().trim_start_matches("W/") == tag[0].1) {
             return Some((StatusCode::NOT_MODIFIED, common, tag).into_response());
         }
         let is_packed = text(header::ACCEPT_ENCODING).split(',').any(|one| one.trim().starts_with("gzip"));
-        Some(match is_packed {
-            true => (common, tag, [(header::CONTENT_ENCODING, "gzip")], gzip.clone()).into_response(),
-            false => (common, tag, page.content).into_response(),
+        Some(match gzip.filter(|_| is_packed) {
+            Some(gzip) => (common, tag, [(header::CONTENT_ENCODING, "gzip")], gzip).into_response(),
+            None => (common, tag, page.content).into_response(),
         })
     }
 }
@@ -111,7 +125,11 @@ pub(super) fn own_routes() -> Vec<Route> {
 
 async fn first_page(State(server): State<Arc<Server>>, headers: HeaderMap) -> Response {
     let accepts = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let page = accepts.contains("text/html").then(|| server.console.answer("index.html", &headers)).flatten();
+    let page = if accepts.contains("text/html") {
+        server.console.answer(&server.env, "index.html", &headers).await
+    } else {
+        None
+    };
     page.unwrap_or_else(|| status::WELCOME.into_response())
 }
 
@@ -127,5 +145,5 @@ async fn file(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let missing = || Problem::new(Code::NotFound).because("the console has no such file");
-    server.console.answer(&file, &headers).ok_or_else(missing)
+    server.console.answer(&server.env, &file, &headers).await.ok_or_else(missing)
 }

@@ -23,7 +23,10 @@ pub fn document() -> Value {
     }
     types.subschema_for::<Warning>();
     let mut schemas = schemas();
-    schemas.extend(types.take_definitions(true));
+    for (name, schema) in types.take_definitions(true) {
+        debug_assert!(!schemas.contains_key(&name), "two schemas have the name {name}");
+        schemas.insert(name, schema);
+    }
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -224,9 +227,18 @@ fn query_answer() -> Value {
             "resolution": {"enum": ["1s", "1m", "5m", "1h", "extremes"]}, "start": {"type": "integer"}, "end": {"type": "integer"},
         }},
     });
+    let known = json!({"type": "array", "description": "The known share of each step.", "items": {"type": "number"}});
+    let point = json!({"type": "object", "properties": {"point": {"type": "integer"}}, "required": ["point"]});
+    let doubts = json!({
+        "type": "array",
+        "description": "Why values may be wrong, each with its index in `points`.",
+        "items": {"allOf": [{"$ref": "#/components/schemas/Doubt"}, point]},
+    });
     json!({
         "type": "object",
         "properties": {
+            "known": known,
+            "doubts": doubts,
             "device_id": {"type": "string"},
             "metric": {"type": "string"},
             "points": points,
@@ -237,6 +249,8 @@ fn query_answer() -> Value {
                 "type": "array",
                 "description": "For several devices or `metrics`, in place of `device_id` and `points`.",
                 "items": {"type": "object", "properties": {
+                    "known": known,
+                    "doubts": doubts,
                     "name": {"type": "string"}, "metric": {"type": "string"},
                     "points": points, "quality": quality, "step": step, "summarized": summarized,
                 }},

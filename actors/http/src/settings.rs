@@ -41,6 +41,9 @@ pub struct HttpSettings {
     /// The files of the web console, which are part of the program.
     #[serde(skip)]
     pub pages: &'static [Page],
+    /// The address of this machine in the network, which the program sets.
+    #[serde(skip)]
+    pub own_address: Option<std::net::IpAddr>,
     /// `node.url`.
     #[serde(skip)]
     pub url: Option<String>,
@@ -58,6 +61,7 @@ impl Default for HttpSettings {
             idle_timeout: Span::from_secs(60),
             transfer_timeout: Span::from_secs(30),
             pages: &[],
+            own_address: None,
             url: None,
         }
     }

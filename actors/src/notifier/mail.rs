@@ -136,7 +136,7 @@ fn text(notification: &Notification, facts: &Facts) -> String {
             }
             let more = notification.total.saturating_sub(notification.alerts.len() as u64);
             text.push_str(&if more > 0 { format!("\n- and {more} more") } else { String::new() });
-            let place = facts.link().unwrap_or_else(|| "`millpond alerts --state firing`".into());
+            let place = facts.link().unwrap_or_else(|| "the page Alerts of the console.".into());
             text.push_str(&format!("\n\nWhat to do next: look for a common cause. All alerts: {place}"));
         }
     }
@@ -163,7 +163,7 @@ fn acknowledge(facts: &Facts) -> String {
     let why = "so that others know that you take care of it";
     match facts.link() {
         Some(link) => format!("Then acknowledge the alert, {why}: {link}"),
-        None => format!("Then acknowledge the alert, {why}: `millpond alerts --acknowledge {}`", facts.id),
+        None => format!("Then acknowledge the alert on the page Alerts of the console, {why}."),
     }
 }
 

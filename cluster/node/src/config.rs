@@ -7,7 +7,10 @@ pub mod problem;
 pub mod schema;
 pub mod tree;
 
-use std::{net::Ipv4Addr, path::PathBuf};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+};
 
 use millpond_actors::{
     monitoring::traces::TraceSettings,
@@ -181,16 +184,35 @@ impl Config {
         let url = self.console_url();
         let console = url.as_deref();
         let tz = self.ingest.time_zone.as_deref();
-        let mails = self.mails.iter().flat_map(|mail| Receiver::mails(mail, console, tz));
+        let in_mails = url.clone().or_else(|| self.own_url());
+        let mails = self.mails.iter().flat_map(|mail| Receiver::mails(mail, in_mails.as_deref(), tz));
         self.webhooks.iter().map(|hook| Receiver::webhook(hook, console, tz)).chain(mails).collect()
+    }
+
+    /// The listener that a browser on another machine most likely reaches.
+    fn own_url(&self) -> Option<String> {
+        let reachable = |(has_tls, mut listen): (bool, SocketAddr)| {
+            if listen.ip().is_unspecified() {
+                listen.set_ip(self.http.own_address?);
+            }
+            (listen.port() != 0).then_some((has_tls, listen))
+        };
+        let listeners = self.http_listeners().filter_map(reachable);
+        let (has_tls, listen) = listeners.max_by_key(|(has_tls, listen)| (!listen.ip().is_loopback(), *has_tls))?;
+        Some(format!("{}://{listen}", if has_tls { "https" } else { "http" }))
+    }
+
+    /// Each with whether it has TLS.
+    fn http_listeners(&self) -> impl Iterator<Item = (bool, SocketAddr)> {
+        let more = self.http.listeners.iter().map(|listener| (listener.certificate.is_some(), listener.listen));
+        more.chain([(false, self.http.listen)])
     }
 
     /// Where links to the console lead. The site's address replaces an IP address in `node.url`, but not a host name.
     fn console_url(&self) -> Option<String> {
         let Some(address) = self.site.address else { return self.node.url.clone() };
         let Some(url) = &self.node.url else {
-            let more = self.http.listeners.iter().map(|listener| (listener.certificate.is_some(), listener.listen));
-            let open = more.chain([(false, self.http.listen)]).filter(|(_, listen)| listen.ip().is_unspecified());
+            let open = self.http_listeners().filter(|(_, listen)| listen.ip().is_unspecified());
             let (has_tls, listen) = open.max_by_key(|(has_tls, _)| *has_tls)?;
             return Some(format!("{}://{address}:{}", if has_tls { "https" } else { "http" }, listen.port()));
         };
@@ -226,8 +248,8 @@ pub struct NodeSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report_every: Option<Span>,
     /// Address at which people reach this node with a browser, such as `http://10.0.0.5:8080`. Notifications contain a
-    /// link to the alert there; `site.address` replaces an IP address in it. Default: unset, which means no links unless
-    /// the site has an address.
+    /// link to the alert there; `site.address` replaces an IP address in it. Default: unset, which means the address of
+    /// the site. Without one, only mails have links, to the address of this machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// HTTP proxy for the outgoing requests of sinks, notifications, traces and key sets, and for an uplink without UDP, as `http://USER:PASSWORD@HOST:PORT`.
@@ -364,6 +386,16 @@ pub enum LogFormat {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mails_link_to_this_machine_without_any_key() {
+        for (listen, expected) in [("0.0.0.0:8080", "http://10.0.0.5:8080"), ("10.1.0.5:80", "http://10.1.0.5:80")] {
+            let mut config = Config::default();
+            config.http.listen = listen.parse().unwrap();
+            config.http.own_address = Some([10, 0, 0, 5].into());
+            assert_eq!(config.own_url().as_deref(), Some(expected));
+        }
+    }
 
     #[test]
     fn links_lead_to_the_address_of_the_site_unless_the_node_has_a_name() {

@@ -7,6 +7,8 @@ import { t } from '../texts';
 import type { FoundAlerts } from '../types';
 
 const PAGE_ALERTS = 10_000;
+/** Requests that are sent together share their commits, and do not each wait for the page to be drawn. */
+const TOGETHER = 40;
 
 interface Props {
   /** The number of firing alerts that match the search and are not acknowledged. */
@@ -30,7 +32,9 @@ export function AcknowledgeAll({ waiting, search, onChange }: Props) {
       let found: FoundAlerts;
       do {
         found = await get<FoundAlerts>(url);
-        for (const { id } of found.alerts) await acknowledgeOne(id);
+        for (let at = 0; at < found.alerts.length; at += TOGETHER) {
+          await Promise.all(found.alerts.slice(at, at + TOGETHER).map(({ id }) => acknowledgeOne(id)));
+        }
       } while (found.total > found.alerts.length);
     } finally {
       onChange();

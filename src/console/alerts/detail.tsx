@@ -1,7 +1,10 @@
 // One alert: its numbers, the metric around it, and the actions that the login allows.
+
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { HOUR, MINUTE, withUnit } from '../format';
+import { HelpLink } from '../help/link';
+import { ofAlert } from '../help/topics';
 import { useLimits } from '../limits';
 import { Dialog, Field } from '../parts/action';
 import { Severe } from '../parts/alert-list';
@@ -48,7 +51,9 @@ export function AlertDetail({ alert, onChange }: { alert: Alert; onChange: () =>
           <a href={href(['devices', alert.key], { metric: alert.metric })}>{alert.key}</a>
         </dd>
         <dt>{t.alerts.rule}</dt>
-        <dd>{alert.rule}</dd>
+        <dd>
+          {alert.rule} <HelpLink to={ofAlert(alert.rule)} text={t.help.whatToDo} />
+        </dd>
         {alert.metric && (
           <>
             <dt>{alert.metric}</dt>

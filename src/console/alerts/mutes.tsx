@@ -3,19 +3,20 @@
 import { signal } from '@preact/signals';
 import { useEffect, useState } from 'preact/hooks';
 import { path, send } from '../api';
+import { TOPICS } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Dialog, Field, IconButton } from '../parts/action';
 import { Card, Name, Time } from '../parts/basics';
 import { around, labelOf } from '../plant/model';
+import type * as Api from '../schemas';
 import { can, isLimited } from '../session';
 import { t } from '../texts';
-import type { Mute } from '../types';
 
 /** Counts changes made here, so that the list is requested again. */
 const changes = signal(0);
 
 export function Mutes() {
-  const { data, reload } = useLoaded<{ mutes: Mute[] }>(isLimited() ? null : '/v1/mutes', 10_000);
+  const { data, reload } = useLoaded<Api.Mutes>(isLimited() ? null : '/v1/mutes', 10_000);
   const changed = changes.value;
   useEffect(() => {
     if (changed > 0) reload();
@@ -55,7 +56,7 @@ export function MuteDialog({ rule, device, onClose }: { rule: string; device: st
     changes.value += 1;
   };
   return (
-    <Dialog title={t.mutes.mute} verb={t.mutes.mute} action={mute} onClose={onClose}>
+    <Dialog help={TOPICS.mutes} title={t.mutes.mute} verb={t.mutes.mute} action={mute} onClose={onClose}>
       <p>{t.mutes.help}</p>
       <Field label={t.mutes.what}>
         <select value={what} onChange={(event) => setWhat(event.currentTarget.value)}>

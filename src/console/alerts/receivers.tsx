@@ -1,16 +1,18 @@
 // Who gets notifications, whether they arrive, and a test.
+
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { count } from '../format';
 import { useLoaded } from '../loaded';
 import { useAction } from '../parts/action';
 import { Ago, Badge, Card, Empty, Name, Problem, type Tone } from '../parts/basics';
+import type * as Api from '../schemas';
 import { can, isLimited } from '../session';
 import { t } from '../texts';
 import type { NotificationTest, Receiver } from '../types';
 
 export function Receivers() {
-  const { data, reload } = useLoaded<{ receivers: Receiver[] }>(isLimited() ? null : '/v1/notifications', 15_000);
+  const { data, reload } = useLoaded<Api.Receivers>(isLimited() ? null : '/v1/notifications', 15_000);
   if (!data) return null;
   return (
     <Card title={t.receivers.title}>
@@ -39,7 +41,7 @@ function Row({ receiver, onTest }: { receiver: Receiver; onTest: () => void }) {
   const [tone, state] = stateOf(receiver);
   const test = () =>
     run(async () => {
-      const answer = await send<{ tests: NotificationTest[] }>('POST', path(['notifications', name, 'test']));
+      const answer = await send<Api.Tests>('POST', path(['notifications', name, 'test']));
       setTests(answer.tests.filter((test) => test.to === to));
       onTest();
     });

@@ -1,11 +1,14 @@
 // Records of the audit trail, newest first. Each one opens to its request and its values before and after.
+
 import { useState } from 'preact/hooks';
 import { type Params, path } from '../api';
 import { fullTime } from '../format';
 import { useLoaded } from '../loaded';
 import { Badge, Empty, Loading, Name, Problem, Time, type Tone } from '../parts/basics';
+import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { AuditRecord, Json } from '../types';
+import { sentenceOf } from './sentence';
 
 const SHOWN = 50;
 const TONES: Record<AuditRecord['outcome'], Tone> = {
@@ -21,7 +24,7 @@ export function Records({ filter }: { filter: Params }) {
   const [paged, setPaged] = useState({ key, cursors: [] as string[] });
   const cursors = paged.key === key ? paged.cursors : [];
   const url = path(['audit'], { ...filter, before: cursors.at(-1), limit: SHOWN });
-  const { data, error } = useLoaded<{ records: AuditRecord[]; next?: string }>(url);
+  const { data, error } = useLoaded<Api.AuditPage>(url);
   if (error) return <Problem error={error} />;
   if (!data) return <Loading />;
   const { records, next } = data;
@@ -56,18 +59,18 @@ function Row({ record }: { record: AuditRecord }) {
       <summary>
         <Time at={time} />
         <span>
-          <Name text={login || t.anonymous} />
+          <Name text={sentenceOf(login || t.audit.someone, record)} />
           <small class="name">{address || via}</small>
         </span>
-        <span>
-          <Name text={object || operation} />
-          <small class="name">{object && operation}</small>
-        </span>
+
         <Badge tone={TONES[outcome]}>{t.audit.outcome(t.audit.outcomes[outcome], count)}</Badge>
       </summary>
       <p>
         {t.audit.where(fullTime(time), site ? `${site}/${node}` : node, via || (record.kind ?? ''))}
         {since !== undefined && t.audit.since(fullTime(since))}
+      </p>
+      <p>
+        <code>{operation}</code> {object}
       </p>
       {reason && <p>{reason}</p>}
       <div class="compared">

@@ -1,7 +1,9 @@
 // Makes a correction, and shows beforehand which figures it changes.
+
 import { useEffect, useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { dateTime, decimal, MINUTE, percent } from '../format';
+import { TOPICS } from '../help/topics';
 import { Choice, Dialog, Field } from '../parts/action';
 import { Loading, Problem } from '../parts/basics';
 import { labelOf, metricLabel } from '../plant/model';
@@ -92,6 +94,7 @@ export function CorrectionDialog({ subject, onClose }: { subject: Subject; onClo
   const { action } = draft;
   return (
     <Dialog
+      help={TOPICS.corrections}
       title={t.corrections.of(metricLabel(subject.device, subject.metric), labelOf(subject.device))}
       verb={t.save}
       action={save}

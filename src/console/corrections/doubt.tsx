@@ -1,7 +1,9 @@
 // Leads from a doubted figure of a report to the correction that decides the doubt.
+
 import { useState } from 'preact/hooks';
 import { path, request } from '../api';
 import { decimal, time } from '../format';
+import { OF_STEPS } from '../help/topics';
 import { useAction } from '../parts/action';
 import { Problem } from '../parts/basics';
 import { machineOf } from '../plant/model';
@@ -10,9 +12,6 @@ import { can } from '../session';
 import { t } from '../texts';
 import { CorrectionDialog, type Subject } from './dialog';
 import type { Doubt } from './types';
-
-/** These are about one step of a counter. An amount at the end of the step decides them. */
-const OF_STEPS = ['jump', 'dip', 'replacement', 'restart', 'unit'];
 
 interface Increase {
   points: [number, number][];

@@ -1,5 +1,8 @@
 // Fields of a definition. A field edits one key, and shows what the server says about it.
+import { useState } from 'preact/hooks';
 import { Field } from '../parts/action';
+import { duration } from '../setup/tidy';
+import { t } from '../texts';
 import type { Json, JsonObject } from '../types';
 import { type Problems, valueAt, withValue } from './text';
 
@@ -42,6 +45,24 @@ export const TextField = ({ editing, of, isRequired, label, hint = '', class: cl
   </Field>
 );
 
+/** Shows what is typed, such as `10 min`, and stores it as the node reads it. */
+export const DurationField = ({ editing, of, isRequired, label, hint = t.rule.durationHint, placeholder }: Props) => {
+  const [first] = useState(String(valueAt(editing.definition, of) ?? ''));
+  return (
+    <Field label={label} hint={hint} error={errorAt(editing, of)}>
+      <input
+        type="text"
+        name={of}
+        required={isRequired}
+        placeholder={placeholder}
+        defaultValue={first}
+        autoCapitalize="none"
+        onInput={(event) => change(editing, of, duration(event.currentTarget.value))}
+      />
+    </Field>
+  );
+};
+
 export const NumberField = ({ editing, of, isRequired, label, hint = '', placeholder = '' }: Props) => (
   <Field label={label} hint={hint} error={errorAt(editing, of)}>
     <input
@@ -73,7 +94,14 @@ export const SelectField = ({ editing, of, label, hint = '', options }: Props & 
 );
 
 /** Several names, separated by commas. */
-export function ListField({ editing, of, label, hint = '', ...input }: Props) {
+export function ListField({
+  editing,
+  of,
+  label,
+  hint = '',
+  read = (name) => name,
+  ...input
+}: Props & { read?: (name: string) => string }) {
   const value = valueAt(editing.definition, of);
   const names = (text: string) => text.split(',').flatMap((name) => name.trim() || []);
   return (
@@ -85,7 +113,7 @@ export function ListField({ editing, of, label, hint = '', ...input }: Props) {
         defaultValue={Array.isArray(value) ? value.join(', ') : ''}
         spellcheck={false}
         autoCapitalize="none"
-        onInput={(event) => change(editing, of, names(event.currentTarget.value))}
+        onInput={(event) => change(editing, of, names(event.currentTarget.value).map(read))}
       />
     </Field>
   );

@@ -1,12 +1,15 @@
 // The forms of rules and windows. Keys that a form does not show are kept.
 
+import { HelpLink } from '../help/link';
+import { TOPICS } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Field } from '../parts/action';
-import { parts } from '../plant/model';
+import { everyPart, parts } from '../plant/model';
 import { List } from '../setup/suggestions';
+import { place } from '../setup/tidy';
 import { t } from '../texts';
 import type { DefinitionKind, JsonObject } from '../types';
-import { type Editing, ListField, NumberField, SelectField, TextField } from './fields';
+import { DurationField, type Editing, ListField, NumberField, SelectField, TextField } from './fields';
 import { valueAt } from './text';
 
 export const FORM_FIELDS: Partial<Record<DefinitionKind, string[]>> = {
@@ -16,6 +19,8 @@ export const FORM_FIELDS: Partial<Record<DefinitionKind, string[]>> = {
     'when.value',
     'when.clear',
     'when.after',
+    'when.is',
+    'when.expr',
     'for',
     'severity',
     'message',
@@ -27,8 +32,12 @@ export const FORM_FIELDS: Partial<Record<DefinitionKind, string[]>> = {
 /** The conditions that the form offers, as they begin. */
 const CONDITIONS: JsonObject = {
   threshold: { type: 'threshold', metric: '', op: '>', value: 0 },
+  state: { type: 'state', is: 'fault' },
+  expression: { type: 'expression', expr: '' },
   silence: { type: 'silence', after: '5m' },
 };
+
+const STATES = Object.entries(t.plant.times).filter(([kind]) => kind !== 'no_data');
 
 export const EMPTY: Record<DefinitionKind, JsonObject> = {
   rules: { when: CONDITIONS.threshold ?? {}, for: '10s', severity: 'warning' },
@@ -40,24 +49,38 @@ export const EMPTY: Record<DefinitionKind, JsonObject> = {
 /** Whether the form has all of the definition's main fields. Others are edited as text. */
 export const hasForm = (kind: DefinitionKind, definition: JsonObject): boolean =>
   kind === 'rules'
-    ? ['threshold', 'silence'].includes(String(valueAt(definition, 'when.type')))
+    ? Object.hasOwn(CONDITIONS, String(valueAt(definition, 'when.type')))
     : kind === 'windows' && (definition.kind ?? 'tumbling') === 'tumbling' && !definition.calendar;
 
 export function RuleForm({ editing }: { editing: Editing }) {
   const metrics = useLoaded<{ data: string[] }>('/prometheus/api/v1/label/__name__/values').data?.data ?? [];
-  const isSilence = valueAt(editing.definition, 'when.type') === 'silence';
+  const type = String(valueAt(editing.definition, 'when.type'));
   const chooseType = (type: string) => editing.onChange({ ...editing.definition, when: CONDITIONS[type] ?? {} });
   return (
     <div class="fields">
       <Field label={t.rule.when}>
-        <select value={isSilence ? 'silence' : 'threshold'} onChange={(event) => chooseType(event.currentTarget.value)}>
+        <select value={type} onChange={(event) => chooseType(event.currentTarget.value)}>
           <option value="threshold">{t.rule.threshold}</option>
+          <option value="state">{t.rule.isInState}</option>
           <option value="silence">{t.rule.isSilent}</option>
+          <option value="expression">{t.rule.isTrue}</option>
         </select>
       </Field>
-      {isSilence ? (
-        <TextField editing={editing} of="when.after" label={t.rule.silence} hint={t.rule.durationHint} isRequired />
-      ) : (
+      {type === 'silence' && <DurationField editing={editing} of="when.after" label={t.rule.silence} isRequired />}
+      {type === 'state' && <SelectField editing={editing} of="when.is" label={t.device.state} options={STATES} />}
+      {type === 'expression' && (
+        <div class="field wide">
+          <TextField
+            editing={editing}
+            of="when.expr"
+            label={t.setup.word('expr')}
+            placeholder={t.rule.exprExample}
+            isRequired
+          />
+          <HelpLink to={TOPICS.expressions} text={t.help.expressions} />
+        </div>
+      )}
+      {type === 'threshold' && (
         <>
           <TextField editing={editing} of="when.metric" label={t.rule.metric} list="metrics" isRequired />
           <datalist id="metrics">
@@ -68,9 +91,9 @@ export function RuleForm({ editing }: { editing: Editing }) {
           <SelectField editing={editing} of="when.op" label={t.rule.op} options={t.rule.ops} />
           <NumberField editing={editing} of="when.value" label={t.rule.value} isRequired />
           <NumberField editing={editing} of="when.clear" label={t.rule.clear} hint={t.rule.clearHint} />
-          <TextField editing={editing} of="for" label={t.rule.for} hint={t.rule.durationHint} />
         </>
       )}
+      {type !== 'silence' && <DurationField editing={editing} of="for" label={t.rule.for} />}
       <SelectField editing={editing} of="severity" label={t.rule.severity} options={t.rule.severities} />
       <ListField
         editing={editing}
@@ -84,6 +107,7 @@ export function RuleForm({ editing }: { editing: Editing }) {
         of="places"
         label={t.rule.places}
         list="parts"
+        read={(text) => place(text, everyPart())}
         hint={t.rule.typesHint}
         placeholder={t.rule.allTypes}
       />
@@ -102,12 +126,12 @@ export function RuleForm({ editing }: { editing: Editing }) {
 
 export const WindowForm = ({ editing }: { editing: Editing }) => (
   <div class="fields">
-    <TextField editing={editing} of="size" label={t.window.size} hint={t.rule.durationHint} isRequired />
+    <DurationField editing={editing} of="size" label={t.window.size} isRequired />
     <SelectField editing={editing} of="by" label={t.window.by} options={t.window.groups} />
     <ListField editing={editing} of="metrics" label={t.window.metrics} placeholder={t.window.allMetrics} />
     <ListField editing={editing} of="aggregates" label={t.window.aggregates} placeholder="count, sum, min, max, mean" />
     <ListField editing={editing} of="device_types" label={t.rule.types} placeholder={t.rule.allTypes} />
-    <TextField
+    <DurationField
       editing={editing}
       of="lateness"
       label={t.window.lateness}

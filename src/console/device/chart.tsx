@@ -12,9 +12,9 @@ import { Icon } from '../parts/icon';
 import { RangeBar } from '../parts/range-bar';
 import { isPinned, togglePin } from '../pins';
 import { machineOf, metricLabel, unitFor } from '../plant/model';
-import { stepOf } from '../points';
 import { type Range, showRange, useRange } from '../range';
-import { asCsv, deviceLines, type Lines, RAW_MS_MAX } from '../series';
+import { href } from '../router';
+import { asCsv, deviceLines, type Lines } from '../series';
 import { can } from '../session';
 import { t } from '../texts';
 import type { Alert } from '../types';
@@ -41,7 +41,6 @@ export function DeviceChart(props: Props) {
   const isText = ['string', 'boolean'].includes(typeof reading?.value) || machineOf(device)?.state === metric;
   const unit = unitFor(device, reading);
   const all = { device_id: device, metric, start: Math.round(range.from), end: Math.round(range.to), limit: CSV_MAX };
-  const step = stepOf(range.from, range.to, 10_000);
   const [isMarking, setMarking] = useState(false);
   const [subject, setSubject] = useState<Subject>();
   const correct = (from: number, to: number) => {
@@ -77,17 +76,13 @@ export function DeviceChart(props: Props) {
             <Icon name="download" />
             CSV
           </a>
-          {!isText && range.to - range.from > RAW_MS_MAX && (
-            <a
-              class="button plain"
-              download
-              title={t.chart.meansHelp}
-              href={asCsv(path(['query'], { ...all, aggregate: 'mean', step }), `mean-${step}-${device}-${metric}`)}
-            >
-              <Icon name="download" />
-              {t.chart.means}
-            </a>
-          )}
+          <a
+            class="button plain"
+            title={t.chart.exportHelp}
+            href={href(['export'], { devices: device, metrics: metric })}
+          >
+            {t.pages.export}
+          </a>
         </>
       }
     >

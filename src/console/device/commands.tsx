@@ -1,10 +1,12 @@
 // Commands to a device, with their progress.
+
 import { useEffect, useState } from 'preact/hooks';
 import { get, path, send } from '../api';
 import { useLoaded } from '../loaded';
 import { Field, useAction } from '../parts/action';
 import { Badge, Card, Name, Problem, Time, type Tone } from '../parts/basics';
 import { Icon } from '../parts/icon';
+import type * as Api from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
 import type { Command } from '../types';
@@ -21,7 +23,7 @@ const TONES: Record<Command['status'], Tone> = {
 
 export function Commands({ device }: { device: string }) {
   const [sent, setSent] = useState<Command[]>([]);
-  const { data, error, reload } = useLoaded<{ commands: Command[] }>(path(['devices', device, 'commands']), 3000);
+  const { data, error, reload } = useLoaded<Api.Commands>(path(['devices', device, 'commands']), 3000);
   const mine = new Set(sent.map(({ id }) => id));
   const others = (data?.commands ?? []).filter(({ id }) => !mine.has(id)).reverse();
   const add = (command: Command) => {

@@ -1,4 +1,5 @@
 // Makes or changes one definition, in a form or as text.
+
 import { useState } from 'preact/hooks';
 import { ApiError, get, path, send } from '../api';
 import { Records } from '../audit/records';
@@ -6,12 +7,15 @@ import type { Editing } from '../definitions/fields';
 import { EMPTY, FORM_FIELDS, hasForm, RuleForm, WindowForm } from '../definitions/forms';
 import { Preview, preview } from '../definitions/preview';
 import { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, written } from '../definitions/text';
+import { HelpLink } from '../help/link';
+import { ofForm } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Choice, Dialog, Field, useAction } from '../parts/action';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
-import { go, href } from '../router';
+import { go, href, useUnsaved } from '../router';
 import { can } from '../session';
+import { nameFor } from '../setup/tidy';
 import { t } from '../texts';
 import type { DefinitionKind, Definitions, JsonObject, Preview as Result } from '../types';
 
@@ -70,7 +74,8 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
   const definition = inForm(kind, text);
   const asForm = !isText && definition;
   const problems = error && problemsIn(error.message, asForm ? (FORM_FIELDS[kind] ?? []) : []);
-  const own = name ?? newName;
+  const own = name ?? nameFor(newName);
+  const release = useUnsaved(text !== saved || newName !== '');
   const title = name ?? t.definitions.create[kind];
   const editing: Editing | undefined = definition && {
     definition,
@@ -84,6 +89,7 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
       const others = name === undefined ? everyDefinition(await get(path(['site', 'definitions', kind]))) : [];
       if (others.some((other) => other.name === own)) throw new Error(t.setup.taken(own));
       await send('PUT', urlOf(kind, own), text);
+      release();
       go(['rules'], { kind });
     });
   };
@@ -94,9 +100,12 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
     });
   return (
     <>
-      <h1 class="name" title={title}>
-        {title}
-      </h1>
+      <div class="title">
+        <h1 class="name" title={title}>
+          {title}
+        </h1>
+        <HelpLink to={ofForm(kind)} />
+      </div>
       <form onSubmit={save}>
         <Card
           title={t.definitions.definition}
@@ -116,7 +125,6 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
                 <input
                   name="name"
                   required
-                  pattern="[A-Za-z0-9_\-]+"
                   value={newName}
                   spellcheck={false}
                   autoCapitalize="none"
@@ -176,6 +184,7 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
           isDangerous
           action={async () => {
             await send('DELETE', urlOf(kind, name));
+            release();
             go(['rules'], { kind });
           }}
           onClose={() => setDeleting(false)}

@@ -97,6 +97,8 @@ function summary(kind: DefinitionKind, definition: JsonObject): string {
       return `${at('when.metric')} ${at('when.op')} ${at('when.value')}${holding}`;
     case 'silence':
       return t.rule.silentFor(at('when.after'));
+    case 'state':
+      return t.rule.inState(at('when.is')) + holding;
     case 'expression':
       return at('when.expr') + holding;
     default:

@@ -34,7 +34,7 @@ export function Devices() {
   const isOfPeers = devices.some(({ home }) => home && home !== overview.value?.name);
   // A list that is not cut has all matches, and without a search all devices match.
   const all = search || type || place || isOfPeers ? undefined : overview.value?.devices.known;
-  const matches = data && (data.matches ?? (devices.length < limit ? devices.length : all));
+  const matches = data && (devices.length < limit ? devices.length : all);
   const types = useDeviceTypes(devices);
   const list = useRef<HTMLUListElement>(null);
 

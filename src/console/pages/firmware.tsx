@@ -1,10 +1,13 @@
 // Stored firmware, and its rollouts with success rate, reasons and stragglers.
+
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { count } from '../format';
+import { OF_PAGES } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Dialog, Field } from '../parts/action';
 import { Badge, Card, Copyable, Empty, Loading, Name, Problem, Time } from '../parts/basics';
+import type * as Api from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
 import type { FirmwareImage, FirmwareRollout } from '../types';
@@ -12,7 +15,7 @@ import type { FirmwareImage, FirmwareRollout } from '../types';
 const TONES = { running: 'info', done: 'ok', rolled_back: 'warning' } as const;
 
 export function Firmware() {
-  const { data, error, reload } = useLoaded<{ images: FirmwareImage[]; rollouts: FirmwareRollout[] }>('/v1/ota', 3000);
+  const { data, error, reload } = useLoaded<Api.Firmware>('/v1/ota', 3000);
   return (
     <>
       <h1>{t.pages.firmware}</h1>
@@ -60,7 +63,13 @@ function Image({ image, onChange }: { image: FirmwareImage; onChange: () => void
         </button>
       )}
       {isOpen && (
-        <Dialog title={name} verb={t.firmware.rollOut} action={start} onClose={() => setOpen(false)}>
+        <Dialog
+          help={OF_PAGES.firmware}
+          title={name}
+          verb={t.firmware.rollOut}
+          action={start}
+          onClose={() => setOpen(false)}
+        >
           <p>{t.firmware.rollOutHelp}</p>
           {(['devices', 'hours', 'when'] as const).map((key) => (
             <Field key={key} label={t.firmware.fields[key]} hint={t.firmware.hints[key]}>
@@ -129,7 +138,14 @@ function Rollout({ rollout, onChange }: { rollout: FirmwareRollout; onChange: ()
         </details>
       )}
       {isOpen && (
-        <Dialog title={name} verb={t.firmware.undo} isDangerous action={undo} onClose={() => setOpen(false)}>
+        <Dialog
+          help={OF_PAGES.firmware}
+          title={name}
+          verb={t.firmware.undo}
+          isDangerous
+          action={undo}
+          onClose={() => setOpen(false)}
+        >
           <p>{t.firmware.undoHelp}</p>
         </Dialog>
       )}

@@ -1,6 +1,9 @@
 // The plant at a glance: whether it works, what it does, and what needs attention.
+
 import { isReachable, path } from '../api';
 import { bytes, compact, count, DAY, fixed, roughly } from '../format';
+import { HelpLink } from '../help/link';
+import { ofError } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { health, isOverviewRefused, overview, rates } from '../node';
 import { AlertList } from '../parts/alert-list';
@@ -11,22 +14,19 @@ import { Icon } from '../parts/icon';
 import { NotUnderstood } from '../parts/not-understood';
 import { Pinned } from '../parts/pinned';
 import { Refused, refusedDevices, useRefusals } from '../parts/refused';
+import { RemoveNode } from '../parts/remove-node';
 import { Sites } from '../parts/sites';
 import { href } from '../router';
+import type * as Api from '../schemas';
 import { session } from '../session';
 import { t } from '../texts';
-import type { Budget, Duty, FoundAlerts, Member, Overview as State, Uplink } from '../types';
+import type { Budget, Duty, FoundAlerts, Member, Overview as State } from '../types';
 
 const ALERTS_SHOWN = 5;
 
-interface Site {
-  site: string;
-  members: Member[];
-}
-
 export function Overview() {
   const state = overview.value;
-  const site = useLoaded<Site>(state ? '/v1/site/members' : null, 5000).data;
+  const { data: site, reload } = useLoaded<Api.Members>(state ? '/v1/site/members' : null, 5000);
   const refusals = useRefusals();
   if (isOverviewRefused.value) {
     return (
@@ -45,6 +45,7 @@ export function Overview() {
       <>
         <Refused refusals={refusals} />
         <FirstEvent />
+        <Nodes data={site} onChange={reload} />
       </>
     );
   }
@@ -56,7 +57,7 @@ export function Overview() {
       <Pinned />
       <div class="columns">
         <OpenAlerts />
-        <Nodes data={site} />
+        <Nodes data={site} onChange={reload} />
       </div>
       {state.duties.length > 0 && <Duties duties={state.duties} />}
       {session.value?.node.is_cloud && <Sites />}
@@ -86,7 +87,9 @@ function Summary({ state, refused }: { state: State; refused: number }) {
       <div>
         <h1>{sentence}</h1>
         {state.reasons.map((reason) => (
-          <p key={reason}>{reason}</p>
+          <p key={reason}>
+            {reason} <HelpLink to={ofError(reason)} text={t.help.whatToDo} />
+          </p>
         ))}
         {firing > 0 && tone === 'warning' && state.status === 'ok' && <p>{t.alertsHelp}</p>}
       </div>
@@ -167,8 +170,8 @@ function OpenAlerts() {
 }
 
 /** The nodes of the site, and the clouds to which this one delivers. */
-function Nodes({ data }: { data: Site | undefined }) {
-  const uplinks = useLoaded<{ uplinks: Uplink[] }>('/v1/uplinks', 5000).data?.uplinks ?? [];
+function Nodes({ data, onChange }: { data: Api.Members | undefined; onChange: () => Promise<void> }) {
+  const uplinks = useLoaded<Api.Uplinks>('/v1/uplinks', 5000).data?.uplinks ?? [];
 
   if (!data || data.members.length + uplinks.length < 2) return null;
   return (
@@ -182,6 +185,7 @@ function Nodes({ data }: { data: Site | undefined }) {
             <Name text={member.name} />
             <small class="end">{connection(member)}</small>
             <small class="number">{t.nodes.devices(count(member.devices))}</small>
+            {member.state === 'down' && <RemoveNode member={member} onChange={onChange} />}
           </li>
         ))}
         {uplinks.map((uplink) => (

@@ -1,6 +1,9 @@
 // The dashboards: of the site, of each place and machine, and further ones.
+
 import { useState } from 'preact/hooks';
 import { isReachable } from '../api';
+import { HelpLink } from '../help/link';
+import { TOPICS } from '../help/topics';
 import { canOperate } from '../operate/places';
 import { Dialog, Field, useAction } from '../parts/action';
 import { Empty, Loading, Problem } from '../parts/basics';
@@ -12,7 +15,7 @@ import { around, labelOf, machineOf, partOf, parts, plant, plantError } from '..
 import { TileDialog } from '../plant/tile-dialog';
 import type { Dashboard } from '../plant/types';
 import { WallLink } from '../plant/wall-link';
-import { go, href } from '../router';
+import { go, href, useUnsaved } from '../router';
 import { can } from '../session';
 import { change } from '../setup/entries';
 import { t } from '../texts';
@@ -128,8 +131,14 @@ const Trail = ({ places }: { places: string[] }) => (
 function Editing({ draft, onChange }: { draft: Dashboard; onChange: (draft: Dashboard | undefined) => void }) {
   const [open, setOpen] = useState('');
   const { run, isBusy, error } = useAction();
+  const [first] = useState(draft);
+  const release = useUnsaved(draft !== first);
+  const cancel = () => {
+    if (draft === first || confirm(t.discard)) onChange(undefined);
+  };
   const finish = async (value: Dashboard | null) => {
     await change('dashboards', draft.name, value);
+    release();
     onChange(undefined);
     go(['plant', value || partOf(draft.name) ? draft.name : SITE]);
   };
@@ -149,7 +158,7 @@ function Editing({ draft, onChange }: { draft: Dashboard; onChange: (draft: Dash
               {t.delete}
             </button>
           )}
-          <button type="button" onClick={() => onChange(undefined)}>
+          <button type="button" onClick={cancel}>
             {t.cancel}
           </button>
           <button type="button" class="primary" disabled={isBusy} onClick={() => run(() => finish(draft))}>
@@ -157,7 +166,9 @@ function Editing({ draft, onChange }: { draft: Dashboard; onChange: (draft: Dash
           </button>
         </div>
       </div>
-      <p class="type">{t.plant.editHelp}</p>
+      <p class="type">
+        {t.plant.editHelp} <HelpLink to={TOPICS.dashboards} />
+      </p>
       <Problem error={error} />
       {open === 'tile' && (
         <TileDialog

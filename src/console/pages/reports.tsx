@@ -1,4 +1,5 @@
 // The figures of lines and machines in any range, and the reasons of their stops. A cloud has those of its sites.
+
 import { type Params, path } from '../api';
 import { Applied } from '../corrections/list';
 import { count, decimalMark, duration, MINUTE, SECOND, timeZone } from '../format';
@@ -15,9 +16,9 @@ import { Outside, Revisions, Standing, Waterfall } from '../plant/sections';
 import { Ranking, Stops } from '../plant/stops';
 import type { Figure, Figures, Report } from '../plant/types';
 import { href, route, setParams } from '../router';
+import type * as Api from '../schemas';
 import { can, session } from '../session';
 import { t } from '../texts';
-import type { CloudSite } from '../types';
 
 /** As a field of the type `datetime-local` has it. */
 const local = (ms: number) => new Date(ms - new Date(ms).getTimezoneOffset() * MINUTE).toISOString().slice(0, 16);
@@ -120,7 +121,7 @@ const optionsOf = (names: string[]) =>
 
 function Filters(props: { view: View; report: Report | undefined; products: string[] }) {
   const { isCloud, hasOwnPlant, site, place, product, last, from, to } = props.view;
-  const sites = useLoaded<{ sites: CloudSite[] }>(isCloud ? '/v1/cloud/sites' : null);
+  const sites = useLoaded<Api.Sites>(isCloud ? '/v1/cloud/sites' : null);
   const siteNames = [...(sites.data?.sites.map((of) => of.site) ?? []), site].filter((name) => name !== ALL_SITES);
   const siteOptions: [string, string][] = [[ALL_SITES, t.plant.allSites], ...optionsOf(siteNames)];
   if (hasOwnPlant) siteOptions.unshift(['', t.plant.ownPlant]);

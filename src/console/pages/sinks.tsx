@@ -3,19 +3,21 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { roughly, SECOND } from '../format';
+import { OF_PAGES } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Dialog, Field, useAction } from '../parts/action';
 import { Badge, Card, Empty, Loading, Name, Problem, Time } from '../parts/basics';
 import { href } from '../router';
+import type * as Api from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
-import type { RefusedItem, Sink, SinkOutcome } from '../types';
+import type { Sink, SinkOutcome } from '../types';
 
 const TONES = { up: 'ok', behind: 'info', partial: 'warning', down: 'critical' } as const;
 type Change = keyof typeof t.sinks.help;
 
 export function Sinks() {
-  const { data, error, reload } = useLoaded<{ sinks: Sink[] }>('/v1/sinks', 2000);
+  const { data, error, reload } = useLoaded<Api.Sinks>('/v1/sinks', 2000);
   const all = data?.sinks ?? [];
   return (
     <>
@@ -44,7 +46,7 @@ function OneSink({ name, nodes, onChange }: { name: string; nodes: Sink[]; onCha
   const test = useAction();
   const act = async (action: Change | 'test') => {
     const body = action === 'rewind' ? { to: new Date(to).toISOString() } : {};
-    setOutcomes((await send<{ outcomes: SinkOutcome[] }>('POST', path(['sinks', name, action]), body)).outcomes);
+    setOutcomes((await send<Api.SinkOutcomes>('POST', path(['sinks', name, action]), body)).outcomes);
     onChange();
   };
   const hasRefused = nodes.some(({ refused }) => refused > 0);
@@ -78,6 +80,7 @@ function OneSink({ name, nodes, onChange }: { name: string; nodes: Sink[]; onCha
       {hasRefused && can('sinks_change') && <Refused sink={name} />}
       {change && (
         <Dialog
+          help={OF_PAGES.sinks}
           title={name}
           verb={t.sinks.verbs[change]}
           isDangerous={change === 'skip' || change === 'discard'}
@@ -112,7 +115,7 @@ const AtNode = ({ sink }: { sink: Sink }) => (
 );
 
 function Refused({ sink }: { sink: string }) {
-  const { data, error } = useLoaded<{ refused: RefusedItem[] }>(`${path(['sinks', sink, 'refused'])}?limit=20`, 5000);
+  const { data, error } = useLoaded<Api.RefusedItems>(`${path(['sinks', sink, 'refused'])}?limit=20`, 5000);
   return (
     <>
       <h3>{t.sinks.refused}</h3>

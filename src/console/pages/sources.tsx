@@ -1,8 +1,11 @@
 // When each source last stored something, and which of its items fail.
 
+import { HelpLink } from '../help/link';
+import { ofForm } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Ago, Badge, Card, Empty, Loading, Name, Problem, Time } from '../parts/basics';
 import { href } from '../router';
+import type * as Api from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
 import type { Source } from '../types';
@@ -10,7 +13,7 @@ import type { Source } from '../types';
 const TONES = { connecting: 'off', up: 'ok', partial: 'warning', down: 'critical' } as const;
 
 export function Sources() {
-  const { data, error } = useLoaded<{ sources: Source[] }>('/v1/sources', 2000);
+  const { data, error } = useLoaded<Api.Sources>('/v1/sources', 2000);
   return (
     <>
       <div class="title">
@@ -32,7 +35,7 @@ export function Sources() {
 }
 
 export const OneSource = ({ source }: { source: Source }) => (
-  <Card title={`${source.name} (${source.kind})`}>
+  <Card title={`${source.name} (${source.kind})`} actions={<HelpLink to={ofForm('sources', source.kind)} />}>
     <ul class="rows wrapping">
       <li>
         <Badge tone={TONES[source.state]}>{t.sources.states[source.state]}</Badge>

@@ -1,6 +1,8 @@
 // Buttons that change something on the node, and dialogs.
+
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { HelpLink } from '../help/link';
 import { t } from '../texts';
 import { Problem } from './basics';
 import { Icon, type IconName } from './icon';
@@ -31,27 +33,34 @@ interface DialogProps {
   /** The word on the button that carries out the action. */
   verb: string;
   isDangerous?: boolean;
+  /** Its section of the manual. */
+  help?: string | undefined;
   action: () => Promise<unknown>;
   onClose: () => void;
   children?: ComponentChildren;
 }
 
 /** Asks before an action, with fields in `children`. It closes when the action has succeeded. */
-export function Dialog({ title, verb, isDangerous, action, onClose, children }: DialogProps) {
+export function Dialog({ title, verb, isDangerous, help, action, onClose, children }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
   const { run, isBusy, error } = useAction();
   useEffect(() => element.current?.showModal(), []);
+  const [hasInput, setHasInput] = useState(false);
+  const keepInput = (event: Event) => {
+    if (hasInput && event.cancelable && !confirm(t.discard)) event.preventDefault();
+  };
   const submit = async (event: Event) => {
     event.preventDefault();
     if (await run(action)) onClose();
   };
   return (
-    <dialog ref={element} onClose={onClose} aria-label={title}>
+    <dialog ref={element} onClose={onClose} onCancel={keepInput} onInput={() => setHasInput(true)} aria-label={title}>
       <form onSubmit={submit}>
         <h2>{title}</h2>
         {children}
         <Problem error={error} />
         <footer>
+          <HelpLink to={help} />
           <button type="button" onClick={onClose}>
             {t.cancel}
           </button>

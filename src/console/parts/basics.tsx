@@ -1,8 +1,11 @@
 // Small parts that all pages use.
+
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { ApiError, isReachable } from '../api';
 import { duration, fullTime, now, roughly, SECOND, time } from '../format';
+import { HelpLink } from '../help/link';
+import { ofError } from '../help/topics';
 import { t } from '../texts';
 import { refused } from '../warnings';
 import { Icon, type IconName } from './icon';
@@ -54,12 +57,13 @@ export const Loading = () =>
 /** What went wrong, and what to do. While the node cannot be reached, the frame already says so. */
 export function Problem({ error }: { error: Error | undefined }) {
   if (!error || (!isReachable.value && error instanceof ApiError && error.status === 0)) return null;
+  const code = error instanceof ApiError ? error.code : '';
   return (
     <div class="problem" role="alert">
       <Icon name="warning" />
       <div>
         <strong>{error.message}</strong>
-        {error instanceof ApiError && error.code && <small>{error.code}</small>}
+        <HelpLink to={ofError(code || error.message)} text={code || t.help.whatToDo} />
       </div>
     </div>
   );

@@ -1,4 +1,7 @@
 // For a node without devices: how to send the first event.
+
+import { HelpLink } from '../help/link';
+import { TOPICS } from '../help/topics';
 import { href } from '../router';
 import { can, session } from '../session';
 import { t } from '../texts';
@@ -20,7 +23,9 @@ export const FirstEvent = () => (
       <Icon name="info" />
       <div>
         <h1>{t.first.title}</h1>
-        <p>{t.first.waiting}</p>
+        <p>
+          {t.first.waiting} <HelpLink to={TOPICS.start} text={t.help.start} />
+        </p>
       </div>
     </div>
     {can('configure') && (

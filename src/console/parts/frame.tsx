@@ -4,6 +4,8 @@ import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { isReachable } from '../api';
 import { elsewhere } from '../failover';
+import { HelpLink, helpHref } from '../help/link';
+import { OF_PAGES, TOPICS } from '../help/topics';
 import { health, isOverviewRefused, overview } from '../node';
 import { canOperate, startPage } from '../operate/places';
 import { go, href, route } from '../router';
@@ -15,14 +17,14 @@ import { Badge } from './basics';
 import { Icon, type IconName } from './icon';
 import { Logo } from './logo';
 
-const PAGES: IconName[] = ['overview', 'devices', 'alerts', 'explore', 'rules', 'firmware'];
+const PAGES: IconName[] = ['overview', 'devices', 'alerts', 'explore', 'export', 'rules', 'firmware'];
 
 /** What starts anew when the address changes. An alert opens beside the list. */
 export const viewOf = (path: string[]): string => (path[0] === 'alerts' ? 'alerts' : path.join('/'));
 
 export function Frame({ children }: { children: ComponentChildren }) {
   const { user, anonymous, node } = session.value ?? { user: '', anonymous: true, node: undefined };
-  const pages: IconName[] = isLimited() ? ['devices', 'alerts'] : [...PAGES];
+  const pages: IconName[] = isLimited() ? ['devices', 'alerts', 'export'] : [...PAGES];
   if (can('plant')) pages.splice(isLimited() ? 0 : 1, 0, 'plant', 'reports');
   if (canOperate('')) pages.splice(startPage() === 'operate' ? 0 : pages.indexOf('alerts') + 1, 0, 'operate');
   if (can('sources')) pages.push('sources');
@@ -30,6 +32,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
   if (node?.is_cloud) pages.push('cloud');
   if (can('configure')) pages.push('setup');
   if (can('audit')) pages.push('audit');
+  pages.push('help');
   const state = health();
   const { path } = route.value;
   const open = overview.value?.alerts.firing ?? 0;
@@ -48,7 +51,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
       const isTyping = (event.target as HTMLElement).matches('input, select, textarea, dialog *');
       if (event.key !== '/' || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
       event.preventDefault();
-      go(['devices']);
+      if (route.peek().path[0] !== 'help') go(['devices']);
       document.querySelector<HTMLInputElement>('.search input')?.focus();
     };
     addEventListener('keydown', press);
@@ -100,7 +103,9 @@ export function Frame({ children }: { children: ComponentChildren }) {
           <output class="incomplete">
             <Icon name="warning" />
             <span>
-              <strong>{t.incomplete}</strong>
+              <strong>
+                {t.incomplete} <HelpLink to={TOPICS.incomplete} />
+              </strong>
               {warnings.value.map((message) => (
                 <span key={message}>{message}</span>
               ))}
@@ -124,11 +129,12 @@ export function Frame({ children }: { children: ComponentChildren }) {
 
 function PageLink({ page }: { page: IconName }) {
   const open = page === 'alerts' ? (overview.value?.alerts.firing ?? 0) : 0;
-  const isHere = (route.value.path[0] ?? startPage()) === page;
+  const here = route.value.path[0] ?? startPage() ?? '';
+  const own = href(page === 'overview' && startPage() === page ? [] : [page]);
   return (
     <a
-      href={href(page === 'overview' && startPage() === page ? [] : [page])}
-      aria-current={isHere ? 'page' : undefined}
+      href={page === 'help' ? helpHref(Object.hasOwn(OF_PAGES, here) ? OF_PAGES[here] : '') : own}
+      aria-current={here === page ? 'page' : undefined}
     >
       <Icon name={page} />
       <span>{t.pages[page as keyof typeof t.pages]}</span>

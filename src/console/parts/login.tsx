@@ -2,7 +2,10 @@
 
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { ApiError, get, path } from '../api';
+import { HelpLink } from '../help/link';
+import { TOPICS } from '../help/topics';
 import { route } from '../router';
+import type * as Api from '../schemas';
 import { logIn } from '../session';
 import { t } from '../texts';
 import { Field, useAction } from './action';
@@ -15,7 +18,7 @@ function LoginForm({ reason }: { reason?: string }) {
   const [hasProvider, setProvider] = useState(false);
   useEffect(
     () =>
-      void get<{ oidc: boolean }>('/v1/session/methods').then(
+      void get<Api.LoginMethods>('/v1/session/methods').then(
         ({ oidc }) => setProvider(oidc),
         () => undefined,
       ),
@@ -73,6 +76,7 @@ function LoginForm({ reason }: { reason?: string }) {
       <button type="button" class="link" onClick={() => setToken(!isToken)}>
         {isToken ? t.login.withPassword : t.login.withToken}
       </button>
+      <HelpLink to={TOPICS.login} text={t.help.login} />
     </form>
   );
 }

@@ -3,8 +3,11 @@
 import { path, send } from '../api';
 import { parsedDefinition, valueAt } from '../definitions/text';
 import { count, fixed } from '../format';
+import { HelpLink } from '../help/link';
+import { ofError } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { href } from '../router';
+import type * as Api from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
 import type { DeadLetter, UnreadTopic } from '../types';
@@ -23,10 +26,7 @@ export function NotUnderstood({ letters, topics }: { letters: number; topics: nu
 }
 
 export function DeadLetters({ total, device }: { total: number; device?: string }) {
-  const { data, reload } = useLoaded<{ dead_letters: DeadLetter[] }>(
-    path(['dead-letters'], { device, limit: SHOWN }),
-    10_000,
-  );
+  const { data, reload } = useLoaded<Api.DeadLetters>(path(['dead-letters'], { device, limit: SHOWN }), 10_000);
   const { run, isBusy, error } = useAction();
   const groups = new Map<string, DeadLetter[]>();
   for (const letter of data?.dead_letters ?? []) {
@@ -52,8 +52,8 @@ export function DeadLetters({ total, device }: { total: number; device?: string 
                 <Name text={`${last.device_id || t.letters.noDevice}: ${last.detail}`} />
               </summary>
               <p>
-                {t.letters.reasons[last.reason] ?? last.reason} ({last.code}) · {t.letters.node(last.node)} ·{' '}
-                <Ago at={last.received} />
+                {t.letters.reasons[last.reason] ?? last.reason} <HelpLink to={ofError(last.code)} text={last.code} /> ·{' '}
+                {t.letters.node(last.node)} · <Ago at={last.received} />
               </p>
               <pre class="payload">{last.payload ?? last.decoded}</pre>
               {can('replay') && (
@@ -73,7 +73,7 @@ const proposed = ({ entry }: UnreadTopic) =>
   JSON.stringify([valueAt(parsedDefinition(entry), 'mqtt.topics')].flat()[0]);
 
 function UnreadTopics() {
-  const { data } = useLoaded<{ topics: UnreadTopic[] }>('/v1/topics?limit=20', 10_000);
+  const { data } = useLoaded<Api.Topics>('/v1/topics?limit=20', 10_000);
   return (
     <Card title={t.topics.title}>
       <p>{t.topics.help}</p>

@@ -1,10 +1,12 @@
 // The nodes of a site as its cloud sees them: their health, and their diagnostics.
+
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { useLoaded } from '../loaded';
+import type * as Api from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
-import type { SiteReport } from '../types';
+import type { AnyOf, SiteReport } from '../types';
 import { useAction } from './action';
 import { Problem } from './basics';
 
@@ -17,12 +19,7 @@ interface Request {
   node: string;
 }
 
-interface Answer {
-  status: string;
-  error?: string;
-  /** In Base64. */
-  content?: string;
-}
+type Answer = AnyOf<Api.Diagnostics>;
 
 export function SiteNodes({ site, report }: { site: string; report: SiteReport }) {
   const [request, setRequest] = useState<Request>();

@@ -1,10 +1,12 @@
 // The sites that deliver to a cloud node.
+
 import { useState } from 'preact/hooks';
 import { path } from '../api';
 import { count } from '../format';
 import { useLoaded } from '../loaded';
+import type * as Api from '../schemas';
 import { t } from '../texts';
-import type { CloudSite, JournalLedger } from '../types';
+import type { CloudSite } from '../types';
 import { Badge, Card, Empty, Loading, Name, Problem, type Tone } from './basics';
 import { SiteNodes } from './site-nodes';
 
@@ -12,7 +14,7 @@ import { SiteNodes } from './site-nodes';
 const UNFILTERED_MAX = 8;
 
 export function Sites() {
-  const sites = useLoaded<{ sites: CloudSite[] }>('/v1/cloud/sites', 3000);
+  const sites = useLoaded<Api.Sites>('/v1/cloud/sites', 3000);
   const [search, setSearch] = useState('');
   const fits = (of: CloudSite) =>
     [of.site, of.tenant, of.region, of.place].join(' ').toLowerCase().includes(search.trim().toLowerCase());
@@ -76,7 +78,7 @@ const Records = ({ label, value }: { label: string; value: number }) => (
 );
 
 function Ledger({ site }: { site: string }) {
-  const { data, error } = useLoaded<{ rows: JournalLedger[] }>(path(['cloud', 'sites', site, 'ledger']), 5000);
+  const { data, error } = useLoaded<Api.SiteLedger>(path(['cloud', 'sites', site, 'ledger']), 5000);
   if (!data) return error ? <Problem error={error} /> : <Loading />;
   return (
     <table>

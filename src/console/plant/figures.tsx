@@ -1,7 +1,10 @@
 // The figures of a report, as tables.
+
 import type { ComponentChildren } from 'preact';
 import { CorrectDoubt } from '../corrections/doubt';
 import { day, decimal, duration, percent, SECOND } from '../format';
+import { HelpLink } from '../help/link';
+import { OF_STEPS, ofDoubt } from '../help/topics';
 import { href } from '../router';
 import { t } from '../texts';
 import { isCount, marksIn } from './marks';
@@ -35,14 +38,19 @@ export const lacking = (row: Figures | undefined): string =>
 /** What the reader of a row's figures must know. */
 export const caveat = (row: Figures | undefined): string => lacking(row) || (row?.approximate ?? '');
 
+const doubtedStep = ({ doubts }: Figures) => doubts?.find(({ reason }) => OF_STEPS.includes(reason));
+
 /** The readings of a site cannot be corrected from the figures that its cloud has. */
 export const Approximations = ({ rows, site }: { rows: Figures[]; site: string }) => (
   <>
     {rows
-      .filter((row, at) => (site === ALL_SITES ? at > 0 : row.is_machine) && row.approximate)
+      .filter((row, at) => (site === ALL_SITES ? at > 0 : row.is_machine) && (row.approximate || doubtedStep(row)))
       .map((row) => (
         <div key={row.name} class="type">
-          ≈ {row.label}: {row.approximate}. {!site && <CorrectDoubt row={row} />}
+          {row.approximate && '≈ '}
+          {row.label}: {row.approximate ?? t.plant.doubtedStep}.{' '}
+          <HelpLink to={ofDoubt((doubtedStep(row) ?? row.doubts?.[0])?.reason)} text={t.help.why} />{' '}
+          {!site && <CorrectDoubt row={row} />}
         </div>
       ))}
   </>

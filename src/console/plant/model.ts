@@ -34,6 +34,7 @@ export const machineOf = (device: string): Machine | undefined =>
 export const partOf = (name: string): Place | undefined =>
   machineOf(name) ?? plant.value?.places.find((place) => place.name === name);
 
+export const everyPart = (): Place[] => [...(plant.value?.places ?? []), ...(plant.value?.machines ?? [])];
 export const labelOf = (name: string): string => partOf(name)?.label ?? name;
 
 /** The places around a machine or a place, the outermost first. */
@@ -48,7 +49,7 @@ export const machinesIn = (place: string): Machine[] =>
 
 /** All places and machines, each after the one that it is in. */
 export const parts = (): [string, string][] =>
-  [...(plant.value?.places ?? []), ...(plant.value?.machines ?? [])]
+  everyPart()
     .map(({ name }): [string, string] => [name, [...around(name), name].map(labelOf).join(' / ')])
     .sort(([, a], [, b]) => a.localeCompare(b, undefined, { numeric: true }));
 

@@ -1,6 +1,8 @@
 // Chooses what a tile shows.
+
 import { useState } from 'preact/hooks';
-import { type Editing, NumberField, SelectField, TextField } from '../definitions/fields';
+import { DurationField, type Editing, NumberField, SelectField, TextField } from '../definitions/fields';
+import { TOPICS } from '../help/topics';
 import { Choice, Dialog, Field, IconButton } from '../parts/action';
 import { Icon } from '../parts/icon';
 import { Suggestions } from '../setup/suggestions';
@@ -43,7 +45,7 @@ export function TileDialog({
       ...(hasMarks && { target, low, high }),
     });
   return (
-    <Dialog title={t.plant.tile} verb={t.plant.apply} action={done} onClose={onClose}>
+    <Dialog help={TOPICS.dashboards} title={t.plant.tile} verb={t.plant.apply} action={done} onClose={onClose}>
       <SelectField {...field('kind')} options={Object.entries(t.plant.kinds)} />
       {hasChoice && (
         <Choice
@@ -72,7 +74,7 @@ export function TileDialog({
         <SelectField {...field('figure')} options={Object.entries(t.plant.figures)} />
       )}
       {kind === 'bars' && <SelectField {...field('by')} options={Object.entries(t.plant.every)} />}
-      {['chart', 'timeline', 'bars'].includes(kind) && <TextField {...field('range')} hint={t.rule.durationHint} />}
+      {['chart', 'timeline', 'bars'].includes(kind) && <DurationField {...field('range')} />}
       {hasMarks && (
         <div class="inline marks">
           {MARKS.map((key) => (

@@ -1,7 +1,9 @@
 // Makes the link for a screen on the wall: a viewer with a token, who reads only what the tiles show.
+
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { lastingOrigin } from '../failover';
+import { TOPICS } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Dialog, useAction } from '../parts/action';
 import { Card, Copyable, Problem } from '../parts/basics';
@@ -22,7 +24,13 @@ export function WallLink({ board, onCancel }: { board: Dashboard; onCancel: () =
   };
   if (!made)
     return (
-      <Dialog title={t.plant.link} verb={t.plant.createLink} action={create} onClose={() => isMade || onCancel()}>
+      <Dialog
+        help={TOPICS.screen}
+        title={t.plant.link}
+        verb={t.plant.createLink}
+        action={create}
+        onClose={() => isMade || onCancel()}
+      >
         <EarlierLinks board={board} />
       </Dialog>
     );

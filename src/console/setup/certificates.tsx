@@ -1,25 +1,13 @@
 // What the site and an OPC UA server must trust of each other.
+
 import { useState } from 'preact/hooks';
 import { send } from '../api';
 import { useAction } from '../parts/action';
 import { Badge, Card, Loading, Name, Problem } from '../parts/basics';
+import type { Certificates as Exchange, ServerCertificate as Server } from '../schemas';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
 import { change } from './entries';
-
-interface Server {
-  name: string;
-  fingerprint: string;
-  thumbprint: string;
-  trusted: boolean;
-}
-
-interface Exchange {
-  own: string;
-  own_thumbprint: string;
-  server: Server | null;
-  problem: string | null;
-}
 
 export function Certificates({ source }: { source: JsonObject }) {
   const [found, setFound] = useState<Exchange>();

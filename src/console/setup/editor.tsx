@@ -1,11 +1,15 @@
 // Makes, tries, changes or deletes one entry.
+
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { get, path, send } from '../api';
+import { ApiError, get, path, send } from '../api';
 import { problemsIn } from '../definitions/text';
+import { HelpLink } from '../help/link';
+import { ofForm, TOPICS } from '../help/topics';
 import { Choice, Dialog, Field, useAction } from '../parts/action';
 import { Copyable, Loading, Problem } from '../parts/basics';
-import { go, href } from '../router';
+import { everyPart } from '../plant/model';
+import { go, href, useUnsaved } from '../router';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
 import { Certificates } from './certificates';
@@ -14,6 +18,7 @@ import { Browse, ImportRegisters } from './equipment';
 import { Form } from './form';
 import { hintOf, type Root, variantsOf } from './schema';
 import { Suggestions } from './suggestions';
+import { tidy, withAddress, withName } from './tidy';
 import { preview, TESTS } from './trials';
 
 interface Props {
@@ -30,14 +35,29 @@ const copyOf = ({ name, label, from, ...rest }: JsonObject): JsonObject => rest;
 export function Editor({ root, kind, entries, entry, first }: Props) {
   const variants = useMemo(() => variantsOf(root, kind), []);
   const [standard = ''] = variants.keys();
-  const [value, setValue] = useState<JsonObject>({ ...(standard && { kind: standard }), ...first });
+  const [typed, setTyped] = useState<JsonObject>({ ...(standard && { kind: standard }), ...first });
+  const [stored, setStored] = useState(typed);
   const [isSaved, setSaved] = useState(entry !== undefined);
   const [password, setPassword] = useState('');
   const [result, setResult] = useState<ComponentChildren>();
   const [isDeleting, setDeleting] = useState(false);
   const { run, isBusy, error } = useAction();
-  const [name, variant, test] = [nameOf(value, kind), standard && String(value.kind), TESTS[kind]];
+  const variant = standard && String(typed.kind);
+  const test = TESTS[kind];
   const schema = variants.get(variant) ?? {};
+  const value = withAddress(tidy(isSaved ? typed : withName(typed, kind, schema), schema, everyPart()));
+  const name = nameOf(value, kind);
+  const release = useUnsaved(JSON.stringify(typed) !== JSON.stringify(stored) || password !== '');
+  const leave = () => {
+    release();
+    go(['setup', kind]);
+  };
+  const chooseVariant = (kind: string) => {
+    const { kind: _, name, ...rest } = typed;
+    if (kind === variant || (Object.keys(rest).length > 0 && !confirm(t.discard))) return;
+    setTyped({ kind, ...(name && { name }) });
+    setStored({ kind });
+  };
   const problems = problemsIn(error?.message ?? '', Object.keys(schema.properties ?? {}));
 
   /** Returns the token of a new user. */
@@ -53,7 +73,9 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
     await change(kind, name, whole, isTrial);
     if (isTrial) return;
     setSaved(true);
-    setValue(whole);
+    setTyped(whole);
+    setStored(whole);
+    setPassword('');
     return token;
   };
   const submit = (event: SubmitEvent) => {
@@ -72,23 +94,27 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
             <Copyable text={token} />
           </>,
         );
-      else go(['setup', kind]);
+      else leave();
     });
   };
   const remove = async () => {
     await change(kind, name, null);
-    go(['setup', kind]);
+    leave();
   };
   return (
     <>
-      <h1 class="name">{isSaved ? name : t.setup.kinds[kind]?.[1]}</h1>
+      <div class="title">
+        <h1 class="name">{isSaved ? name : t.setup.kinds[kind]?.[1]}</h1>
+        <HelpLink to={ofForm(kind, variant)} />
+        {kind === 'computed' && <HelpLink to={TOPICS.expressions} text={t.help.expressions} />}
+      </div>
       <form class="card" onSubmit={submit}>
         {standard && !isSaved && (
           <Choice
             label={t.plant.fields.kind}
             value={variant}
             options={[...variants.keys()].map((one) => [one, t.setup.word(one)])}
-            onChange={(kind) => setValue({ kind, ...(name && { name }) })}
+            onChange={chooseVariant}
           />
         )}
         {standard && <p>{hintOf(schema)}</p>}
@@ -98,8 +124,8 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
           key={variant}
           of={kind}
           schema={schema}
-          value={value}
-          onChange={setValue}
+          value={typed}
+          onChange={setTyped}
           problems={problems.fields}
           fixed={isSaved ? (kind === 'topics' ? ['pattern', 'preset'] : ['name']) : []}
         />
@@ -114,7 +140,10 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
           </Field>
         )}
         {problems.others.filter(Boolean).map((problem) => (
-          <Problem key={problem} error={new Error(problem)} />
+          <Problem
+            key={problem}
+            error={error instanceof ApiError ? new ApiError(error.status, problem, error.code) : new Error(problem)}
+          />
         ))}
         <div class="buttons">
           <button type="submit" class="primary" disabled={isBusy}>
@@ -144,9 +173,9 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
       </form>
       {kind === 'sources' && (
         <div key={variant} class="columns">
-          {variant !== 's7' && variant !== 'coap' && <Browse source={value} onChange={setValue} />}
+          {variant !== 's7' && variant !== 'coap' && <Browse source={value} onChange={setTyped} />}
           {variant === 'opcua' && value.security !== 'none' && <Certificates source={value} />}
-          {variant === 'modbus' && <ImportRegisters source={value} onChange={setValue} />}
+          {variant === 'modbus' && <ImportRegisters source={value} onChange={setTyped} />}
         </div>
       )}
       {isDeleting && (

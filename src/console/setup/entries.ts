@@ -1,15 +1,11 @@
 // The entries of the site's configuration, and the keys that their forms show first.
+
 import { send } from '../api';
 import { reloadPlant } from '../plant/model';
-import type { JsonObject } from '../types';
+import type * as Api from '../schemas';
+import type { JsonObject, Narrowed } from '../types';
 
-export interface Entry {
-  kind: string;
-  name: string;
-  from: 'site' | 'file';
-  value: JsonObject;
-  problem: string | null;
-}
+export type Entry = Narrowed<Api.Entry, { value: JsonObject }>;
 
 export const GROUPS = {
   in: ['sources', 'topics', 'device_types', 'schemas'],
@@ -23,7 +19,7 @@ export const DATED = ['places', 'machines', 'shifts', 'holidays', 'reasons'];
 
 /** By kind, or by the key of a list. Required keys and those with a value are shown too. */
 export const FIRST: Record<string, string> = {
-  sources: 'name url listen unit_id rack slot every security folders registers variables topics',
+  sources: 'name url listen unit_id rack slot every security login folders registers variables topics',
   registers: 'name address table type order scale unit',
   variables: 'name address type scale unit',
   topics: 'preset pattern device metric',
@@ -37,10 +33,10 @@ export const FIRST: Record<string, string> = {
   shifts: 'name label hours breaks places dates from days',
   holidays: 'name first last places',
   reasons: 'name label kind places',
-  receivers: 'name url format server port tls user password from to min_severity places',
+  receivers: 'name url format token server port tls user password from to min_severity places',
   reports: 'name receiver every place after decimal_comma',
-  sinks: 'name target topic table classes plant',
-  login: 'user password password_file ca',
+  sinks: 'name target topic table region login classes plant',
+  login: 'user password',
   users: 'name role places publish subscribe',
   roles: 'name like places routes publish subscribe',
 };

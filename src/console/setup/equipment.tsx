@@ -1,10 +1,12 @@
 // Fills the entry of a source from the device itself, or from its manufacturer's list.
+
 import { useState } from 'preact/hooks';
 import { send } from '../api';
 import { type Editing, ListField, NumberField, SelectField, TextField } from '../definitions/fields';
 import { count, scalar } from '../format';
 import { Field, useAction } from '../parts/action';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
+import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { Json, JsonObject, Scalar } from '../types';
 
@@ -53,7 +55,7 @@ function withCell(
 
 export function Browse({ source, onChange }: Props) {
   const editing = useOptions();
-  const [found, setFound] = useState<{ columns: string[]; rows: Json[][]; notes: string[]; table?: Json }>();
+  const [found, setFound] = useState<Api.SourceOffer & { table?: Json }>();
   const { run, isBusy, error } = useAction();
   const browse = async () => {
     setFound(undefined);

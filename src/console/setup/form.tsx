@@ -59,7 +59,11 @@ export function Form({
       value: value[key],
       onChange: (next: Json | undefined) => onChange(withKey(value, key, next)),
     };
-    const [label, hint, error] = [t.setup.word(key, of), hintOf(inner), problems?.get(key)];
+    const label = t.setup.word(key, of);
+    const labelOf = (other: string) =>
+      schema.properties?.[other] && !inner.enum?.includes(other) ? `“${t.setup.word(other, of)}”` : undefined;
+    const hint = t.setup.hint(key, of, value.kind) ?? hintOf(inner, labelOf);
+    const error = problems?.get(key);
     if (PERMISSIONS.includes(key) && GRANTING.includes(of))
       return <Permission key={key} {...props} within={of} hint={hint} error={error} />;
     if (!inner.properties && !rowOf(inner) && !inner.items?.enum) {

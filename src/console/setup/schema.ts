@@ -3,6 +3,7 @@ export interface Schema {
   $ref?: string;
   type?: string | string[];
   description?: string;
+  format?: string;
   const?: string;
   enum?: string[];
   oneOf?: Schema[];
@@ -53,5 +54,14 @@ export function variantsOf(root: Root, kind: string): Map<string, Schema> {
   );
 }
 
-export const hintOf = ({ description = '' }: Schema): string =>
-  description.replace(/\s*Default:\s(unset|empty|none)\.$/, '').replaceAll('`', '');
+/** A description from the reference in the words of a form. `labelOf` names the other fields of that form. */
+export const hintOf = ({ description = '' }: Schema, labelOf?: (key: string) => string | undefined): string =>
+  description
+    .replace(/\s+/g, ' ')
+    .replace(/ ?Default: (unset|empty|none)\./, '')
+    .replace(/Default: (unset|empty|none)[,;:]? which/, 'An empty field')
+    .replace(/Default: (unset|empty|none)[,;:] (and |so )?/, 'If it is empty, ')
+    .replace(/Default: (true|false)\./, (_, word) => `Unless you choose, it is ${word === 'true' ? 'yes' : 'no'}.`)
+    .replace('Default:', 'If empty:')
+    .replace(/\bunset\b/g, 'empty')
+    .replace(/`([^`]*)`/g, (_, word: string) => labelOf?.(word) ?? word);

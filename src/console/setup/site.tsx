@@ -1,11 +1,15 @@
 // What holds for the whole site: its time zone, its address, its nodes and its cloud.
+
 import { useState } from 'preact/hooks';
 import { send } from '../api';
 import { siteAddress } from '../failover';
 import { timeZone } from '../format';
+import { HelpLink } from '../help/link';
+import { TOPICS } from '../help/topics';
 import { Field, useAction } from '../parts/action';
 import { Card, Copyable, Loading, Problem } from '../parts/basics';
 import { plant } from '../plant/model';
+import type * as Api from '../schemas';
 import { session } from '../session';
 import { t } from '../texts';
 import { change } from './entries';
@@ -17,7 +21,7 @@ export function Zone() {
   const saved = plant.value?.time_zone;
   const value = typed ?? saved ?? timeZone;
   return (
-    <Card title={t.setup.zone}>
+    <Card title={t.setup.zone} actions={<HelpLink to={TOPICS.zone} />}>
       <p>{t.setup.zoneHint(saved ?? 'UTC')}</p>
       <div class="inline">
         <Field label={t.setup.zone}>
@@ -47,7 +51,7 @@ export function SiteAddress() {
     siteAddress.value = value || null;
   };
   return (
-    <Card title={t.setup.siteAddress}>
+    <Card title={t.setup.siteAddress} actions={<HelpLink to={TOPICS.address} />}>
       <p>{t.setup.siteAddressHint}</p>
       <div class="inline">
         <Field label={t.setup.siteAddress}>
@@ -74,11 +78,11 @@ export function Joining() {
       ...(await send<object>('POST', '/v1/site/invitations', { address: address || null, for_site })),
     });
   const join = async () => {
-    const { cloud } = await send<{ cloud: string | null }>('POST', '/v1/site/join', { token });
+    const { cloud } = await send<Api.Joined>('POST', '/v1/site/join', { token });
     setResult({ text: cloud ? t.setup.delivers(cloud) : t.setup.joining });
   };
   return (
-    <Card title={t.setup.nodes}>
+    <Card title={t.setup.nodes} actions={<HelpLink to={TOPICS.nodes} />}>
       <div class="inline">
         <Field label={t.setup.address}>
           <input value={address} onInput={(event) => setAddress(event.currentTarget.value.trim())} />

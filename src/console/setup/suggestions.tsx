@@ -28,6 +28,10 @@ const ROLES = ['viewer', 'operator', 'admin', 'device'];
 
 export const listFor = (within: string, key: string): string | undefined => LISTS[`${within}.${key}`] ?? LISTS[key];
 
+/** `*` stands for any characters. */
+export const patternOf = (text: string): RegExp =>
+  new RegExp(`^${text.replace(/[^\w*]/g, '\\$&').replace(/\*+/g, '.*')}$`);
+
 export const List = ({ id, names }: { id: string; names: string[] }) => (
   <datalist id={id}>
     {names.map((name) => (

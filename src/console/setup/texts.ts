@@ -1,4 +1,4 @@
-// The texts of the setup. The hints of fields come from the node, with the schema of its configuration.
+// The texts of the setup. Most hints of fields come from the node, with the schema of its configuration.
 const kinds: Record<string, [title: string, create: string, help: string]> = {
   sources: ['Sources', 'New source', 'PLCs, meters and servers that the node reads.'],
   topics: ['Topics', 'New topic', 'MQTT topics of plugs, sensors and gateways.'],
@@ -67,7 +67,37 @@ const words: Record<string, string> = {
   influxdb: 'InfluxDB',
 };
 
+/** In place of the reference's description: by `KIND.VARIANT.KEY`, `KIND.KEY` or `KEY`. */
+const hints: Record<string, string> = {
+  'sources.modbus.url':
+    'The IP address of the device, or a serial port such as /dev/ttyUSB0. For RTU through a converter: rtu+tcp://10.0.0.7:4001.',
+  'sources.opcua.url': 'The IP address of the server, with its port unless that is 4840.',
+  'sources.s7.url': 'The IP address of the controller.',
+  'sinks.postgres.target': 'The server and the database, such as 10.0.0.20/plant. You can paste a connection string.',
+  'sinks.kafka.target': 'One or more brokers, such as 10.0.0.20, 10.0.0.21. With encryption: kafka+tls://10.0.0.20.',
+  'sinks.nats.target': 'The server, such as 10.0.0.20. With encryption: nats+tls://10.0.0.20.',
+  'sinks.mqtt.target': 'The broker, such as 10.0.0.20. With encryption: mqtt+tls://10.0.0.20.',
+  'places.name': 'Such as Line 1.',
+  'shifts.name': 'Such as Early shift.',
+  'holidays.name': 'Such as New Year.',
+  'reasons.name': 'The text on the button, such as No material.',
+  'computed.name': 'The name of the new metric.',
+  'places.lead': 'If each piece passes several machines: the one whose pieces count. Otherwise all are added up.',
+  'machines.place': 'The line or area in which it stands.',
+  'machines.cycle': 'The shortest time for one piece, such as 2.5 s. Performance and OEE need it.',
+  'machines.cycles': 'For products with a pace of their own.',
+  'machines.states': 'What each value of the state means. Words such as running and fault need no entry.',
+  'machines.max_gap':
+    'After so long without a reading, the machine counts as without data. Leave it empty to let the node judge.',
+  'shifts.days': 'The days on which it begins. Without a choice it is worked every day.',
+  label: 'What screens and reports call it, if not by its name.',
+  login: 'Only if the other system asks for one.',
+  expr: 'Such as voltage * current, or bit(status, 3). Put a name with spaces in backticks: `oil level`.',
+};
+
 export const setup = {
+  hint: (key: string, within: string, variant: unknown): string | undefined =>
+    hints[`${within}.${variant}.${key}`] ?? hints[`${within}.${key}`] ?? hints[key],
   kinds,
   word: (key: string, within = ''): string =>
     words[`${within}.${key}`] ?? words[key] ?? key.replaceAll('_', ' ').replace(/^./, (first) => first.toUpperCase()),

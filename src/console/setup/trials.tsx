@@ -1,4 +1,5 @@
 // Tries an entry, and shows what came of it.
+
 import type { ComponentChildren } from 'preact';
 import { ApiError, get, path, send } from '../api';
 import { SECOND, withUnit } from '../format';
@@ -8,8 +9,10 @@ import { Loading, Problem } from '../parts/basics';
 import { Chart } from '../parts/chart';
 import { numbers } from '../points';
 import { href } from '../router';
+import type * as Api from '../schemas';
 import { t } from '../texts';
-import type { Devices, JsonObject, NotificationTest, Points, Reading, SinkOutcome, Source } from '../types';
+import type { Devices, JsonObject, Points, Reading } from '../types';
+import { patternOf } from './suggestions';
 
 const said = (isGood: boolean, text: string) => (
   <p key={text} role="status" class={isGood ? 'good' : 'bad'}>
@@ -18,7 +21,7 @@ const said = (isGood: boolean, text: string) => (
 );
 
 async function mailed(segments: string[]) {
-  const { tests } = await send<{ tests: NotificationTest[] }>('POST', path([...segments, 'test']));
+  const { tests } = await send<Api.Tests>('POST', path([...segments, 'test']));
   return tests.map(({ to, delivered, answer, hint }) =>
     said(delivered, `${to}: ${delivered ? t.receivers.arrived(answer) : `${answer}. ${hint ?? ''}`}`),
   );
@@ -28,7 +31,7 @@ async function forwarded(name: string, tries = 5): Promise<ComponentChildren> {
   // A sink starts a moment after it is saved.
   await new Promise((done) => setTimeout(done, SECOND));
   try {
-    const { outcomes } = await send<{ outcomes: SinkOutcome[] }>('POST', path(['sinks', name, 'test']), {});
+    const { outcomes } = await send<Api.SinkOutcomes>('POST', path(['sinks', name, 'test']), {});
     return outcomes.map(({ node, ok, message }) => said(ok, `${node}: ${message}`));
   } catch (error) {
     if (error instanceof ApiError && error.status === 404 && tries > 1) return forwarded(name, tries - 1);
@@ -45,7 +48,7 @@ export const TESTS: Record<string, (name: string) => Promise<ComponentChildren>>
 };
 
 function Running({ name }: { name: string }) {
-  const { data, error } = useLoaded<{ sources: Source[] }>('/v1/sources', SECOND);
+  const { data, error } = useLoaded<Api.Sources>('/v1/sources', SECOND);
   const values = useLoaded<{ values: Reading[] }>(path(['devices', name, 'values']), SECOND).data?.values.filter(
     ({ quality }) => quality !== 'bad',
   );
@@ -67,7 +70,7 @@ function Running({ name }: { name: string }) {
 /** Of a computed metric, for its first device. */
 export async function preview(computed: JsonObject): Promise<ComponentChildren> {
   const pieces = String([computed.devices].flat()[0] ?? '').split('*');
-  const pattern = new RegExp(`^${pieces.map((piece) => piece.replace(/\W/g, '\\$&')).join('.*')}$`);
+  const pattern = patternOf(pieces.join('*'));
   const { devices } = await get<Devices>(path(['devices'], { search: pieces.find(Boolean), limit: 1000 }));
   const device = devices.find((of) => pattern.test(of.device_id))?.device_id;
   if (!device) return said(false, t.setup.noMatch);

@@ -3,6 +3,7 @@
 import { useLoaded } from '../loaded';
 import { useAction } from '../parts/action';
 import { Card, Name, Problem } from '../parts/basics';
+import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { UntimedTopic } from '../types';
 import { change } from './entries';
@@ -10,7 +11,7 @@ import { change } from './entries';
 const SHOWN = 20;
 
 export function Untimed({ onChange }: { onChange: () => Promise<void> }) {
-  const { data, reload } = useLoaded<{ topics: UntimedTopic[] }>('/v1/topics/untimed', 5000);
+  const { data, reload } = useLoaded<Api.UntimedTopics>('/v1/topics/untimed', 5000);
   const { run, isBusy, error } = useAction();
   if (!data?.topics.length) return null;
   const use = ({ topic, entry }: UntimedTopic) =>

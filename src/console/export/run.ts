@@ -1,0 +1,107 @@
+// Carries out an export: requests its pages, and cuts the rows into files.
+import { ApiError, get, path, request } from '../api';
+import { decimalMark, SECOND, timeZone } from '../format';
+import { t } from '../texts';
+import type { Devices, Points } from '../types';
+import { head, parsedPage, writeRows } from './table';
+
+/** A sheet of Excel has 1,048,576 rows. */
+const FILE_ROWS = 1_000_000;
+/** The browser may keep a blob on disk, but no string. */
+const BLOB_ROWS = 20_000;
+/** Of all metrics together. */
+const PAGE_POINTS = 100_000;
+const DEVICES_PAGE = 5000;
+const TRIES = 10;
+
+export interface Wanted {
+  devices: string[];
+  metrics: string[];
+  /** As `2026-03-01`. */
+  first: string;
+  last: string;
+  /** Empty for single readings. */
+  step: string;
+  aggregate: string;
+}
+
+export interface Progress {
+  share: number;
+  rows: number;
+  warnings: string[];
+}
+
+export async function allDevices(): Promise<string[]> {
+  const names: string[] = [];
+  for (;;) {
+    const { devices } = await get<Devices>(path(['devices'], { limit: DEVICES_PAGE, after: names.at(-1) }));
+    if (devices.length === 0) return names;
+    names.push(...devices.map(({ device_id }) => device_id));
+  }
+}
+
+/** A long export outlasts a busy node and a short loss of the connection. */
+async function load(url: string, signal: AbortSignal): Promise<Points> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return parsedPage(await (await request('GET', url, undefined, signal)).text());
+    } catch (error) {
+      const isFinal = error instanceof ApiError && ![0, 429, 503].includes(error.status);
+      if (isFinal || signal.aborted || tries === TRIES) throw error;
+      await new Promise((resume) => setTimeout(resume, tries * SECOND));
+    }
+  }
+}
+
+/** Returns the files only when all are whole. `lacking` is what the list of devices may lack. */
+export async function runExport(
+  { devices, metrics, first, last, step, aggregate }: Wanted,
+  lacking: string[],
+  signal: AbortSignal,
+  onProgress: (progress: Progress) => void,
+): Promise<File[]> {
+  const start = new Date(`${first}T00:00`).getTime();
+  const end = new Date(`${last}T24:00`).getTime();
+  const asked = {
+    start,
+    end,
+    limit: Math.ceil(PAGE_POINTS / metrics.length),
+    ...(step && { step, aggregate, tz: timeZone }),
+  };
+  const hasComma = decimalMark === 'comma';
+  const warnings = new Set(lacking);
+  const files: BlobPart[][] = [];
+  const lines: string[] = [];
+  const flush = () => files.at(-1)?.push(new Blob([lines.splice(0).join('')]));
+  let rows = 0;
+  for (const [done, device] of devices.entries()) {
+    let reached = start;
+    const pages = async (metric: string, cursor: string | undefined) => {
+      onProgress({ share: (done + (reached - start) / (end - start)) / devices.length, rows, warnings: [...warnings] });
+      const page = await load(path(['query'], { ...asked, device_id: device, metric, cursor }), signal);
+      // Doubts are in the notes of their rows.
+      for (const { message, doubt } of page.warnings ?? []) if (!doubt) warnings.add(message);
+      if (page.summarized && !step) warnings.add(t.export.summarized(device));
+      return page;
+    };
+    await writeRows(device, metrics, hasComma, pages, (row, time) => {
+      if (rows % FILE_ROWS === 0) files.push([head(metrics, hasComma)]);
+      lines.push(row);
+      reached = time;
+      rows += 1;
+      if (rows % BLOB_ROWS === 0) flush();
+    });
+  }
+  flush();
+  onProgress({ share: 1, rows, warnings: [...warnings] });
+  return files.map((parts, at) => {
+    const words = [
+      step ? `${aggregate}-${step}` : 'values',
+      first,
+      last,
+      files.length > 1 && `${at + 1}-of-${files.length}`,
+      warnings.size > 0 && 'incomplete',
+    ];
+    return new File(parts, `${words.filter(Boolean).join('_')}.csv`, { type: 'text/csv' });
+  });
+}

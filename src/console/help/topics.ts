@@ -1,0 +1,93 @@
+// Which section of the manual explains what. A test follows each of these links.
+import type { DoubtReason } from '../schemas';
+
+export const TOPICS = {
+  start: 'start/connect',
+  login: 'guides/logins#a-forgotten-password',
+  trouble: 'operations/troubleshooting#in-the-console',
+  incomplete: 'reference/http#incomplete-responses',
+  expressions: 'reference/expressions',
+  dashboards: 'guides/dashboards',
+  screen: 'guides/dashboards#put-it-on-a-wall-screen',
+  corrections: 'guides/corrections#in-the-console',
+  mutes: 'guides/notifications#mutes',
+  export: 'guides/export',
+  replace: 'guides/replace',
+  zone: 'guides/plant#the-time-zone',
+  address: 'guides/address',
+  nodes: 'guides/site#in-the-console',
+};
+
+export const OF_PAGES: Record<string, string> = {
+  plant: TOPICS.dashboards,
+  operate: 'guides/operators',
+  reports: 'guides/shifts',
+  devices: 'guides/console#a-device',
+  alerts: 'guides/console#alerts',
+  explore: 'guides/console#compare-devices',
+  export: TOPICS.export,
+  rules: 'guides/rules',
+  firmware: 'guides/firmware',
+  sources: 'guides/connect/sources',
+  sinks: 'guides/connect/sinks#when-the-destination-fails',
+  corrections: TOPICS.corrections,
+  cloud: 'guides/fleet',
+  setup: 'guides/plant',
+  audit: 'guides/audit',
+};
+
+/** By the kind of an entry or a definition. `KIND/VARIANT` comes before `KIND`. */
+export const OF_FORMS: Record<string, string> = {
+  sources: 'guides/connect/servers',
+  'sources/modbus': 'guides/connect/modbus',
+  'sources/opcua': 'guides/connect/opcua',
+  'sources/s7': 'guides/connect/s7',
+  'sources/sparkplug': 'guides/connect/sparkplug',
+  'sources/coap': 'guides/connect/coap',
+  topics: 'guides/connect/devices#store-its-messages',
+  device_types: 'guides/plant#device-types-and-schemas',
+  schemas: 'guides/plant#device-types-and-schemas',
+  places: 'guides/plant#lines-and-areas',
+  machines: 'guides/plant#machines',
+  computed: 'guides/plant#compute-a-metric',
+  shifts: 'guides/shifts#set-up-shifts-and-breaks',
+  holidays: 'guides/shifts#calendars',
+  reasons: 'guides/operators#set-it-up',
+  receivers: 'guides/notifications',
+  reports: 'guides/shifts#by-mail',
+  sinks: 'guides/connect/sinks',
+  'sinks/kafka': 'guides/connect/kafka',
+  'sinks/nats': 'guides/connect/nats',
+  'sinks/postgres': 'guides/connect/postgres',
+  'sinks/mqtt': 'guides/connect/mqtt',
+  'sinks/influxdb': 'guides/connect/influxdb',
+  'sinks/prometheus': 'guides/connect/prometheus',
+  'sinks/s3': 'guides/connect/s3',
+  'sinks/sparkplug': 'guides/connect/sparkplug#present-devices-to-a-host',
+  users: 'guides/logins#add-a-user',
+  roles: 'guides/logins#a-role-of-your-own',
+  blocked: 'guides/logins#take-access-away',
+  rules: 'guides/rules',
+  windows: 'guides/rules#windows',
+};
+
+export const ofForm = (kind: string, variant = ''): string | undefined =>
+  OF_FORMS[`${kind}/${variant}`] ?? OF_FORMS[kind];
+
+/** These are about one step of a counter. An amount at the end of the step decides them. */
+export const OF_STEPS: DoubtReason[] = ['jump', 'dip', 'replacement', 'restart', 'unit'];
+
+export function ofDoubt(reason: DoubtReason | undefined): string {
+  if (!reason) return 'guides/counters#how-long-a-value-holds';
+  return `guides/counters#${OF_STEPS.includes(reason) ? 'what-a-counter-counts' : 'other-doubts'}`;
+}
+
+/** Only the alerts that a node raises by itself have a section. */
+export const ofAlert = (rule: string): string | undefined =>
+  rule.startsWith('millpond-') ? `reference/alerts#${rule}` : undefined;
+
+/** The page of the first error code in a text. */
+export function ofError(text: string): string {
+  const code = /\bMP\d{4}\b/.exec(text);
+  return code ? `errors/${code[0]}` : TOPICS.trouble;
+}

@@ -1,0 +1,214 @@
+// Exports any number of days, devices and metrics as CSV.
+import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { get, path } from '../api';
+import { allDevices, type Progress, runExport } from '../export/run';
+import { localTime } from '../export/table';
+import { bytes, count, timeZone } from '../format';
+import { HelpLink } from '../help/link';
+import { TOPICS } from '../help/topics';
+import { Field, useAction } from '../parts/action';
+import { Card, Loading, Problem } from '../parts/basics';
+import { everyPart, machinesIn, plant } from '../plant/model';
+import { route, setParams, useUnsaved } from '../router';
+import type { Latest } from '../schemas';
+import { List, patternOf } from '../setup/suggestions';
+import { place } from '../setup/tidy';
+import { t } from '../texts';
+import { warnings } from '../warnings';
+
+/** The metrics of so many devices are offered. */
+const SAMPLED = 20;
+const SUGGESTED = 500;
+
+const listed = (text: string): string[] => text.split(',').flatMap((name) => name.trim() || []);
+
+function matching(text: string, all: string[]): string[] {
+  const machines = new Set(machinesIn(place(text, everyPart())).map(({ name }) => name));
+  const pattern = patternOf(text);
+  return all.filter((name) => machines.has(name) || pattern.test(name));
+}
+
+function lastMonth(): { first: string; last: string } {
+  const now = new Date();
+  const day = (months: number, date: number) =>
+    localTime(new Date(now.getFullYear(), now.getMonth() + months, date).getTime()).slice(0, 10);
+  return { first: day(-1, 1), last: day(0, 0) };
+}
+
+function useMetrics(devices: string[], onError: (error: Error) => void): string[] | undefined {
+  const [metrics, setMetrics] = useState<string[]>();
+  const sample = devices.filter((_, at) => at % Math.ceil(devices.length / SAMPLED) === 0);
+  useEffect(() => {
+    const loading = new AbortController();
+    Promise.all(sample.map((device) => get<Latest>(path(['devices', device, 'values']), loading.signal))).then(
+      (all) => setMetrics([...new Set(all.flatMap(({ values }) => values.map(({ metric }) => metric)))].sort()),
+      (error) => loading.signal.aborted || onError(error),
+    );
+    return () => loading.abort();
+  }, [sample.join()]);
+  return metrics;
+}
+
+export function Export() {
+  const [all, setAll] = useState<string[]>();
+  const [error, setError] = useState<Error>();
+  useEffect(() => void allDevices().then(setAll, setError), []);
+  return (
+    <>
+      <div class="title">
+        <h1>{t.pages.export}</h1>
+        <HelpLink to={TOPICS.export} />
+      </div>
+      <Problem error={error} />
+      {all ? <Form all={all} onError={setError} /> : !error && <Loading />}
+    </>
+  );
+}
+
+function Form({ all, onError }: { all: string[]; onError: (error: Error) => void }) {
+  const { params } = route.value;
+  const [typed, setTyped] = useState({
+    devices: '',
+    other: '',
+    step: '',
+    aggregate: 'mean',
+    ...lastMonth(),
+    ...Object.fromEntries(params),
+  });
+  const [checked, setChecked] = useState(params.get('metrics')?.split('\n') ?? []);
+  const [progress, setProgress] = useState<Progress>();
+  const [files, setFiles] = useState<File[]>();
+  const running = useRef<AbortController | undefined>(undefined);
+  const { run, isBusy, error } = useAction();
+  useUnsaved(isBusy);
+  useEffect(() => () => running.current?.abort(), []);
+  const names = all.includes(typed.devices) ? [typed.devices] : listed(typed.devices);
+  const devices = useMemo(
+    () => (names.length > 0 ? [...new Set(names.flatMap((name) => matching(name, all)))] : all),
+    [typed.devices, plant.value],
+  );
+  const offered = [...new Set([...(useMetrics(devices, onError) ?? []), ...checked])];
+  const metrics = [...new Set([...checked, ...listed(typed.other)])];
+  const field = (key: keyof typeof typed) => ({
+    value: typed[key],
+    onInput: (event: { currentTarget: { value: string } }) => setTyped({ ...typed, [key]: event.currentTarget.value }),
+  });
+  const start = (event: Event) => {
+    event.preventDefault();
+    // A bookmark then repeats the export for the month that has ended.
+    setParams({ ...typed, first: '', last: '', metrics: checked.join('\n') });
+    setFiles(undefined);
+    void run(async () => {
+      running.current = new AbortController();
+      const unknown = names.find((name) => matching(name, all).length === 0);
+      if (unknown) throw new Error(t.export.noDevice(unknown));
+      setFiles(await runExport({ ...typed, devices, metrics }, warnings.value, running.current.signal, setProgress));
+    });
+  };
+  return (
+    <form onSubmit={start}>
+      <Card title={t.export.what}>
+        <fieldset class="plain" disabled={isBusy}>
+          <div class="fields">
+            <Field class="wide" label={t.export.devices} hint={t.export.devicesHint}>
+              <input type="text" list="names" autoCapitalize="none" {...field('devices')} />
+            </Field>
+            <Field label={t.export.first} hint={t.export.zone(timeZone)}>
+              <input type="date" required {...field('first')} />
+            </Field>
+            <Field label={t.export.last}>
+              <input type="date" required min={typed.first} {...field('last')} />
+            </Field>
+            <fieldset class="field whole">
+              <legend>{t.export.metrics}</legend>
+              {devices.length === 0 && <small>{t.export.noMetrics}</small>}
+              <div class="buttons">
+                {offered.map((metric) => (
+                  <label key={metric} class="check">
+                    <input
+                      type="checkbox"
+                      checked={checked.includes(metric)}
+                      onChange={() => setChecked(offered.filter((one) => checked.includes(one) !== (one === metric)))}
+                    />
+                    {metric}
+                  </label>
+                ))}
+              </div>
+            </fieldset>
+            <Field label={t.export.other} hint={t.export.otherHint}>
+              <input type="text" autoCapitalize="none" {...field('other')} />
+            </Field>
+            <Field label={t.export.rows}>
+              <select {...field('step')}>{options(t.export.steps)}</select>
+            </Field>
+            {typed.step && (
+              <Field label={t.explore.aggregate}>
+                <select {...field('aggregate')}>{options(Object.entries(t.explore.aggregates))}</select>
+              </Field>
+            )}
+          </div>
+        </fieldset>
+        <List id="names" names={[...new Set([...everyPart().map(({ name }) => name), ...all.slice(0, SUGGESTED)])]} />
+        <div class="buttons">
+          <button type="submit" class="primary" disabled={isBusy || metrics.length === 0}>
+            {t.pages.export}
+          </button>
+          {isBusy && (
+            <button type="button" onClick={() => running.current?.abort()}>
+              {t.cancel}
+            </button>
+          )}
+        </div>
+        {isBusy && progress && (
+          <>
+            <progress value={progress.share} />
+            <p>{t.export.progress(count(progress.rows))}</p>
+          </>
+        )}
+        {error && <p role="status">{t.export.stopped}</p>}
+        {!running.current?.signal.aborted && <Problem error={error} />}
+        {files && progress && <Result files={files} {...progress} />}
+      </Card>
+    </form>
+  );
+}
+
+const options = (all: [string, string][]) =>
+  all.map(([value, text]) => (
+    <option key={value} value={value}>
+      {text}
+    </option>
+  ));
+
+const Result = ({ files, rows, warnings }: Progress & { files: File[] }) => (
+  <>
+    <p role="status">
+      {rows > 0 ? t.export.done(count(rows)) : t.export.nothing} {files.length > 1 && t.export.several}
+    </p>
+    {warnings.length > 0 && (
+      <p class="bad">
+        {t.export.incomplete} {warnings.join(' ')}
+      </p>
+    )}
+    {files.map((file) => (
+      <Download key={file.name} file={file} />
+    ))}
+  </>
+);
+
+function Download({ file }: { file: File }) {
+  const link = useRef<HTMLAnchorElement>(null);
+  const url = useMemo(() => URL.createObjectURL(file), [file]);
+  useEffect(() => {
+    link.current?.click();
+    return () => URL.revokeObjectURL(url);
+  }, [url]);
+  return (
+    <p>
+      <a ref={link} href={url} download={file.name}>
+        {file.name}
+      </a>{' '}
+      <small>{bytes(file.size)}</small>
+    </p>
+  );
+}

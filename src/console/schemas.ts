@@ -1,0 +1,1819 @@
+// Generated from the OpenAPI document by schemas.mjs. Do not edit.
+export type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
+export type Aggregates = {
+  count: number;
+  doubts?: DoubtReason[];
+  first?: number;
+  increase?: number;
+  last?: number;
+  max?: number;
+  mean?: number;
+  min?: number;
+  quantiles?: [number, number][];
+  rate?: number;
+  skipped?: number;
+  stddev?: number;
+  sum?: number;
+}
+export type Alert = {
+  acknowledged_at: number | null;
+  acknowledged_by: string | null;
+  changed: number;
+  facts: {
+    [k: string]: string;
+  };
+  fired: number | null;
+  id: string;
+  key: string;
+  message: string;
+  metric: string;
+  node?: string;
+  note?: string;
+  notified: number | null;
+  peak: number;
+  repeats: number;
+  resolved: number | null;
+  resolved_by: string | null;
+  rule: string;
+  severity: Severity;
+  since: number;
+  site?: string;
+  state: State;
+  value: number;
+}
+export type AlertCount = {
+  firing: number;
+  pending: number;
+}
+export type Alerts = {
+  alerts: Alert[];
+  total?: number;
+  unacknowledged?: number;
+  warnings?: Warnings;
+}
+export type Applied = {
+  added: string[];
+  changed: string[];
+  removed: string[];
+  warnings?: Warnings;
+}
+export type Archive = {
+  bytes: number;
+  files: ArchiveFile[];
+  manifest: number;
+  rows: number;
+}
+export type ArchiveFile = {
+  bytes: number;
+  day: string;
+  path: string;
+  rows: number;
+  tenant: string;
+  tier: string;
+}
+export type AuditOutcome = 'done' | 'refused' | 'failed' | 'unknown';
+export type AuditPage = {
+  next?: string;
+  records: AuditRecord[];
+  warnings?: Warnings;
+}
+export type AuditRecord = {
+  address: string;
+  after: Json;
+  before: Json;
+  count: number;
+  id?: string;
+  kind?: string;
+  login: string;
+  node: string;
+  object: string;
+  operation: string;
+  outcome: AuditOutcome;
+  reason?: string;
+  request?: Json;
+  since?: number;
+  site?: string;
+  tenant?: string;
+  time: number;
+  via: string;
+}
+export type BackupState = {
+  done_bytes: number;
+  error: string | null;
+  last: LastBackup | null;
+  running: boolean;
+  total_bytes: number;
+}
+export type Base = {
+  head: string;
+  rollout: number;
+  sites: string[];
+  step: string;
+}
+export type Browsing = {
+  below: string | null;
+  first: number;
+  source: Json;
+  table: string | null;
+}
+export type Budgets = {
+  aggregates: ResolutionBudget[];
+  node: string;
+  peers: NodeBudget[];
+  raw_bytes: number;
+  resolutions: ResolutionBudget[];
+  summary_bytes: number;
+  warnings?: Warnings;
+}
+export type Certificates = {
+  own: string;
+  own_thumbprint: string;
+  problem: string | null;
+  server: ServerCertificate | null;
+}
+export type Change = {
+  kind: string;
+  name: string;
+  value: Json;
+}
+export type Changed = {
+  head: string;
+  kind: string;
+  name: string;
+}
+export type ChangedFigure = {
+  after: PreviewedFigure;
+  before: PreviewedFigure;
+  name: string;
+}
+export type Changes = {
+  changes: Change[];
+  dry_run: boolean;
+  prune: boolean;
+}
+export type Choice = {
+  kind: string;
+  name: string;
+  path: string;
+  stamp: string | null;
+  version: number;
+}
+export type Claim = {
+  code: string;
+  secret: string | null;
+}
+export type ClaimCode = {
+  code: string;
+  expires: number;
+}
+export type Class = 'alert' | 'state' | 'pane' | 'raw';
+export type ClassUsage = {
+  bytes: number;
+  dropped_events: number;
+  dropped_records: number;
+  events: number;
+  first_seq: number;
+  last_seq: number;
+  records: number;
+}
+export type Client = {
+  address: string | null;
+  client: string;
+  connected: boolean;
+  dropped_messages: number;
+  expires_in_s: number | null;
+  keep_alive_s: number;
+  node: string;
+  subscriptions: string[];
+  user: string;
+  waiting_bytes: number;
+  waiting_messages: number;
+}
+export type Clients = {
+  clients: Client[];
+  warnings?: Warnings;
+}
+export type ClockSynchronization = {
+  error_max_ms: number | null;
+  offset_ms: number;
+  synchronized: boolean;
+}
+export type CloudDefinition = {
+  kind: string;
+  name: string;
+  text: string;
+}
+export type CloudDefinitions = {
+  head: string;
+  number: number;
+  problems: string[];
+  replaced: string[];
+  state: string;
+}
+export type Command = {
+  body: Json;
+  created: number;
+  deadline: number;
+  id: string;
+  name: string;
+} & (
+  | {
+      status: 'queued';
+    }
+  | {
+      status: 'sent';
+    }
+  | {
+      answer: Json;
+      status: 'delivered';
+    }
+  | {
+      error: string;
+      status: 'failed';
+    }
+  | {
+      status: 'expired';
+    }
+);
+export type CommandStatus = {
+  id: string;
+} & (
+  | {
+      status: 'queued';
+    }
+  | {
+      status: 'sent';
+    }
+  | {
+      answer: Json;
+      status: 'delivered';
+    }
+  | {
+      error: string;
+      status: 'failed';
+    }
+  | {
+      status: 'expired';
+    }
+);
+export type Commands = {
+  commands: Command[];
+  device_id: string;
+}
+export type ComputedPreview = {
+  points: [number, Json][];
+  problems: string[];
+}
+export type ComputedSpec = {
+  devices: string[];
+  expr: string;
+  metric?: string;
+  name: string;
+  unit?: string;
+}
+export type Conflict = {
+  kind: string;
+  name: string;
+  path: string;
+  versions: Version[];
+}
+export type Conflicts = {
+  conflicts: Conflict[];
+}
+export type Consoles = {
+  others: string[];
+  pass: string | null;
+  site_address: string | null;
+}
+export type Correction = {
+  action: string;
+  amount?: number;
+  at: number;
+  by: string;
+  device_id: string;
+  end: number;
+  factor?: number;
+  id: string;
+  metric?: string;
+  now_of: string[];
+  offset?: number;
+  order: number;
+  reason: string;
+  site?: string;
+  start?: number;
+  stored: StoredRange[];
+  to?: string;
+  undone?: Signature;
+  values?: number;
+}
+export type CorrectionAction = 'void' | 'scale' | 'add' | 'replace';
+export type CorrectionMark = {
+  action: string;
+  device_id: string;
+  end: number;
+  id: string;
+  metric: string;
+  start: number;
+}
+export type CorrectionPreview = {
+  end: number;
+  figures: ChangedFigure[];
+  readings: number;
+  start: number;
+  warnings?: Warnings;
+}
+export type CorrectionTime = number | string;
+export type Corrections = {
+  corrections: Correction[];
+  truncated: boolean;
+}
+export type Credentials = {
+  pass: string | null;
+  password: string | null;
+  token: string | null;
+  user: string | null;
+}
+export type DashboardSpec = {
+  label?: string;
+  name: string;
+  tiles: TileSpec[];
+}
+export type DeadLetter = {
+  bytes: number;
+  code: string;
+  decoded?: string;
+  detail: string;
+  device_id: string;
+  door: string;
+  format: PayloadFormat;
+  id: number;
+  login: string;
+  node: string;
+  payload: string | null;
+  reason: Reason;
+  received: number;
+  truncated?: boolean;
+}
+export type DeadLetters = {
+  dead_letters: DeadLetter[];
+  warnings?: Warnings;
+}
+export type Definition = {
+  head: string;
+  kind: string;
+  name: string;
+  text: string;
+}
+export type DefinitionSet = {
+  head: string;
+  rollout: number;
+  sites: string[];
+  step: string;
+  tenant: string;
+  texts: CloudDefinition[] | null;
+}
+export type DefinitionSets = {
+  heads: DefinitionSet[];
+}
+export type DefinitionStatus = {
+  applied: {
+    [k: string]: string;
+  };
+  newest: {
+    [k: string]: string;
+  };
+  problems: string[];
+}
+export type Definitions = {
+  configured: NamedText[];
+  definitions: DefinitionStatus;
+  head: string;
+  kind: string;
+  texts: NamedText[];
+}
+export type Deleted = {
+  deleted: boolean;
+  device_id: string;
+}
+export type Device = Known;
+export type DeviceCount = {
+  connected: number;
+  known: number;
+}
+export type DeviceToken = {
+  device_id: string;
+  expires: number;
+  token: string;
+}
+export type Devices = {
+  devices: Device[];
+  warnings?: Warnings;
+}
+export type Diagnosis = 'doctor' | 'logs' | 'support';
+export type Diagnostics = {
+  content?: string;
+  id: string;
+} & (
+  | {
+      status: 'queued';
+    }
+  | {
+      status: 'sent';
+    }
+  | {
+      answer: Json;
+      status: 'delivered';
+    }
+  | {
+      error: string;
+      status: 'failed';
+    }
+  | {
+      status: 'expired';
+    }
+);
+export type Disconnect = {
+  client: string | null;
+  end_sessions: boolean;
+  user: string | null;
+}
+export type Disconnected = {
+  connections: number;
+  sessions: number;
+  warnings?: Warnings;
+}
+export type DiskUse = {
+  quota_bytes: number;
+  used_bytes: number;
+}
+export type DocumentCounts = {
+  changes: number;
+  documents: number;
+  epochs_begun: number;
+  epochs_taken: number;
+  malformed: number;
+  operations: number;
+  refused: number;
+  repairs: number;
+  unreadable: number;
+  values: number;
+}
+export type Doubt = {
+  amount?: number;
+  end: number;
+  reason: DoubtReason;
+  start: number;
+}
+export type DoubtReason =
+  | 'dip'
+  | 'replacement'
+  | 'jump'
+  | 'restart'
+  | 'gap'
+  | 'unit'
+  | 'late'
+  | 'deleted'
+  | 'no_readings'
+  | 'no_state'
+  | 'performance'
+  | 'correction'
+  | 'unexplained'
+  | 'product';
+export type DropRange = {
+  class: Class;
+  events: number;
+  first: number;
+  last: number;
+  reason: DropReason;
+  records: number;
+}
+export type DropReason = 'age' | 'quota' | 'disk_full' | 'damaged';
+export type DroppedRecords = {
+  at: number;
+  range: DropRange;
+  seq: number;
+}
+export type Drops = {
+  drops: DroppedRecords[];
+}
+export type Duration = string;
+export type Duties = {
+  duties: Duty[];
+  outdated: string[];
+}
+export type Duty = {
+  candidates: string[];
+  holder: string | null;
+  kind: string;
+  name: string;
+}
+export type Entries = {
+  entries: Entry[];
+  warnings?: Warnings;
+}
+export type Entry = {
+  from: Provenance;
+  kind: string;
+  name: string;
+  nodes: string[];
+  problem: string | null;
+  value: Json;
+}
+export type Event = {
+  at: number;
+  words: string;
+}
+export type Every = 'shift' | 'day' | 'week';
+export type FailingItem = {
+  item: string;
+  reason: string;
+  since: number;
+}
+export type Figure = 'oee' | 'availability' | 'performance' | 'quality' | 'pieces' | 'scrap';
+export type Figures = {
+  approximate?: string;
+  availability: number | null;
+  break_s: number;
+  doubts?: Doubt[];
+  fault_s: number;
+  idle_s: number;
+  is_machine: boolean;
+  known: number | null;
+  label: string;
+  losses?: Losses;
+  name: string;
+  no_data_s: number;
+  oee: number | null;
+  performance: number | null;
+  pieces: number | null;
+  pieces_outside?: number;
+  planned_stop_s: number;
+  product?: string;
+  quality: number | null;
+  running_s: number;
+  scrap: number | null;
+  setup_s: number;
+  short_stop_s: number;
+  states: {
+    [k: string]: number;
+  };
+  target_pieces?: number;
+}
+export type Firmware = {
+  images: FirmwareImage[];
+  rollouts: FirmwareRollout[];
+  versions: {
+    [k: string]: {
+      [k: string]: number;
+    };
+  };
+}
+export type FirmwareImage = {
+  added: number;
+  deltas: {
+    [k: string]: number;
+  };
+  devices: number;
+  sha512: string;
+  signature: string;
+  size: number;
+  type: string;
+  version: string;
+}
+export type FirmwarePhase = ('running' | 'rolled_back') | 'done';
+export type FirmwarePolicy = {
+  devices: string[];
+  failures_max: number;
+  healthy_for: Duration;
+  hours: string | null;
+  min_battery: number | null;
+  patience: Duration;
+  sites: string[];
+  tenant: string;
+  time_zone: string | null;
+  waves: number[];
+  when: string | null;
+}
+export type FirmwareReport = {
+  reason: string;
+  state: {
+    [k: string]: Json;
+  };
+  step: FirmwareStep | null;
+  type: string;
+  version: string;
+}
+export type FirmwareRollout = {
+  begun: number;
+  firmware_version: string;
+  id: string;
+  phase: FirmwarePhase;
+  policy: FirmwarePolicy;
+  reasons: {
+    [k: string]: number;
+  };
+  steps: {
+    downloaded?: number;
+    failed?: number;
+    healthy?: number;
+    installed?: number;
+    offered?: number;
+    rolled_back?: number;
+    running?: number;
+    verified?: number;
+    waiting?: number;
+  };
+  stragglers: Straggler[];
+  success_rate: number | null;
+  type: string;
+  wave: number;
+  why: string;
+}
+export type FirmwareStep =
+  'waiting' | 'offered' | 'downloaded' | 'verified' | 'installed' | 'running' | 'healthy' | 'failed' | 'rolled_back';
+export type Forgotten = {
+  device: string;
+  rows_in_files_to_be_swept: number;
+  tenant: string;
+}
+export type Health = {
+  ready: boolean;
+  reasons: string[];
+  status: 'ok' | 'degraded' | 'failing';
+}
+export type HolidaySpec = {
+  first: string;
+  from?: string;
+  last?: string;
+  name: string;
+  places?: string[];
+}
+export type Influx = {
+  results: {
+    statement_id: number;
+  }[];
+}
+export type Instructed = {
+  id: string;
+  site: string;
+} & (
+  | {
+      status: 'queued';
+    }
+  | {
+      status: 'sent';
+    }
+  | {
+      answer: Json;
+      status: 'delivered';
+    }
+  | {
+      error: string;
+      status: 'failed';
+    }
+  | {
+      status: 'expired';
+    }
+);
+export type InstructedAlert = {
+  acknowledged_at: number | null;
+  acknowledged_by: string | null;
+  changed: number;
+  facts: {
+    [k: string]: string;
+  };
+  fired: number | null;
+  id: string;
+  instruction?: Instructed;
+  key: string;
+  message: string;
+  metric: string;
+  node?: string;
+  note?: string;
+  notified: number | null;
+  peak: number;
+  repeats: number;
+  resolved: number | null;
+  resolved_by: string | null;
+  rule: string;
+  severity: Severity;
+  since: number;
+  site?: string;
+  state: State;
+  value: number;
+}
+export type InstructedDevice = Known & {
+  instruction?: Instructed;
+};
+export type InstructedMute = {
+  by: string;
+  device: string | null;
+  id: string;
+  instruction?: Instructed;
+  note: string | null;
+  place?: string;
+  rule: string | null;
+  since: number;
+  until: number;
+}
+export type InstructedTwin = {
+  conflicts: Conflict[];
+  delta: Json;
+  desired: Json;
+  device_id: string;
+  home: string | null;
+  instruction?: Instructed;
+  reported: Json;
+  reported_at: number | null;
+}
+export type Invitation = {
+  token: string;
+}
+export type Joined = {
+  cloud: string | null;
+}
+export type Journal = {
+  classes: {
+    [k: string]: ClassUsage;
+  };
+  dead_letters: number;
+  dead_letters_dropped: number;
+  file_bytes: number;
+  history: Reach[];
+  in_flight_bytes: number;
+  incarnation: number;
+  origin: string;
+  raw_max_bytes: number;
+  sealed: Sealed;
+}
+export type Journal2 = {
+  delivered_by: string | null;
+  incarnation: number;
+  left: number;
+  name: string;
+  origin: string;
+}
+export type JournalLedger = {
+  aggregated: number;
+  applied: number;
+  at_site: number;
+  clock_ahead_ms: number;
+  closed: boolean;
+  delivered: number;
+  delivered_by: string | null;
+  expired: {
+    [k: string]: number;
+  };
+  incarnation: number;
+  missing: number;
+  name: string;
+  origin: string;
+  quarantined: number;
+  records: number;
+}
+export type Known = {
+  accepted?: number;
+  clock_skew_ms?: number;
+  connected?: boolean;
+  connected_at?: number;
+  deleted?: boolean;
+  device_id: string;
+  disconnected_at?: number;
+  duplicates?: number;
+  first_seen?: number;
+  has_clock?: boolean;
+  home?: string;
+  last_seen?: number;
+  last_time?: number;
+  login_expires?: number;
+  quarantine_reason?: string;
+  quarantined?: boolean;
+  registered?: boolean;
+  registry?: {
+    [k: string]: Json;
+  };
+  rejected?: number;
+  sessions?: number;
+  sites?: string[];
+  tenant?: string;
+  type?: string;
+  warnings: Warnings | null;
+}
+export type Lack = {
+  after: number | null;
+  site: string;
+  why: string;
+  window: string;
+}
+export type LastBackup = {
+  at: number;
+  bytes: number;
+  events: number;
+  name: string;
+  new_bytes: number;
+  target: string;
+}
+export type LateEvent = {
+  device: string;
+  key: string;
+  metrics: {
+    [k: string]: number;
+  };
+  ts: number;
+  window: string;
+}
+export type LateEvents = {
+  late: LateEvent[];
+  window: string;
+}
+export type Latest = {
+  device_id: string;
+  time: number | null;
+  values: LatestValue[];
+  warnings?: Warnings;
+}
+export type LatestValue = {
+  metric: string;
+  quality?: Quality;
+  time: number;
+  unit: string | null;
+  value: Json;
+}
+export type Ledger = {
+  confirmed: number;
+  documents: DocumentCounts;
+  head: number;
+  rows: LedgerRow[];
+  self: string;
+}
+export type LedgerRow = {
+  fetching?: number;
+  floor?: number;
+  head: number;
+  head_at: string[];
+  held: [number, number][];
+  incarnation: number;
+  missing: number;
+  name: string;
+  origin: string;
+  own: boolean;
+  peers?: [Origin, number][];
+  site?: string;
+  track: string;
+  wanted: boolean;
+}
+export type Left = {
+  raw: number;
+  results: number;
+}
+export type LoginMethods = {
+  oidc: boolean;
+}
+export type Losses = {
+  fault_s: number;
+  good_s: number;
+  idle_s: number;
+  planned_s: number;
+  scrap_s: number;
+  setup_s: number;
+  short_stop_s: number;
+  slow_s: number;
+}
+export type MachineSpec = {
+  cycle?: Duration;
+  cycles?: {
+    [k: string]: Duration;
+  };
+  from?: string;
+  label?: string;
+  max_gap?: Duration;
+  metrics?: {
+    [k: string]: MetricLook;
+  };
+  name: string;
+  pieces?: string;
+  place?: string;
+  product?: string;
+  scrap?: string;
+  short_stop?: Duration;
+  state?: string;
+  states?: {
+    [k: string]: StateSpec;
+  };
+  target?: number;
+}
+export type Member = {
+  address: string;
+  authority: boolean;
+  clock_ahead_ms?: number;
+  devices: number;
+  incarnation: number | null;
+  linked?: boolean;
+  name: string;
+  origin: string;
+  rtt_ms?: number;
+  self: boolean;
+  sent_bytes?: number;
+  state: MemberState;
+}
+export type MemberState = 'up' | 'suspected' | 'down';
+export type Members = {
+  ack: string;
+  members: Member[];
+  site: string;
+}
+export type MetricKind = ('measurement' | 'state' | 'counter') | 'amount';
+export type MetricLook = {
+  decimals?: number;
+  high?: number;
+  kind?: MetricKind;
+  label?: string;
+  low?: number;
+  max_gap?: Duration;
+  max_rate?: number;
+  target?: number;
+  unit?: string;
+}
+export type Missing = ('events' | 'panes' | 'alerts') | 'devices' | 'device_state' | 'audit' | 'node_state';
+export type MovedSite = {
+  earlier_tenant: string;
+  site: string;
+  tenant: string;
+}
+export type Mute = {
+  by: string;
+  device: string | null;
+  id: string;
+  note: string | null;
+  place?: string;
+  rule: string | null;
+  since: number;
+  until: number;
+}
+export type Mutes = {
+  mutes: Mute[];
+}
+export type NamedText = {
+  name: string;
+  text: string;
+}
+export type NewAlert = {
+  device_id: string;
+  message: string;
+  rule: string;
+  severity: Severity;
+}
+export type NewBackup = {
+  files: {
+    [k: string]: string;
+  };
+  keep: number | null;
+  target: string;
+}
+export type NewClaimCode = {
+  code_lasts: Duration | null;
+  token_lasts: Duration | null;
+}
+export type NewCommand = {
+  body: Json;
+  deadline_s: number | null;
+  id: string | null;
+  name: string;
+}
+export type NewCorrection = {
+  action: CorrectionAction;
+  amount?: number;
+  end?: CorrectionTime;
+  factor?: number;
+  id?: string;
+  metric: string;
+  offset?: number;
+  reason: string;
+  start: CorrectionTime;
+  unit?: string;
+  values?: [CorrectionTime, Json][];
+}
+export type NewDiagnostics = {
+  kind: Diagnosis;
+  node: string | null;
+}
+export type NewFirmwareRollout = {
+  firmware_version: string;
+  policy: FirmwarePolicy;
+  type: string | null;
+}
+export type NewImage = {
+  pieces: string[];
+  public_key: string;
+  signed: Signed;
+}
+export type NewInvitation = {
+  address: string | null;
+  expires: Duration | null;
+  for_site: boolean;
+  replaces: string | null;
+  tenant: string | null;
+}
+export type NewMute = {
+  device: string | null;
+  for: Duration;
+  note: string | null;
+  place: string | null;
+  rule: string | null;
+}
+export type NewPassword = {
+  old_password: string;
+  password: string;
+}
+export type NewRollout = {
+  canary: string | null;
+  dry_run: boolean;
+  max_alert_rate: number | null;
+  patience: Duration;
+  sites: string[];
+  tenant: string | null;
+  texts: CloudDefinition[];
+  watch: Duration;
+}
+export type NewSecret = {
+  password: string | null;
+}
+export type NewTenant = {
+  tenant: string;
+}
+export type Node = {
+  is_cloud: boolean;
+  is_site: boolean;
+  name: string;
+  version: string;
+}
+export type NodeBudget = {
+  aggregates: ResolutionBudget[];
+  node: string;
+  raw_bytes: number;
+  resolutions: ResolutionBudget[];
+  summary_bytes: number;
+}
+export type NodeHealth = {
+  health: string;
+  reasons?: {
+    [k: string]: string;
+  };
+  version: string;
+}
+export type NoteBody = {
+  note: string | null;
+}
+export type Offered = {
+  delta?: string;
+  file?: string;
+  roll_back_to?: string;
+  sha512?: string;
+  signature?: string;
+  size?: number;
+  type?: string;
+  version?: string;
+}
+export type OpenApi = {}
+export type Origin = number[];
+export type Overview = {
+  alerts: AlertCount;
+  clock: ClockSynchronization | null;
+  dead_letters: number;
+  devices: DeviceCount;
+  disk: DiskUse;
+  duties: Duty[];
+  events: number;
+  name: string;
+  reasons: string[];
+  status: string;
+  unread_topics: number;
+  version: string;
+  warnings?: Warnings;
+}
+export type Pane = {
+  end: number;
+  key: string;
+  lacks?: string[];
+  metrics: {
+    [k: string]: Aggregates;
+  };
+  open: boolean;
+  revision: number;
+  start: number;
+  window: string;
+}
+export type Panes = {
+  panes: Pane[];
+  warnings?: Warnings;
+  window: string;
+}
+export type PayloadFormat = ('json' | 'ndjson' | 'msgpack') | 'unknown' | 'block';
+export type Piece = {
+  hash: string;
+}
+export type PlaceKind = 'line' | 'area';
+export type PlaceSpec = {
+  from?: string;
+  kind: PlaceKind;
+  label?: string;
+  lead?: string;
+  name: string;
+  place?: string;
+}
+export type Planned = {
+  base: Base | null;
+  before: CloudDefinition[];
+  head: string;
+  meant: string[];
+  rollout: number | null;
+  texts: CloudDefinition[];
+  unchanged: boolean;
+}
+export type PlantModel = {
+  computed: ComputedSpec[];
+  dashboards: DashboardSpec[];
+  holidays: HolidaySpec[];
+  machines: MachineSpec[];
+  places: PlaceSpec[];
+  reasons?: ReasonSpec[];
+  reports: ReportSpec[];
+  shifts: ShiftSpec[];
+  time_zone: string | null;
+}
+export type PlantValues = {
+  devices: Latest[];
+  now: number;
+  warnings?: Warnings;
+}
+export type Preset =
+  | 'chirpstack'
+  | 'esphome'
+  | 'homie'
+  | 'opc-ua'
+  | 'ruuvi'
+  | 'shelly'
+  | 'siemens-edge'
+  | 'sparkplug-json'
+  | 'tasmota'
+  | 'telegraf'
+  | 'things-stack'
+  | 'thingsboard'
+  | 'victron'
+  | 'zigbee2mqtt';
+export type Preview = {
+  alerts: PreviewedAlert[];
+  end: number;
+  events: number;
+  start: number;
+  truncated: boolean;
+  warnings?: Warnings;
+}
+export type PreviewedAlert = {
+  fired: number;
+  key: string;
+  peak: number;
+  resolved: number | null;
+  since: number;
+}
+export type PreviewedFigure = {
+  is_doubted: boolean;
+  value: number | null;
+}
+export type Problem = {
+  code: string;
+  error: string;
+  hint: string;
+}
+export type ProductChoice = {
+  at: number | null;
+  product: string;
+}
+export type Prometheus = {
+  data?: Json;
+  error?: string;
+  errorType?: string;
+  status: 'success' | 'error';
+  warnings?: string[];
+}
+export type Provenance = 'site' | 'file';
+export type Quality = 'good' | 'uncertain' | 'bad';
+export type QueryAnswer = {
+  corrections?: CorrectionMark[];
+  cursor?: string;
+  device_id?: string;
+  metric: string;
+  points?: [number, Json][];
+  quality?: {
+    bad?: number[];
+    uncertain?: number[];
+  };
+  series?: {
+    metric?: string;
+    name?: string;
+    points?: [number, Json][];
+    quality?: {
+      bad?: number[];
+      uncertain?: number[];
+    };
+    step?: string;
+    summarized?: {
+      end?: number;
+      resolution?: '1s' | '1m' | '5m' | '1h' | 'extremes';
+      start?: number;
+    }[];
+  }[];
+  step?: string;
+  summarized?: {
+    end?: number;
+    resolution?: '1s' | '1m' | '5m' | '1h' | 'extremes';
+    start?: number;
+  }[];
+  truncated?: boolean;
+  warnings?: Warning[];
+  known?: number[];
+  doubts?: (Doubt & {
+    point: number;
+  })[];
+}
+export type RankedReason = {
+  is_given: boolean;
+  reason: string;
+  seconds: number;
+  stops: number;
+}
+export type Reach = {
+  bytes: number;
+  resolution: string;
+  since: number;
+}
+export type Reason =
+  | 'malformed'
+  | 'bad_device'
+  | 'unknown_device'
+  | 'quarantined'
+  | 'wrong_type'
+  | 'out_of_range'
+  | 'missing_metric'
+  | 'unknown_metric'
+  | 'wrong_unit'
+  | 'future_time'
+  | 'ancient_time'
+  | 'too_large'
+  | 'poison';
+export type ReasonSpec = {
+  from?: string;
+  kind?: StateKind;
+  label?: string;
+  name: string;
+  places?: string[];
+}
+export type Receipt = {
+  accepted: number;
+  duplicates: number;
+  rejected: number;
+}
+export type Receiver = {
+  delivered_at: number | null;
+  error: string | null;
+  failed_at: number | null;
+  kind: string;
+  name: string;
+  to: string;
+  waiting: number;
+}
+export type Receivers = {
+  receivers: Receiver[];
+}
+export type RefusedClient = {
+  address: string;
+  attempts: number;
+  client: string;
+  last: number;
+  publish: string[] | null;
+  reason: string;
+  topic: string | null;
+  user: string;
+}
+export type RefusedClients = {
+  clients: RefusedClient[];
+  warnings?: Warnings;
+}
+export type RefusedItem = {
+  body: string;
+  class: Class;
+  device: string;
+  key: string;
+  node: string;
+  reason: string;
+  refused_at: number;
+  time: number;
+}
+export type RefusedItems = {
+  refused: RefusedItem[];
+  warnings?: Warnings;
+}
+export type RefusedKeys = {
+  keys: string[];
+}
+export type RegisterList = {
+  notes: string[];
+  registers: Json[];
+  unreadable: [number, string][];
+}
+export type Reloaded = {
+  applied: string[];
+  needs_restart: string[];
+}
+export type Removal = {
+  address: string;
+  authority: boolean;
+  clock_ahead_ms?: number;
+  devices: number;
+  incarnation: number | null;
+  linked?: boolean;
+  loses?: Warnings;
+  may_lose_more?: boolean;
+  name: string;
+  origin: string;
+  rtt_ms?: number;
+  self: boolean;
+  sent_bytes?: number;
+  state: MemberState;
+}
+export type RemovedSite = {
+  ended_alerts: number;
+  site: string;
+}
+export type Rename = {
+  reason: string;
+  to: string;
+}
+export type Repair = {
+  accept_loss: boolean;
+}
+export type Repaired = {
+  changes: string[];
+  problems: string[];
+}
+export type Replay = {
+  ids: number[] | null;
+  reason: string | null;
+}
+export type ReplayedInSite = {
+  events: number;
+  remaining: number;
+  replayed: number;
+  tried: number;
+  warnings?: Warnings;
+}
+export type Report = {
+  corrections?: CorrectionMark[];
+  end: number;
+  is_stored: boolean;
+  label: string;
+  outside?: ReportPeriod[];
+  periods: ReportPeriod[];
+  reasons: RankedReason[];
+  revision: number;
+  revisions?: Revised[];
+  rows: Figures[];
+  start: number;
+  stops: Stop[];
+  warnings?: Warnings;
+}
+export type ReportPeriod = {
+  end: number;
+  is_stored: boolean;
+  label: string;
+  revision: number;
+  rows: Figures[];
+  start: number;
+}
+export type ReportSpec = {
+  after: Duration;
+  decimal_comma: boolean;
+  every: Every;
+  name: string;
+  place?: string;
+  receiver: string;
+}
+export type Reported = {
+  device_id: string;
+  reported_at: number | null;
+}
+export type ResolutionBudget = {
+  bytes: number;
+  bytes_per_day: number | null;
+  days: number | null;
+  importance: string | null;
+  resolution: string;
+  since: number | null;
+}
+export type Resolved = {
+  kind: string;
+  name: string;
+  path: string;
+  value: Json;
+}
+export type Revised = {
+  at: number;
+  device_id: string;
+  end: number;
+  oee: number | null;
+  oee_before: number | null;
+  pieces: number | null;
+  pieces_before: number | null;
+  reason: string;
+  revision: number;
+  shift: string;
+  start: number;
+}
+export type RevokeCertificates = {
+  keep: string[];
+}
+export type Revoked = {
+  issued_until: number;
+  keep: string[];
+  unreached: string[];
+}
+export type Role = 'device' | 'viewer' | 'operator' | 'admin';
+export type Rollout = {
+  at: RolloutAtSite[];
+  begun: number;
+  canaries: string[];
+  canary: string;
+  head: string;
+  max_alert_rate: number | null;
+  patience_s: number;
+  rollout: number;
+  said: RolloutEvent[];
+  since: number;
+  sites: string[];
+  step: string;
+  tenant: string;
+  watch_s: number;
+  why: string;
+}
+export type RolloutAtSite = {
+  alerts: number;
+  canary: boolean;
+  connected: boolean;
+  problems: string[];
+  replaced: string[];
+  shadow: ShadowRule[];
+  since: number | null;
+  site: string;
+  starts: number;
+  state: string | null;
+}
+export type RolloutEvent = {
+  at: number;
+  words: string;
+}
+export type Rollouts = {
+  rollouts: Rollout[];
+}
+export type ScrapEntry = {
+  at: number | null;
+  pieces: number;
+}
+export type Sealed = {
+  bytes: number;
+  events: number;
+  segments: number;
+}
+export type Secret = {
+  password_hash?: string;
+  token?: string;
+  token_hash?: string;
+}
+export type ServerCertificate = {
+  fingerprint: string;
+  name: string;
+  thumbprint: string;
+  trusted: boolean;
+}
+export type Session = {
+  anonymous: boolean;
+  can: string[];
+  node: Node;
+  role: Role;
+  screen?: string;
+  tenant: string | null;
+  user: string;
+}
+export type Severity = 'info' | 'warning' | 'critical';
+export type ShadowRule = {
+  fired_new: number;
+  fired_old: number;
+  only_new: number;
+  only_old: number;
+  rule: string;
+}
+export type ShiftSpec = {
+  breaks: string[];
+  dates?: string[];
+  days: Weekday[];
+  from?: string;
+  hours: string;
+  label?: string;
+  name: string;
+  places?: string[];
+}
+export type Signature = {
+  at: number;
+  by: string;
+  reason: string;
+}
+export type Signed = {
+  sha512: string;
+  signature: string;
+  size: number;
+  type: string;
+  version: string;
+}
+export type Sink = {
+  accepted: number;
+  kind: string;
+  lag_s: number;
+  last_error: string | null;
+  last_error_at: number | null;
+  lost: number;
+  name: string;
+  node: string;
+  refused: number;
+  state: SinkState;
+  waiting_records: number;
+  waiting_topics: string[];
+}
+export type SinkOutcome = {
+  message: string;
+  node: string;
+  ok: boolean;
+}
+export type SinkOutcomes = {
+  outcomes: SinkOutcome[];
+}
+export type SinkRewind = {
+  to: string;
+}
+export type SinkSkip = {
+  only_waiting_topics: boolean;
+}
+export type SinkState = ('up' | 'down') | 'behind' | 'partial';
+export type Sinks = {
+  sinks: Sink[];
+  warnings?: Warnings;
+}
+export type SiteLedger = {
+  rows: JournalLedger[];
+  site: string;
+  warnings?: Warnings;
+}
+export type SiteOfCloud = {
+  at_site: number;
+  connected: number;
+  delivered: number;
+  firing: number;
+  head: string | null;
+  head_since: number | null;
+  heard_at: number | null;
+  missing: number;
+  nodes: number;
+  place: string;
+  records: number;
+  region: string;
+  report: SiteReport | null;
+  rollout: number | null;
+  site: string;
+  state: string;
+  tenant: string;
+  wanted: string | null;
+}
+export type SiteReport = {
+  health: string;
+  lacks?: Lack[];
+  members: {
+    [k: string]: string;
+  };
+  nodes?: {
+    [k: string]: NodeHealth;
+  };
+  pause_s: number;
+  permits: string[];
+  unmet?: number;
+  version: string;
+}
+export type Sites = {
+  sites: SiteOfCloud[];
+  warnings?: Warnings;
+}
+export type Source = {
+  failing: FailingItem[];
+  kind: string;
+  last_error: string | null;
+  last_error_at: number | null;
+  last_stored_at: number | null;
+  name: string;
+  node: string;
+  state: SourceState;
+  unreachable?: Unreachable[];
+}
+export type SourceOffer = {
+  columns: string[];
+  notes: string[];
+  rows: Json[][];
+}
+export type SourceState = ('connecting' | 'up' | 'down') | 'partial';
+export type Sources = {
+  sources: Source[];
+  warnings?: Warnings;
+}
+export type SqlAnswer = {
+  columns: SqlColumn[];
+  corrected?: boolean;
+  rows: Json[][];
+  truncated?: boolean;
+}
+export type SqlColumn = {
+  name: string;
+  type: string;
+}
+export type SqlQuery = {
+  limit: number | null;
+  sql: string;
+  tenant: string | null;
+}
+export type State = 'pending' | 'firing' | 'resolved';
+export type State2 = {
+  kind: StateKind | null;
+  label: string;
+  seconds: number;
+  value: string;
+}
+export type StateKind = 'running' | 'idle' | 'planned_stop' | 'fault' | 'setup' | 'no_data';
+export type StateSpec = {
+  kind: StateKind;
+  label?: string;
+}
+export type Stop = {
+  by: string | null;
+  device_id: string;
+  end: number;
+  is_short?: boolean;
+  kind: StateKind;
+  reason: string | null;
+  seconds: number;
+  start: number;
+  state: string;
+}
+export type StopReason = {
+  end: number;
+  part?: boolean;
+  reason: string;
+  start: number;
+}
+export type StoredRange = {
+  device_id: string;
+  end: number;
+  start: number;
+}
+export type Straggler = {
+  device_id: string;
+  reason: string;
+  site: string;
+  step: FirmwareStep;
+  version: string;
+}
+export type Test = {
+  answer: string;
+  delivered: boolean;
+  hint: string | null;
+  to: string;
+}
+export type Tests = {
+  tests: Test[];
+}
+export type TileKind = 'value' | 'chart' | 'timeline' | 'bars' | 'table' | 'alerts';
+export type TileSeries = {
+  device: string;
+  metric: string;
+}
+export type TileSpec = {
+  by?: Every;
+  device?: string;
+  figure?: Figure;
+  height?: number;
+  high?: number;
+  kind: TileKind;
+  low?: number;
+  metric?: string;
+  more?: TileSeries[];
+  place?: string;
+  range?: Duration;
+  target?: number;
+  title?: string;
+  width?: number;
+}
+export type Timeline = {
+  assumed_s: number;
+  corrections?: CorrectionMark[];
+  doubts?: Doubt[];
+  no_data_s: number;
+  states: State2[];
+  stays: [number, number, number][];
+  thinned: boolean;
+  warnings?: Warnings;
+}
+export type TopicSettings = {
+  device?: string;
+  metric?: string;
+  name?: string;
+  pattern?: string;
+  preset?: Preset;
+  rows?: string;
+  time?: string;
+  time_zone?: string;
+  value?: string;
+}
+export type Topics = {
+  topics: UntakenTopic[];
+  warnings?: Warnings;
+}
+export type Twin = {
+  conflicts: Conflict[];
+  delta: Json;
+  desired: Json;
+  device_id: string;
+  home: string | null;
+  reported: Json;
+  reported_at: number | null;
+}
+export type Undo = {
+  reason: string;
+}
+export type Unreachable = {
+  node: string;
+  reason: string;
+  source: string;
+}
+export type UntakenTopic = {
+  entry: string;
+  first: number;
+  last: number;
+  messages: number;
+  payload: string;
+  per_minute: number;
+  topic: string;
+}
+export type UntimedTopic = {
+  entry: TopicSettings | null;
+  last: number;
+  path: string;
+  topic: string;
+  value: string;
+}
+export type UntimedTopics = {
+  topics: UntimedTopic[];
+  warnings?: Warnings;
+}
+export type Uplink = {
+  cloud: string;
+  connected: string | null;
+  eta_s: number | null;
+  left: Left;
+  lives: Journal2[];
+  order: CloudDefinitions | null;
+  over_tcp: boolean;
+  why: string;
+}
+export type Uplinks = {
+  uplinks: Uplink[];
+}
+export type Version = {
+  at: number;
+  author: string;
+  author_name: string;
+  removed: boolean;
+  stamp: string;
+  value: Json;
+}
+export type WantedForDevice = {
+  desired: {
+    [k: string]: Json;
+  };
+  registry: {
+    [k: string]: Json;
+  } | null;
+}
+export type Warning = {
+  after?: number;
+  before?: number;
+  doubt?: DoubtReason;
+  message: string;
+  missing: Missing;
+  node: string;
+}
+export type Warnings = Warning[];
+export type Weekday = 'mon' | 'tue' | 'wed' | 'thu' | 'fri' | 'sat' | 'sun';

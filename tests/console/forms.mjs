@@ -1,0 +1,137 @@
+// What forms make of typed text, and how the console writes records and tables. `npm test` in src/console runs this.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+
+process.env.TZ = 'Europe/Berlin';
+const units = '../../src/console/node_modules/.units';
+const { duration, place, tidy, withAddress, withName } = await import(`${units}/setup/tidy.mjs`);
+const { hintOf } = await import(`${units}/setup/schema.mjs`);
+const { sentenceOf } = await import(`${units}/audit/sentence.mjs`);
+const { parsedPage, writeRows } = await import(`${units}/export/table.mjs`);
+
+test('a duration may have spaces, words and a decimal comma', () => {
+  const typed = ['1 s', '10 Minutes', '1 h 30 min', '2,5 s', 'T#500MS', '1h30m', '250us'];
+  assert.deepEqual(typed.map(duration), ['1s', '10m', '1h30m', '2.5s', '500ms', '1h30m', '250us']);
+});
+
+test('a duration that would need a guess stays as it is', () => {
+  for (const text of ['5', '1,000 ms', '1 0 s', '1 month', 'often', '']) assert.equal(duration(text), text);
+});
+
+test('an address gets the scheme of its kind', () => {
+  const url = (kind, url) => withAddress({ kind, url }).url;
+  assert.equal(url('modbus', ' 10.0.0.7 '), 'tcp://10.0.0.7');
+  assert.equal(url('modbus', '/dev/ttyUSB0'), 'rtu:///dev/ttyUSB0');
+  assert.equal(url('opcua', 'plc:4841'), 'opc.tcp://plc:4841');
+  assert.equal(url('mqtt', 'mqtt+tls://broker'), 'mqtt+tls://broker');
+  assert.equal(url('webhook', '(secret)'), '(secret)');
+});
+
+test('a connection string keeps its encryption, and its password becomes a secret', () => {
+  assert.deepEqual(withAddress({ kind: 'postgres', target: 'postgresql://me:p%40s@db:5433/plant?sslmode=require' }), {
+    kind: 'postgres',
+    target: 'postgres+tls://db:5433/plant',
+    login: { user: 'me', password: 'p@s' },
+  });
+});
+
+test('a label means its place, unless two have it', () => {
+  const known = [
+    { name: 'l1', label: 'Line 1' },
+    { name: 'a', label: 'Press' },
+    { name: 'b', label: 'Press' },
+  ];
+  assert.deepEqual(
+    ['line 1', 'Press', 'a'].map((text) => place(text, known)),
+    ['l1', 'Press', 'a'],
+  );
+  const schema = {
+    properties: { label: {}, places: { items: {} }, cycles: { additionalProperties: { format: 'duration' } } },
+  };
+  assert.deepEqual(tidy({ label: 'Line 1', places: ['Line 1'], cycles: { cup: '2 s' } }, schema, known), {
+    label: 'Line 1',
+    places: ['l1'],
+    cycles: { cup: '2s' },
+  });
+});
+
+test('a name with spaces becomes the label, but a device keeps its name', () => {
+  const schema = { properties: { label: {} } };
+  assert.deepEqual(withName({ name: 'Straße Süd' }, 'places', schema), { name: 'strasse-sud', label: 'Straße Süd' });
+  assert.deepEqual(withName({ name: 'Press 1' }, 'machines', schema), { name: 'Press 1' });
+});
+
+test('no hint speaks of unset keys', () => {
+  const hints = [];
+  JSON.parse(readFileSync(new URL('../../deploy/millpond.schema.json', import.meta.url), 'utf8'), (key, value) => {
+    if (key === 'description' && typeof value === 'string') hints.push(hintOf({ description: value }));
+    return value;
+  });
+  assert.ok(hints.length > 100);
+  assert.deepEqual(
+    hints.filter((hint) => /Default:|unset|`/.test(hint)),
+    [],
+  );
+});
+
+test('a record of the audit trail is a sentence', () => {
+  const said = (operation, object, more) => sentenceOf('anna', { operation, object, outcome: 'done', ...more });
+  assert.equal(said('apply', 'users/bert', { after: {} }), 'anna added the user bert');
+  assert.equal(said('reload', 'device_types/oven', { before: {} }), 'anna deleted the device type oven');
+  assert.equal(
+    said('PUT /v1/site/definitions/{kind}/{name}', 'rules/hot', { before: 'a', after: 'b' }),
+    'anna changed the rule hot',
+  );
+  assert.equal(
+    said('POST /v1/devices/{device}/commands', 'devices/a', { request: { name: 'stop' } }),
+    'anna sent the command stop to a',
+  );
+  assert.equal(
+    said('DELETE /v1/devices/{device}', 'devices/$&', { outcome: 'refused' }),
+    'anna tried to delete the device $&',
+  );
+});
+
+async function exported(pages, hasComma) {
+  const rows = [];
+  await writeRows(
+    'press',
+    Object.keys(pages),
+    hasComma,
+    async (metric, cursor = 0) => pages[metric][cursor],
+    (row) => rows.push(row.trim()),
+  );
+  return rows;
+}
+
+test('an export joins pages by time, and keeps readings of the same time', async () => {
+  const a = [
+    {
+      points: [
+        [0, 1.5],
+        [1000, 2],
+      ],
+      cursor: '1',
+    },
+    { points: [[1000, -3]], quality: { bad: [0] } },
+  ];
+  const b = [{ points: [], cursor: '1' }, { points: [[1000, '=1;2']] }];
+  assert.deepEqual(await exported({ a, b }, true), [
+    '1970-01-01 01:00:00;press;1,5;;;0',
+    `1970-01-01 01:00:01;press;2;"'=1;2";;1000`,
+    '1970-01-01 01:00:01;press;-3;;a: bad;1000',
+  ]);
+});
+
+test('an export fails when a node cuts a series without a cursor', async () => {
+  await assert.rejects(exported({ a: [{ points: [[0, 1]], truncated: true }] }), /cannot return all values/);
+});
+
+test('an export keeps all digits of a large counter', () => {
+  const { points } = parsedPage('{"points":[[1,9007199254740993],[2,",9007199254740993]"]]}');
+  assert.deepEqual(
+    points.map(([, value]) => value),
+    ['9007199254740993', ',9007199254740993]'],
+  );
+});

@@ -1,0 +1,150 @@
+// The manual as the console shows it: its links and its search. `npm test` in src/console runs this.
+import assert from 'node:assert/strict';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { test } from 'node:test';
+
+const units = '../../src/console/node_modules/.units';
+const { CONTENTS, Manual } = await import(`${units}/help/manual.mjs`);
+const { OF_FORMS, OF_PAGES, TOPICS, ofAlert, ofDoubt, ofError } = await import(`${units}/help/topics.mjs`);
+
+const file = (path) => new URL(`../../${path}`, import.meta.url);
+const read = (path) => readFileSync(file(path), 'utf8');
+const filesIn = (folder, ending) =>
+  readdirSync(file(folder), { recursive: true })
+    .filter((name) => name.endsWith(ending))
+    .sort();
+const manualOf = (pages) => new Manual(pages.map((page) => `${page}\0${read(`docs/${page}`)}\0`).join(''));
+const manual = manualOf(filesIn('docs', '.md'));
+const anchors = new Map(
+  [...manual.texts.keys()].map((page) => [page, manual.sections(page).map(({ anchor }) => anchor)]),
+);
+const elements = (parts) => parts.flatMap((part) => (part.tag ? [part, ...elements(part.children)] : []));
+
+function exists(topic) {
+  const [page, anchor] = topic.split(/#|\?at=/);
+  return anchors.has(page) && (!anchor || anchors.get(page).includes(anchor));
+}
+
+function deadLinks(of) {
+  const isDead = ({ href, src, title }) => {
+    if (src) return !existsSync(file(src.replace('/console', 'docs/pictures')));
+    if (title) return title.startsWith('docs/') || !existsSync(file(title.split('#')[0]));
+    return href?.startsWith('#/help/') && !exists(href.slice('#/help/'.length));
+  };
+  const ofPage = (page) =>
+    elements(of.page(page))
+      .map(({ attributes }) => attributes)
+      .filter(isDead);
+  return [...of.texts.keys()].flatMap((page) =>
+    ofPage(page).map(({ href, src, title }) => `${page}: ${href ?? src ?? title}`),
+  );
+}
+
+test('no page has a dead link', () => {
+  const others = [
+    'README.md',
+    'CHANGELOG.md',
+    'SECURITY.md',
+    'CONTRIBUTING.md',
+    ...filesIn('deploy', '.md').map((page) => `deploy/${page}`),
+  ];
+  assert.deepEqual([...deadLinks(manual), ...deadLinks(manualOf(others.map((page) => `../${page}`)))], []);
+});
+
+test('a missing page, section, picture or file is a dead link', () => {
+  const page = '[a](gone.md) [b](concepts.md#gone) ![c](pictures/gone.webp) [d](../gone.py) [e](concepts.md)';
+  assert.equal(deadLinks(new Manual(`x.md\0${page}\0`)).length, 4);
+});
+
+test('the contents lead to every page', () => {
+  const listed = [CONTENTS, 'errors/README']
+    .flatMap((page) => elements(manual.page(page)))
+    .map(({ attributes }) => attributes.href);
+  assert.deepEqual(
+    [...manual.texts.keys()].filter((page) => !listed.includes(`#/help/${page}`)),
+    [CONTENTS],
+  );
+});
+
+test('each link of the console has its section', () => {
+  const topics = [
+    ...[TOPICS, OF_PAGES, OF_FORMS].flatMap(Object.values),
+    ofDoubt(),
+    ofError('the disk is full (MP0401)'),
+  ];
+  assert.deepEqual(
+    topics.filter((topic) => !exists(topic)),
+    [],
+  );
+  const kinds = /GROUPS = \{.*?\}/s.exec(read('src/console/setup/entries.ts'))[0].match(/(?<=')\w+/g);
+  assert.deepEqual(
+    kinds.filter((kind) => !OF_FORMS[kind]),
+    [],
+  );
+});
+
+test('the section of each doubt names it', () => {
+  for (const doubt of /type DoubtReason =.*?;/s.exec(read('src/console/schemas.ts'))[0].match(/(?<=')\w+/g)) {
+    const [page, anchor] = ofDoubt(doubt).split('#');
+    assert.ok(
+      manual
+        .sections(page)
+        .find((section) => section.anchor === anchor)
+        .text.includes(` ${doubt} `),
+      doubt,
+    );
+  }
+});
+
+test('each alert of the node has its section', () => {
+  const sources = ['actors', 'cluster'].flatMap((folder) =>
+    filesIn(folder, '.rs').map((name) => read(`${folder}/${name}`)),
+  );
+  const headersAndFiles = /^millpond-(corrected|data|diagnostics|key|warning)$/;
+  const rules = sources
+    .join()
+    .match(/(?<=")millpond-[a-z-]+(?=")/g)
+    .filter((name) => !headersAndFiles.test(name));
+  assert.ok(rules.length > 20);
+  assert.deepEqual(
+    [...rules, 'millpond-source-down', 'millpond-sink-down'].filter((rule) => !exists(ofAlert(rule))),
+    [],
+  );
+});
+
+const QUESTIONS = {
+  'counter reset': 'guides/counters',
+  'replace a box': 'guides/replace',
+  'export to Excel': 'guides/export',
+  'connect a Siemens PLC': 'guides/connect/s7',
+  'modbus byte order': 'guides/connect/modbus',
+  'OPC UA certificate': 'guides/connect/opcua',
+  'how is OEE calculated': 'guides/shifts',
+  'night shift and breaks': 'guides/shifts',
+  'email alarm': 'guides/notifications',
+  'mute alarms during maintenance': 'guides/notifications',
+  'machine in fault for 10 minutes': 'guides/rules',
+  'status word bit': 'reference/expressions',
+  'square root': 'reference/expressions',
+  'forgot password': 'guides/logins',
+  'show dashboard on a TV': 'guides/dashboards',
+  'downtime reasons': 'guides/operators',
+  'fix wrong data': 'guides/corrections',
+  'disk full': 'errors/MP0401',
+  'restore a backup': 'operations/backup',
+  'send data to postgres': 'guides/connect/postgres',
+  'who changed a rule': 'guides/audit',
+  'device has no data': 'operations/troubleshooting',
+  'add a second node': 'guides/site',
+  'how long is history kept': 'operations/history',
+  tasmota: 'guides/connect/devices',
+  dashbord: 'guides/dashboards',
+  MP0203: 'errors/MP0203',
+};
+
+for (const [question, page] of Object.entries(QUESTIONS)) {
+  test(`"${question}" finds its page among the first three`, () => {
+    const found = manual.search(question).map(({ page }) => page);
+    assert.ok(found.slice(0, 3).includes(page), found.join(' '));
+  });
+}
