@@ -117,15 +117,16 @@ impl Work for UplinkActor {
             session.cancel();
             let next = *outcome.as_ref().unwrap_or(&(uplink + 1));
             self.show_disconnected();
+            // A better way has just responded, so earlier failures are no reason to wait.
+            if outcome.is_ok() || env.now().since(begun) > RETRY.max {
+                failures = 0;
+            }
             if let Err(why) = outcome {
                 tracing::debug!(cloud = trusted.site, address, why, "the cloud cannot be reached; retrying");
                 failed.inc();
                 sites.show_upward(&trusted.site, |upward| upward.why = why);
             }
             uplink = next;
-            if env.now().since(begun) > RETRY.max {
-                failures = 0;
-            }
             env.sleep(retry.pause(failures, jitter.random())).await;
             failures += 1;
         }

@@ -520,8 +520,10 @@ export type Entry = {
   value: Json;
 }
 export type Event = {
-  at: number;
-  words: string;
+  device?: string;
+  quality?: 'good' | 'uncertain' | 'bad' | null;
+  seq?: number;
+  ts?: string | number;
 }
 export type Every = 'shift' | 'day' | 'week';
 export type FailingItem = {
@@ -795,6 +797,7 @@ export type Known = {
   rejected?: number;
   sessions?: number;
   sites?: string[];
+  source_down?: boolean;
   tenant?: string;
   type?: string;
   warnings: Warnings | null;
@@ -1202,6 +1205,10 @@ export type QueryAnswer = {
   corrections?: CorrectionMark[];
   cursor?: string;
   device_id?: string;
+  doubts?: (Doubt & {
+    point: number;
+  })[];
+  known?: number[];
   metric: string;
   points?: [number, Json][];
   quality?: {
@@ -1209,6 +1216,10 @@ export type QueryAnswer = {
     uncertain?: number[];
   };
   series?: {
+    doubts?: (Doubt & {
+      point: number;
+    })[];
+    known?: number[];
     metric?: string;
     name?: string;
     points?: [number, Json][];
@@ -1231,10 +1242,6 @@ export type QueryAnswer = {
   }[];
   truncated?: boolean;
   warnings?: Warning[];
-  known?: number[];
-  doubts?: (Doubt & {
-    point: number;
-  })[];
 }
 export type RankedReason = {
   is_given: boolean;

@@ -46,6 +46,11 @@ fn a_node_whose_only_peer_was_removed_has_reached_its_site() {
     finds_nothing(14_819..=14_819);
 }
 
+#[test]
+fn a_site_returns_to_its_preferred_cloud_node_without_a_pause() {
+    finds_nothing(15_045..=15_045);
+}
+
 /// A change elsewhere gives a seed another course, so the faults of a trace are tried with further seeds.
 #[test]
 #[ignore = "slow: a long simulation"]
