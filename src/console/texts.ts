@@ -162,7 +162,7 @@ export const t = {
     removeHelp: 'Do this only if it will not return, because the site refuses it from then on.',
     losesNothing: 'The other nodes have all of its history that they know of.',
     mayLose: 'It may have acknowledged its last events without a copy.',
-    accept: 'I accept that this is lost',
+    accept: 'I accept this loss',
     changed: 'More would be lost now than a moment ago. The node was not removed.',
     away: 'Offline',
     cloud: (name: string) => `Uplink to ${name}`,

@@ -22,13 +22,15 @@ try {
   await page.getByRole('link', { name: 'Press shop' }).click();
   await page.getByRole('navigation').getByRole('link', { name: 'Reports' }).click();
   await button('7 d').click();
-  await button('Correct').click();
+  await page.waitForURL(/7d/);
+  const doubt = page.locator('.type', { hasText: /Press 2: .*counter/ });
+  await doubt.getByRole('button', { name: 'Correct' }).click();
   await page.getByLabel('Amount').fill('200');
   await page.getByLabel('What was wrong').fill('The PLC was reloaded');
   await page.screenshot({ path: join(folder, 'correction.png') });
   await button('Save').click();
   await page.getByText('Some values are corrected.').waitFor();
-  await button('Correct').waitFor({ state: 'detached' });
+  await doubt.waitFor({ state: 'detached' });
 } finally {
   await page.screenshot({ path: join(folder, 'last.png') });
   await browser.close();

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 
 const units = '../../src/console/node_modules/.units';
 const { CONTENTS, Manual } = await import(`${units}/help/manual.mjs`);
-const { OF_FORMS, OF_PAGES, TOPICS, ofAlert, ofDoubt, ofError } = await import(`${units}/help/topics.mjs`);
+const { OF_FORMS, OF_HEALTH, OF_PAGES, TOPICS, ofAlert, ofDoubt, ofError } = await import(`${units}/help/topics.mjs`);
 
 const file = (path) => new URL(`../../${path}`, import.meta.url);
 const read = (path) => readFileSync(file(path), 'utf8');
@@ -68,7 +68,7 @@ test('the contents lead to every page', () => {
 
 test('each link of the console has its section', () => {
   const topics = [
-    ...[TOPICS, OF_PAGES, OF_FORMS].flatMap(Object.values),
+    ...[TOPICS, OF_PAGES, OF_FORMS, OF_HEALTH].flatMap(Object.values),
     ofDoubt(),
     ofError('the disk is full (MP0401)'),
   ];

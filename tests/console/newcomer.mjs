@@ -23,15 +23,19 @@ await check({ address, login, folder }, ({ page, dialog, open, button, picture }
     await tab.close();
   }
   return {
-    'a form and its error lead to their pages': async () => {
+    'an error leads to its page': async () => {
+      await open('setup');
+      await field('Time zone').fill('Berlin/Europe');
+      await button('Save').click();
+      await leadsTo(/^MP\d+/, /^MP\d+:/);
+    },
+    'a form leads to its page': async () => {
       await open('setup/sinks?new=1');
       await button('PostgreSQL').click();
       await field('Password').waitFor();
       await field('Name').fill('Plant DB');
       await field('Target').fill('127.0.0.1:1/plant');
       await leadsTo('Help', 'Forward to PostgreSQL');
-      await button('Check').click();
-      await leadsTo(/^MP\d+/, /^MP\d+:/);
     },
     'a form asks before it discards': async () => {
       await Promise.all([page.waitForEvent('dialog').then((question) => question.dismiss()), leave()]);
@@ -48,7 +52,7 @@ await check({ address, login, folder }, ({ page, dialog, open, button, picture }
         ['postgres://127.0.0.1:1/plant', { user: 'me', password: '(secret)' }],
       );
     },
-    'a machine that sends its fault once raises an alert': async () => {
+    'a machine that falls silent in a fault raises an alert': async () => {
       await open('rules/rules');
       await field('Name').fill('Long fault');
       await page.getByLabel('Alert when').selectOption('state');
@@ -56,7 +60,11 @@ await check({ address, login, folder }, ({ page, dialog, open, button, picture }
       await field('Lines and machines').pressSequentially('Line 1');
       await button('Save').click();
       await page.getByText('in the state fault for 1s').waitFor();
-      await call('telemetry', { device: 'press', mode: 'jam' });
+      // The rule takes effect a moment after it is saved. These times never span its second.
+      const began = Date.now();
+      for (let ms = 0; ms < 900 && (await call('alerts?search=long-fault')).total === 0; ms++) {
+        await call('telemetry', { device: 'press', ts: began + ms, mode: 'jam' });
+      }
       await open('overview');
       await page.getByText('has been in fault for 1s').waitFor();
     },

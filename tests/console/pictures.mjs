@@ -65,7 +65,7 @@ const forms = {
 };
 const views = {
   ...forms,
-  tile: { route: '#/plant/bottling', ready: newTile },
+  tile: { route: '#/plant/hall', ready: newTile },
   export: {
     route: '#/export?devices=Stamping&metrics=force%0Atemperature',
     ready: (page) => page.getByLabel('strokes').waitFor(),

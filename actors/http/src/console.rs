@@ -30,12 +30,19 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       img-src 'self' data:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
 /// A file of the console.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Eq)]
 pub struct Page {
     /// `index.html` is the page at `/`; the others are below `/console/`.
     pub name: &'static str,
     pub media_type: &'static str,
     pub content: &'static [u8],
+}
+
+/// Comparing the contents would load the whole manual at each change of the configuration.
+impl PartialEq for Page {
+    fn eq(&self, other: &Page) -> bool {
+        self.name == other.name && std::ptr::eq(self.content, other.content)
+    }
 }
 
 /// A file is packed when it is first requested, so the manual takes no memory until then.

@@ -31,11 +31,21 @@ export interface Progress {
   warnings: string[];
 }
 
-export async function allDevices(): Promise<string[]> {
+export interface Listed {
+  names: string[];
+  /** What the list may lack. */
+  lacking: string[];
+}
+
+export async function allDevices(): Promise<Listed> {
   const names: string[] = [];
+  const lacking: string[] = [];
   for (;;) {
-    const { devices } = await get<Devices>(path(['devices'], { limit: DEVICES_PAGE, after: names.at(-1) }));
-    if (devices.length === 0) return names;
+    const { devices, warnings = [] } = await get<Devices>(
+      path(['devices'], { limit: DEVICES_PAGE, after: names.at(-1) }),
+    );
+    lacking.push(...warnings.map(({ message }) => message));
+    if (devices.length === 0) return { names, lacking };
     names.push(...devices.map(({ device_id }) => device_id));
   }
 }

@@ -33,6 +33,9 @@ const SYNONYMS = new Map([
   ['overflow', 'wrap'],
   ['forgotten', 'forgot'],
   ['trend', 'chart'],
+  ['rs485', 'rtu'],
+  ['opcua', 'opc'],
+  ['xlsx', 'excel'],
 ]);
 /** Guides come before the long tables that mention everything. */
 const WEIGHTS: [RegExp, number][] = [

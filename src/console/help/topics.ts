@@ -91,3 +91,21 @@ export function ofError(text: string): string {
   const code = /\bMP\d{4}\b/.exec(text);
   return code ? `errors/${code[0]}` : TOPICS.trouble;
 }
+
+/** By the words in a reason of a node's health. */
+export const OF_HEALTH: Record<string, string> = {
+  'node remove': TOPICS.replace,
+  'the source ': 'guides/connect/sources',
+  'the sink ': 'guides/connect/sinks#when-the-destination-fails',
+  'sent `': 'guides/counters#a-name-that-nothing-sends',
+  acknowledges: 'reference/site#when-a-node-acknowledges',
+  copies: 'reference/site#history-and-its-copies',
+  majority: 'reference/site#what-a-partition-or-a-lost-box-costs',
+  backup: 'operations/backup',
+};
+
+export function ofHealth(reason: string): string {
+  const ofCode = ofError(reason);
+  if (ofCode !== TOPICS.trouble) return ofCode;
+  return Object.entries(OF_HEALTH).find(([words]) => reason.includes(words))?.[1] ?? TOPICS.trouble;
+}

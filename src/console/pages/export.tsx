@@ -1,7 +1,7 @@
 // Exports any number of days, devices and metrics as CSV.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { get, path } from '../api';
-import { allDevices, type Progress, runExport } from '../export/run';
+import { allDevices, type Listed, type Progress, runExport } from '../export/run';
 import { localTime } from '../export/table';
 import { bytes, count, timeZone } from '../format';
 import { HelpLink } from '../help/link';
@@ -14,7 +14,6 @@ import type { Latest } from '../schemas';
 import { List, patternOf } from '../setup/suggestions';
 import { place } from '../setup/tidy';
 import { t } from '../texts';
-import { warnings } from '../warnings';
 
 /** The metrics of so many devices are offered. */
 const SAMPLED = 20;
@@ -50,7 +49,7 @@ function useMetrics(devices: string[], onError: (error: Error) => void): string[
 }
 
 export function Export() {
-  const [all, setAll] = useState<string[]>();
+  const [all, setAll] = useState<Listed>();
   const [error, setError] = useState<Error>();
   useEffect(() => void allDevices().then(setAll, setError), []);
   return (
@@ -60,12 +59,12 @@ export function Export() {
         <HelpLink to={TOPICS.export} />
       </div>
       <Problem error={error} />
-      {all ? <Form all={all} onError={setError} /> : !error && <Loading />}
+      {all ? <Form {...all} onError={setError} /> : !error && <Loading />}
     </>
   );
 }
 
-function Form({ all, onError }: { all: string[]; onError: (error: Error) => void }) {
+function Form({ names: all, lacking, onError }: Listed & { onError: (error: Error) => void }) {
   const { params } = route.value;
   const [typed, setTyped] = useState({
     devices: '',
@@ -101,8 +100,16 @@ function Form({ all, onError }: { all: string[]; onError: (error: Error) => void
     void run(async () => {
       running.current = new AbortController();
       const unknown = names.find((name) => matching(name, all).length === 0);
+      const isEachNamed = names.length > 0 && names.every((name) => all.includes(name));
       if (unknown) throw new Error(t.export.noDevice(unknown));
-      setFiles(await runExport({ ...typed, devices, metrics }, warnings.value, running.current.signal, setProgress));
+      setFiles(
+        await runExport(
+          { ...typed, devices, metrics },
+          isEachNamed ? [] : lacking,
+          running.current.signal,
+          setProgress,
+        ),
+      );
     });
   };
   return (

@@ -3,7 +3,7 @@
 import { isReachable, path } from '../api';
 import { bytes, compact, count, DAY, fixed, roughly } from '../format';
 import { HelpLink } from '../help/link';
-import { ofError } from '../help/topics';
+import { ofHealth } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { health, isOverviewRefused, overview, rates } from '../node';
 import { AlertList } from '../parts/alert-list';
@@ -88,7 +88,7 @@ function Summary({ state, refused }: { state: State; refused: number }) {
         <h1>{sentence}</h1>
         {state.reasons.map((reason) => (
           <p key={reason}>
-            {reason} <HelpLink to={ofError(reason)} text={t.help.whatToDo} />
+            {reason} <HelpLink to={ofHealth(reason)} text={t.help.whatToDo} />
           </p>
         ))}
         {firing > 0 && tone === 'warning' && state.status === 'ok' && <p>{t.alertsHelp}</p>}

@@ -104,7 +104,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
             <Icon name="warning" />
             <span>
               <strong>
-                {t.incomplete} <HelpLink to={TOPICS.incomplete} />
+                {t.incomplete} <HelpLink to={TOPICS.incomplete} text={t.help.why} />
               </strong>
               {warnings.value.map((message) => (
                 <span key={message}>{message}</span>

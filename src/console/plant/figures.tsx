@@ -44,11 +44,10 @@ const doubtedStep = ({ doubts }: Figures) => doubts?.find(({ reason }) => OF_STE
 export const Approximations = ({ rows, site }: { rows: Figures[]; site: string }) => (
   <>
     {rows
-      .filter((row, at) => (site === ALL_SITES ? at > 0 : row.is_machine) && (row.approximate || doubtedStep(row)))
+      .filter((row, at) => (site === ALL_SITES ? at > 0 : row.is_machine) && row.approximate)
       .map((row) => (
         <div key={row.name} class="type">
-          {row.approximate && '≈ '}
-          {row.label}: {row.approximate ?? t.plant.doubtedStep}.{' '}
+          ≈ {row.label}: {row.approximate}.{' '}
           <HelpLink to={ofDoubt((doubtedStep(row) ?? row.doubts?.[0])?.reason)} text={t.help.why} />{' '}
           {!site && <CorrectDoubt row={row} />}
         </div>

@@ -80,7 +80,6 @@ export const plant = {
   every: { shift: 'Shift', day: 'Day', week: 'Week' },
   by: (figure: string, every: string) => `${figure} by ${every}`,
   timeInStates: 'Time in each state',
-  doubtedStep: 'a step of its counter is doubted',
   thisShift: 'Shift figures',
   without: (time: string) => `${time} without data`,
   thinned: 'Short states are drawn together. Zoom in to see each.',

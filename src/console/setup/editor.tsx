@@ -117,7 +117,7 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
             onChange={chooseVariant}
           />
         )}
-        {standard && <p>{hintOf(schema)}</p>}
+        {standard && <p>{hintOf(schema, (key) => schema.properties?.[key] && `“${t.setup.word(key, kind)}”`)}</p>}
         {entry?.from === 'file' && <p>{t.definitions.configuredHelp}</p>}
         {entry?.problem && <Problem error={new Error(entry.problem)} />}
         <Form

@@ -97,7 +97,7 @@ export function Form({
       <div class="fields">{first.map(field)}</div>
       {others.length > 0 && (
         <details open={others.some((key) => problems?.has(key)) || undefined}>
-          <summary>{t.setup.more}</summary>
+          <summary>{of === 'login' ? t.setup.moreOfLogin : t.setup.more}</summary>
           <div class="fields">{others.map(field)}</div>
         </details>
       )}
