@@ -91,7 +91,7 @@ fn a_word_that_is_not_exact_has_no_bits() {
 
 proptest! {
     #[test]
-    fn signed_and_unsigned_words_have_the_same_bits(word: u32, number in 0..32) {
+    fn signed_and_unsigned_words_have_the_same_bits(word: u32, number in 0..32_u32) {
         for written in [i64::from(word), i64::from(word as i32)] {
             let expected = Outcome::Bool(word >> number & 1 == 1);
             prop_assert_eq!(ask(&format!("bit({written}, {number})")), Ok(Some(expected)));
