@@ -69,8 +69,9 @@ impl Rule {
     }
 
     pub(super) fn fire_due(&mut self, now: Timestamp, is_watched: &dyn Fn(&str) -> bool, out: &mut Vec<Signal>) {
-        let due = Vec::from_iter(self.deadlines.extract_if(.., |_, of| of.due <= now && is_watched(&of.device)));
-        for (index, Deadline { device, .. }) in due {
+        let due = self.deadlines.iter().filter(|(_, of)| of.due <= now && is_watched(&of.device));
+        for index in Vec::from_iter(due.map(|(index, _)| *index)) {
+            let Some(Deadline { device, .. }) = self.deadlines.remove(&index) else { continue };
             let slot = self.slot(index);
             let Some((value, began)) = slot.pending.zip(slot.active()) else { continue };
             let at = began.since.saturating_add(self.hold);
