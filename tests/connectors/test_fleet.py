@@ -93,7 +93,8 @@ class Fleet(Case):
         new = Node(self, "", "box")
         until("the set points again", lambda: new.call(f"{PRESS}/twin")["desired"] == {"speed": 5, "feed": 2})
         until("the rule again", lambda: new.call("/v1/site/definitions/rules/hot"))
-        assert "east" in str(new.call(PRESS))
+        # While the rule takes effect, the node asks for a retry.
+        assert "east" in str(until("the device", lambda: new.call(PRESS)))
         until("the end of the silence", lambda: ("millpond-site-silent", "mill", "resolved") in self.cloud.alerts())
 
     def test_a_removed_site_leaves_its_history_and_no_alert(self) -> None:

@@ -61,8 +61,13 @@ await check({ address, login, folder }, ({ page, dialog, open, button, picture }
       await button('Save').click();
       await page.getByText('in the state fault for 1s').waitFor();
       // The rule takes effect a moment after it is saved. These times never span its second.
+      const hasAlert = () =>
+        call('alerts?search=long-fault').then(
+          ({ total }) => total > 0,
+          ({ message }) => assert.match(message, /MP0214/),
+        );
       const began = Date.now();
-      for (let ms = 0; ms < 900 && (await call('alerts?search=long-fault')).total === 0; ms++) {
+      for (let ms = 0; ms < 900 && !(await hasAlert()); ms++) {
         await call('telemetry', { device: 'press', ts: began + ms, mode: 'jam' });
       }
       await open('overview');
