@@ -13,9 +13,10 @@ use crate::support::{files, run, sources};
 /// The crate that gives all tests one set of features. It has no code, so it may name every package.
 const FEATURES: &str = "millpond-test-features";
 
-/// The crates from the lowest to the highest, each with those that it may depend on besides `core`. `*` stands for all
-/// before it.
-const ARROWS: [(&str, &str); 21] = [
+/// The crates from the lowest to the highest, each with those that it may depend on besides `macros` and `core`. `*`
+/// stands for all before it.
+const ARROWS: [(&str, &str); 22] = [
+    ("macros", ""),
     ("core", ""),
     ("store", ""),
     ("proto", ""),
@@ -41,7 +42,8 @@ const ARROWS: [(&str, &str); 21] = [
 ];
 
 /// The only crates that may name a package.
-const OWNERS: [(&str, &str); 17] = [
+const OWNERS: [(&str, &str); 18] = [
+    ("async-trait", "actors cloud lake sql cluster sim"),
     ("rmp-serde", "core"),
     ("cel", "core"),
     ("redb", "store sim"),
@@ -117,7 +119,8 @@ fn crates_depend_only_along_the_arrows() {
     for (name, dependencies) in dependencies().into_iter().filter(|(name, _)| name != FEATURES) {
         let at = place(&name).unwrap_or_else(|| panic!("{name} has no line in ARROWS"));
         for dependency in dependencies.iter().filter(|dependency| dependency.starts_with("millpond")) {
-            let is_named = ARROWS[at].1 == "*" || short(dependency) == "core" || is_listed(ARROWS[at].1, dependency);
+            let is_named =
+                ARROWS[at].1 == "*" || is_listed("macros core", dependency) || is_listed(ARROWS[at].1, dependency);
             assert!(
                 is_named && place(dependency).is_some_and(|below| below < at),
                 "{name} must not depend on {dependency}"

@@ -26,13 +26,13 @@ mod write;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_api::audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded};
 use millpond_core::{
     planted::{self, Bug},
     time::Span,
 };
 use millpond_env::{Env, Mono, catalog::Register};
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Warnings};
 use millpond_store::Reader;
 use parking_lot::Mutex;
@@ -222,7 +222,7 @@ impl Trail {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl AuditApi for Trail {
     fn begin(&self, record: AuditRecord) -> Begun {
         let record = AuditRecord { time: self.0.env.wall().as_millis(), ..record.masked() };

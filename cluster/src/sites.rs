@@ -33,7 +33,6 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Branch};
 use millpond_api::{
@@ -44,6 +43,7 @@ use millpond_api::{
 };
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::{Env, catalog::Register};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     RangeSet,
     replication::JournalId,
@@ -95,7 +95,7 @@ pub(crate) fn handlers(sites: fn(&MeshApi) -> &Sites) -> Handlers<MeshApi> {
 }
 
 /// The part of a cloud node that accepts what sites deliver.
-#[async_trait]
+#[boxed_async]
 pub trait Intake: Send + Sync {
     /// Handles a request or a delivery of a site's node in its own task.
     fn asked(&self, site: &str, from: Origin, question: sites::Question, more: ReplyFrames, replies: Replies);

@@ -21,7 +21,6 @@ mod shifts;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::supervision::Work;
 use millpond_api::Services;
@@ -33,6 +32,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Mono};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     RangeSet,
     replication::JournalId,
@@ -93,7 +93,7 @@ pub(crate) struct UplinkActor {
     pub trusted: Arc<Trusted>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Work for UplinkActor {
     async fn run(&mut self, env: Env) {
         let UplinkActor { sites, trusted, .. } = &*self;

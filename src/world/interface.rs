@@ -7,10 +7,10 @@ use std::{
     os::fd::AsRawFd,
 };
 
-use async_trait::async_trait;
 use if_addrs::{IfAddr, Ifv4Addr};
 use millpond_core::time::Span;
 use millpond_env::Interface;
+use millpond_macros::boxed_async;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{Interest, unix::AsyncFd};
 
@@ -125,7 +125,7 @@ fn bind(socket: &Socket, index: u32) -> io::Result<[u8; 6]> {
     hardware.copied().ok_or_else(|| io::Error::new(ErrorKind::Unsupported, "its network is neither Ethernet nor WLAN"))
 }
 
-#[async_trait]
+#[boxed_async]
 impl Interface for Ethernet {
     fn own_addresses(&self) -> ([u8; 6], Ipv4Addr) {
         (self.hardware, self.own)

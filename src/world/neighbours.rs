@@ -5,9 +5,9 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use async_trait::async_trait;
 use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
 use millpond_env::Neighbours;
+use millpond_macros::boxed_async;
 
 const SERVICE: &str = "_millpond._udp.local.";
 
@@ -38,7 +38,7 @@ impl Mdns {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Neighbours for Mdns {
     async fn next(&mut self) -> Option<Vec<SocketAddr>> {
         loop {

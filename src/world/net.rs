@@ -7,8 +7,8 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use millpond_env::{Datagrams, Interface, Listener, Marks, Neighbours, Net, Stream};
+use millpond_macros::boxed_async;
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
@@ -18,7 +18,7 @@ use super::{interface::Ethernet, neighbours::Mdns, udp::Udp};
 #[derive(Debug)]
 pub struct Tcp;
 
-#[async_trait]
+#[boxed_async]
 impl Net for Tcp {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let socket = if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
@@ -104,7 +104,7 @@ struct Bound {
     local: SocketAddr,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Listener for Bound {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         let (stream, peer) = self.listener.accept().await?;

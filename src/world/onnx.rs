@@ -12,9 +12,9 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, ensure};
-use async_trait::async_trait;
 use millpond_connectors::models::{Runtime, Session, Values};
 use millpond_core::record;
+use millpond_macros::boxed_async;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::UnixStream,
@@ -27,7 +27,7 @@ pub struct Onnx;
 
 struct Process(Child, UnixStream);
 
-#[async_trait]
+#[boxed_async]
 impl Runtime for Onnx {
     async fn load(&self, model: &[u8], memory_bytes: u64) -> Result<Box<dyn Session>> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
@@ -46,7 +46,7 @@ impl Runtime for Onnx {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Session for Process {
     async fn run(&mut self, rows: &[&[f32]]) -> Result<Outputs> {
         self.ask(&record::encode(&rows)).await

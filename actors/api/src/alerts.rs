@@ -4,12 +4,12 @@
 
 use std::{collections::BTreeMap, collections::BTreeSet};
 
-use async_trait::async_trait;
 use millpond_core::{
     alert::{self, AlertState, NotificationKind},
     rule::Severity,
     time::Timestamp,
 };
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -256,7 +256,7 @@ pub enum AlertAction {
 }
 
 /// The alerts of the site.
-#[async_trait]
+#[boxed_async]
 pub trait AlertApi: Send + Sync {
     /// Alerts, newest first.
     async fn alerts(&self, asked: AlertQuery) -> Result<Vec<Alert>, ApiError> {

@@ -2,8 +2,8 @@
 
 use std::pin::Pin;
 
-use async_trait::async_trait;
 use millpond_core::{schema::Pattern, secrets, time::Timestamp};
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ pub const APPLY: &str = "apply";
 pub const ROLLOUT: &str = "rollout";
 
 /// The trail removes secrets from the records that it gets.
-#[async_trait]
+#[boxed_async]
 pub trait AuditApi: Send + Sync {
     /// Saves that a change begins. If the node crashes before [`record`](Self::record), it becomes a record with an
     /// unknown outcome.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ pub struct NewBackup {
     pub files: BTreeMap<String, String>,
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait BackupApi: Send + Sync {
     fn state(&self) -> BackupState;
     /// Starts a backup, unless one is running.

@@ -3,9 +3,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{ids::Origin, time::Span};
+use millpond_macros::boxed_async;
 
 /// Which subscribers get a message of the node itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub trait Publisher: Send + Sync {
 }
 
 /// The way to the broker of a peer.
-#[async_trait]
+#[boxed_async]
 pub trait BrokerLink: Send + Sync {
     /// Calls [`SiteBroker::receive`] there. Returns `false` when that has refused the frame, or no answer came in time.
     async fn send(&self, frame: Bytes, patience: Span) -> bool;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::rollouts::RolloutApi;
 
 /// With a `tenant`, only the sites of that tenant are visible.
-#[async_trait]
+#[boxed_async]
 pub trait CloudApi: RolloutApi + Send + Sync {
     /// What the corrections of one site have added to the query's metric of a device.
     fn added_at(&self, site: &str, device: &str, query: &Query) -> Vec<millpond_core::correction::Added>;

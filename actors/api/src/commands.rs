@@ -1,12 +1,12 @@
 //! Commands to devices. They are stored on disk until the device has responded or the deadline has passed.
 
-use async_trait::async_trait;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-#[async_trait]
+#[boxed_async]
 pub trait CommandApi: Send + Sync {
     /// Returns when the command is on disk.
     async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError>;

@@ -1,6 +1,6 @@
 //! The configuration of the site, and the file of this node.
 
-use async_trait::async_trait;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -96,7 +96,7 @@ pub struct Applied {
 }
 
 /// What the nodes of a site tell each other about logins.
-#[async_trait]
+#[boxed_async]
 pub trait NoteApi: Send + Sync {
     /// What the other nodes have noted under a kind and a name.
     fn notes(&self, kind: &str, name: &str) -> Vec<String>;
@@ -114,7 +114,7 @@ pub trait NoteApi: Send + Sync {
 }
 
 /// The configuration of the site and of this node.
-#[async_trait]
+#[boxed_async]
 pub trait ConfigurationApi: Send + Sync {
     /// The entries of the site and of the nodes' files.
     async fn entries(&self, kind: Option<&str>) -> Result<Entries, ApiError>;

@@ -1,11 +1,11 @@
 //! Corrections of stored readings.
 
-use async_trait::async_trait;
 use millpond_core::{
     correction::{self, Action, Signature},
     signal::Datum,
     time::Timestamp,
 };
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Json, budget::Meter, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// How the refusal begins that a node sends while a peer runs a version without corrections.
 pub const NEEDS_UPGRADE: &str = "corrections need version 0.4 at all nodes of the site";
 
-#[async_trait]
+#[boxed_async]
 pub trait CorrectionApi: Send + Sync {
     /// The newest first. `tenant` is that of the sites of a cloud.
     fn corrections(&self, tenant: Option<&str>) -> Vec<Correction>;

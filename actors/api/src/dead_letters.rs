@@ -2,11 +2,11 @@
 //!
 //! Fields are in alphabetical order, which is the order in the responses.
 
-use async_trait::async_trait;
 use millpond_core::{
     dead_letter::{self, PayloadFormat, Reason},
     time::Timestamp,
 };
+use millpond_macros::boxed_async;
 use millpond_payload::shown;
 use millpond_query::{ApiError, budget::Meter, warnings::Warnings};
 use schemars::JsonSchema;
@@ -129,7 +129,7 @@ pub struct DeadLetterQuery {
 }
 
 /// The node's dead letters.
-#[async_trait]
+#[boxed_async]
 pub trait DeadLetterApi: Send + Sync {
     /// Rejected input, oldest first.
     async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError>;

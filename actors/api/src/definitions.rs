@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use millpond_core::definitions::{DefinitionKind, DefinitionSet};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// Changes return when they are on disk.
-#[async_trait]
+#[boxed_async]
 pub trait DefinitionApi: Send + Sync {
     async fn definitions(&self, kind: &str) -> Result<Definitions, ApiError>;
 
@@ -123,7 +123,7 @@ pub fn texts_of(set: &DefinitionSet, kind: DefinitionKind) -> Vec<NamedText> {
 }
 
 /// Values that nodes of a site changed concurrently.
-#[async_trait]
+#[boxed_async]
 pub trait ConflictApi: Send + Sync {
     async fn conflicts(&self) -> Result<Conflicts, ApiError>;
 

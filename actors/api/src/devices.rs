@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
 use millpond_core::{time::Timestamp, value::Quality};
+use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, Json,
     warnings::{Listed, Warnings},
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// Changes return when they are on disk.
-#[async_trait]
+#[boxed_async]
 pub trait RegistryApi: Send + Sync {
     /// Replaces the registry entry of a device.
     async fn register_device(&self, device: &str, fields: Fields) -> Result<Device, ApiError>;
@@ -267,7 +267,7 @@ fn contains(name: &str, part: &str) -> bool {
 }
 
 /// The devices of the node and its site.
-#[async_trait]
+#[boxed_async]
 pub trait DeviceApi: Send + Sync {
     /// All devices, by name.
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError>;

@@ -1,12 +1,12 @@
 //! Work that one node does for its site.
 
-use async_trait::async_trait;
 use millpond_core::time::Timestamp;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-#[async_trait]
+#[boxed_async]
 pub trait DutyApi: Send + Sync {
     async fn duties(&self) -> Result<Duties, ApiError>;
 

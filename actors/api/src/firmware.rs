@@ -4,9 +4,9 @@ pub mod signature;
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, DEFAULT_TENANT};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::devices::Fields;
 
 /// Changes return when they are on disk.
-#[async_trait]
+#[boxed_async]
 pub trait FirmwareApi: Send + Sync {
     fn overview(&self) -> Firmware;
     async fn add_piece(&self, content: Bytes) -> Result<Piece, ApiError>;

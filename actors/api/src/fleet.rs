@@ -1,7 +1,7 @@
 //! What a cloud does to a site as a whole: moving it, removing it, and getting its diagnostics.
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use crate::commands::CommandStatus;
 /// The size of the diagnostics of one request.
 pub const DIAGNOSTICS_BYTES_MAX: usize = 16 << 20;
 
-#[async_trait]
+#[boxed_async]
 pub trait FleetApi: Send + Sync {
     /// Returns when the site belongs to the tenant. Its archived events follow.
     async fn move_site(&self, site: &str, tenant: &str) -> Result<Moved, ApiError>;

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
-use async_trait::async_trait;
 use millpond_core::{admission::Sender, dead_letter, time::Timestamp, trace::TraceContext};
+use millpond_macros::boxed_async;
 use millpond_payload::{Conventions, Inbound, names::Undecided};
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -108,7 +108,7 @@ pub enum Refusal {
 }
 
 /// Where listeners and sources bring events.
-#[async_trait]
+#[boxed_async]
 pub trait IngestApi: Send + Sync {
     /// Waits until the node has capacity for `bytes` more in flight. Listeners take credit before they read on: this is
     /// the back-pressure.

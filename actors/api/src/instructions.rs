@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -36,7 +36,7 @@ pub fn is_reserved(device: &str) -> bool {
     [queue(""), ledger("")].iter().any(|prefix| device.starts_with(prefix))
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait InstructionApi: FleetApi + Send + Sync {
     /// The sites that have a device of this name.
     fn sites_of(&self, device: &str) -> Vec<String>;

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use millpond_core::record::{self, Class, DropReason};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[async_trait]
+#[boxed_async]
 pub trait JournalApi: Send + Sync {
     async fn journal(&self) -> Result<Journal, ApiError>;
 

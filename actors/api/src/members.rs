@@ -1,12 +1,12 @@
 //! The nodes of a site, and which records each of them has.
 
-use async_trait::async_trait;
 use millpond_core::ids::Origin;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-#[async_trait]
+#[boxed_async]
 pub trait MemberApi: Send + Sync {
     async fn members(&self) -> Result<Members, ApiError>;
 

@@ -1,13 +1,13 @@
 //! Notifications: who gets which, mutes, and alerts that other systems report.
 
-use async_trait::async_trait;
 use millpond_core::{rule::Severity, time::Span};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What a node does about notifications.
-#[async_trait]
+#[boxed_async]
 pub trait NotificationApi: Send + Sync {
     /// The receivers of notifications.
     async fn receivers(&self) -> Result<Vec<Receiver>, ApiError>;

@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use async_trait::async_trait;
 use millpond_core::time::Timestamp;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Json, Query};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-#[async_trait]
+#[boxed_async]
 pub trait OtherSiteApi: Send + Sync {
     async fn uplinks(&self) -> Result<Uplinks, ApiError>;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -124,7 +124,7 @@ pub struct NodeHealth {
 }
 
 /// The state of the node itself.
-#[async_trait]
+#[boxed_async]
 pub trait StatusApi: Send + Sync {
     async fn health(&self) -> Health;
 

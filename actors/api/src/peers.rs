@@ -1,8 +1,8 @@
 //! [Calls](crate::calls) to all other nodes of the site, about what only they have.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{ids::Origin, time::Span};
+use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},
@@ -10,7 +10,7 @@ use millpond_query::{
 
 use crate::calls::{Answer, Call, CallError, Handler};
 
-#[async_trait]
+#[boxed_async]
 pub trait PeerApi: Send + Sync {
     /// This node.
     fn me(&self) -> Peer;

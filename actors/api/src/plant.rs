@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_core::{
     plant::{
         ComputedSpec, Every, Plant, StateKind,
@@ -11,6 +10,7 @@ use millpond_core::{
     signal::Doubts,
     time::{Span, Timestamp},
 };
+use millpond_macros::boxed_async;
 use millpond_query::corrected::{Mark, View};
 use millpond_query::{ApiError, Json, Query, budget::Meter, warnings::Warnings};
 use schemars::JsonSchema;
@@ -20,7 +20,7 @@ use crate::notifications::Test;
 
 pub const ALL_SITES: &str = "*";
 
-#[async_trait]
+#[boxed_async]
 pub trait PlantApi: Send + Sync {
     fn model(&self) -> Arc<Plant>;
 

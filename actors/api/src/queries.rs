@@ -1,7 +1,7 @@
 //! Stored events.
 
-use async_trait::async_trait;
 use millpond_core::time::Timestamp;
+use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, MetricUnits,
     read::Pages,
@@ -12,7 +12,7 @@ use millpond_query::{
 use crate::rules::Preview;
 
 /// Queries over the events of the node, its site and, on a cloud node, the sites.
-#[async_trait]
+#[boxed_async]
 pub trait QueryApi: Pages {
     /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;

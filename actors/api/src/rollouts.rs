@@ -1,13 +1,13 @@
 //! Definitions that a cloud rolls out to its sites, a canary first.
 
-use async_trait::async_trait;
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// With a `tenant`, only the rollouts of that tenant are visible.
-#[async_trait]
+#[boxed_async]
 pub trait RolloutApi: Send + Sync {
     async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError>;
 

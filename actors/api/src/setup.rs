@@ -1,12 +1,12 @@
 //! What helps to set a node up from a browser.
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[async_trait]
+#[boxed_async]
 pub trait SetupApi: Send + Sync {
     /// The JSON Schema of the configuration. `x-lists` has kind, variant and place of each list of entries.
     fn schema(&self) -> Json;

@@ -1,13 +1,13 @@
 //! The sinks of a node: how far they are, what they refused, and what an operator can do about it.
 
-use async_trait::async_trait;
 use millpond_core::{record::Class, time::Timestamp};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The methods for one sink return `None` when this node does not have it.
-#[async_trait]
+#[boxed_async]
 pub trait SinkApi: Send + Sync {
     fn sinks(&self) -> Vec<Sink>;
 

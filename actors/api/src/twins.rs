@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use crate::definitions::Conflict;
 
 /// Changes return when they are on disk. Patches are merged according to RFC 7396. The login is charged for the memory
 /// of the state that it has changed.
-#[async_trait]
+#[boxed_async]
 pub trait TwinApi: Send + Sync {
     async fn twin(&self, device: &str) -> Result<Twin, ApiError>;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use millpond_core::{time::Timestamp, window};
+use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError,
     budget::Meter,
@@ -199,7 +199,7 @@ impl PaneQuery {
 }
 
 /// The results of windows.
-#[async_trait]
+#[boxed_async]
 pub trait WindowApi: Send + Sync {
     /// Newest revision of each pane of a window, newest first.
     async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError>;

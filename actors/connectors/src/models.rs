@@ -6,9 +6,9 @@ mod updates;
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
-use async_trait::async_trait;
 use millpond_actors::journal::feed::Feed;
 use millpond_core::{record::Class, time::Span};
+use millpond_macros::boxed_async;
 use millpond_payload::{Datum, Reading};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -127,13 +127,13 @@ impl ModelSettings {
 }
 
 /// The program provides it.
-#[async_trait]
+#[boxed_async]
 pub trait Runtime: Send + Sync {
     async fn load(&self, model: &[u8], memory_bytes: u64) -> Result<Box<dyn Session>>;
 }
 
 /// Dropping it ends the model, also in the middle of a run.
-#[async_trait]
+#[boxed_async]
 pub trait Session: Send {
     /// Each output has the same number of values for each row.
     async fn run(&mut self, rows: &[&[f32]]) -> Result<BTreeMap<String, Values>>;
@@ -162,7 +162,7 @@ struct Model {
     runtime: Arc<dyn Runtime>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Model {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (node, name) = (&self.node, &self.name);

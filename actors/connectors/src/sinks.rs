@@ -42,7 +42,6 @@ mod webhook;
 use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Context, Result};
-use async_trait::async_trait;
 use millpond_actors::journal::feed::Feed;
 use millpond_core::{
     duty::Duty,
@@ -52,6 +51,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_lake::Lakes;
+use millpond_macros::boxed_async;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -281,7 +281,7 @@ impl Default for Defaults {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 trait Sink: Send {
     fn encoding(&self) -> Encode;
 

@@ -7,7 +7,6 @@ use std::{
 };
 
 use anyhow::Result;
-use async_trait::async_trait;
 use millpond_actors::{
     duties::Offer,
     supervision::{Branch, Work},
@@ -19,6 +18,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Mono};
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Json};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use tokio::sync::oneshot;
@@ -42,7 +42,7 @@ const TRIED_FOR: Span = Span::from_secs(900);
 /// How often a connector that works looks for an alert about it that a peer has left.
 const LOOK_EVERY: Span = Span::from_secs(30);
 
-#[async_trait]
+#[boxed_async]
 pub(crate) trait Connector: Send + 'static {
     /// Works until something fails, and calls [`Status::up`] whenever it has worked.
     async fn run(&mut self, status: &mut Status) -> Result<Infallible>;
@@ -177,7 +177,7 @@ struct Supervised {
     status: Status,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Work for Supervised {
     async fn run(&mut self, _: Env) {
         let Some(offer) = self.status.offer.clone() else { return self.work().await };

@@ -8,8 +8,8 @@ use std::{
     task::{Context, Poll},
 };
 
-use async_trait::async_trait;
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A connected, ordered, reliable stream of bytes, like TCP.
@@ -17,7 +17,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Debug + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Debug + Send + Unpin + 'static> Stream for S {}
 
-#[async_trait]
+#[boxed_async]
 pub trait Listener: Debug + Send + 'static {
     /// The next connection and its peer. An error concerns one connection (or a lack of file descriptors): call this
     /// again after a short wait.
@@ -61,7 +61,7 @@ pub struct Proxies {
 }
 
 /// Millpond nodes on the local network.
-#[async_trait]
+#[boxed_async]
 pub trait Neighbours: Debug + Send + 'static {
     /// The next node that was found, with all its addresses. They are not authenticated, because anyone on the local
     /// network can announce anything. `None` when the search has ended.
@@ -69,7 +69,7 @@ pub trait Neighbours: Debug + Send + 'static {
 }
 
 /// A network interface, with a further IPv4 address that it can hold. The address is released when this is dropped.
-#[async_trait]
+#[boxed_async]
 pub trait Interface: Debug + Send + 'static {
     /// Its hardware address, and its own address in that network.
     fn own_addresses(&self) -> ([u8; 6], Ipv4Addr);
@@ -106,7 +106,7 @@ pub struct Marks {
     pub priority: Option<u8>,
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait Net: Debug + Send + Sync + 'static {
     /// Port 0 selects a free port, which [`Listener::local_addr`] returns.
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>>;

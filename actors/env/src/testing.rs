@@ -13,8 +13,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use async_trait::async_trait;
 use millpond_core::time::Timestamp;
+use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
@@ -110,7 +110,7 @@ impl Clock for World {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Net for World {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         Ok(Box::new(Bound(tokio::net::TcpListener::bind(addr).await?)))
@@ -131,7 +131,7 @@ impl Net for World {
 #[derive(Debug)]
 struct Bound(tokio::net::TcpListener);
 
-#[async_trait]
+#[boxed_async]
 impl Listener for Bound {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         let (stream, peer) = self.0.accept().await?;

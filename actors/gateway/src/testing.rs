@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
     Services, SiteApi,
@@ -42,6 +41,7 @@ use millpond_core::{
     plant::{ComputedSpec, Plant},
     time::{Span, Timestamp},
 };
+use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     budget::Meter,
@@ -83,7 +83,7 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl PlantApi for Unavailable {
     fn model(&self) -> Arc<Plant> {
         Arc::default()
@@ -122,7 +122,7 @@ impl PlantApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl SetupApi for Unavailable {
     fn schema(&self) -> Json {
         Json::Null
@@ -149,7 +149,7 @@ impl SetupApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CorrectionApi for Unavailable {
     fn corrections(&self, _: Option<&str>) -> Vec<Correction> {
         Vec::new()
@@ -180,14 +180,14 @@ impl CorrectionApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Pages for Unavailable {
     async fn query(&self, _: Query) -> Result<QueryAnswer, ApiError> {
         Err(ApiError::Unavailable)
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl QueryApi for Unavailable {
     async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         Err(ApiError::Unavailable)
@@ -206,7 +206,7 @@ impl QueryApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DeviceApi for Unavailable {
     async fn devices(&self, _: DeviceQuery) -> Result<Listed<Device>, ApiError> {
         Err(ApiError::Unavailable)
@@ -229,7 +229,7 @@ impl DeviceApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl WindowApi for Unavailable {
     async fn window(&self, _: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         Err(ApiError::Unavailable)
@@ -240,7 +240,7 @@ impl WindowApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl AlertApi for Unavailable {
     async fn counted_alerts(&self, _: AlertQuery) -> Result<Alerts, ApiError> {
         Err(ApiError::Unavailable)
@@ -259,7 +259,7 @@ impl AlertApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl NotificationApi for Unavailable {
     async fn receivers(&self) -> Result<Vec<Receiver>, ApiError> {
         Err(ApiError::Unavailable)
@@ -282,7 +282,7 @@ impl NotificationApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DeadLetterApi for Unavailable {
     async fn dead_letters(&self, _: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError> {
         Err(ApiError::Unavailable)
@@ -293,7 +293,7 @@ impl DeadLetterApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl JournalApi for Unavailable {
     async fn seal(&self) -> Result<(), ApiError> {
         Err(ApiError::Unavailable)
@@ -312,7 +312,7 @@ impl JournalApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl StatusApi for Unavailable {
     async fn health(&self) -> Health {
         Health { status: "ok", ready: true, reasons: Vec::new() }
@@ -331,7 +331,7 @@ impl StatusApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DefinitionApi for Unavailable {
     async fn definitions(&self, _: &str) -> Result<Definitions, ApiError> {
         Err(ApiError::Unavailable)
@@ -350,7 +350,7 @@ impl DefinitionApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ConfigurationApi for Unavailable {
     async fn entries(&self, _: Option<&str>) -> Result<Entries, ApiError> {
         Err(ApiError::Unavailable)
@@ -373,7 +373,7 @@ impl ConfigurationApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl AuditApi for Unavailable {
     fn begin(&self, _: AuditRecord) -> Begun {
         Begun(0)
@@ -388,7 +388,7 @@ impl AuditApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl BackupApi for Unavailable {
     fn state(&self) -> BackupState {
         BackupState::default()
@@ -399,7 +399,7 @@ impl BackupApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl FirmwareApi for Unavailable {
     fn overview(&self) -> Firmware {
         Firmware { images: Vec::new(), rollouts: Vec::new(), versions: Default::default() }
@@ -442,7 +442,7 @@ impl FirmwareApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CommandApi for Unavailable {
     async fn send_command(&self, _: &str, _: NewCommand) -> Result<CommandStatus, ApiError> {
         Err(ApiError::Unavailable)
@@ -461,7 +461,7 @@ impl CommandApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ConflictApi for Unavailable {
     async fn conflicts(&self) -> Result<Conflicts, ApiError> {
         Err(ApiError::Unavailable)
@@ -472,7 +472,7 @@ impl ConflictApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RegistryApi for Unavailable {
     async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
         Err(ApiError::Unavailable)
@@ -499,7 +499,7 @@ impl RegistryApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl MemberApi for Unavailable {
     async fn remove_member(&self, _: &str, _: bool) -> Result<Removal, ApiError> {
         Err(ApiError::Unavailable)
@@ -514,7 +514,7 @@ impl MemberApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl OtherSiteApi for Unavailable {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Err(ApiError::Unavailable)
@@ -525,7 +525,7 @@ impl OtherSiteApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TwinApi for Unavailable {
     async fn twin(&self, _: &str) -> Result<Twin, ApiError> {
         Err(ApiError::Unavailable)
@@ -552,7 +552,7 @@ impl sources::SourceApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl SinkApi for Unavailable {
     fn sinks(&self) -> Vec<Sink> {
         Vec::new()
@@ -567,7 +567,7 @@ impl SinkApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DutyApi for Unavailable {
     async fn duties(&self) -> Result<Duties, ApiError> {
         Ok(Duties::default())
@@ -578,7 +578,7 @@ impl DutyApi for Unavailable {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl PeerApi for Unavailable {
     fn me(&self) -> Peer {
         Peer { origin: Origin([0; 16]), name: "edge".into() }

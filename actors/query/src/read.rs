@@ -16,8 +16,8 @@ mod values;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_core::{correction::Added, limits::QUERY_POINTS_MAX, signal::Meaning, time::Span};
+use millpond_macros::boxed_async;
 
 use self::positions::{Position, Positions};
 pub use self::{
@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// Answers the queries for one metric of one device.
-#[async_trait]
+#[boxed_async]
 pub trait Pages: Send + Sync {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError>;
 
@@ -45,7 +45,7 @@ pub trait Pages: Send + Sync {
 }
 
 /// Where the series of a plan come from.
-#[async_trait]
+#[boxed_async]
 pub trait Source: Pages {
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
 

@@ -1,6 +1,5 @@
 //! The alerts of the site, from this node's copy of their table.
 
-use async_trait::async_trait;
 use millpond_api::{
     self as api,
     alerts::{AlertAction, AlertApi, AlertQuery},
@@ -10,11 +9,12 @@ use millpond_core::{
     alert::{Alert, AlertState, Reported},
     rule::Condition,
 };
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
 use crate::{DataPlaneHandle, panes::cross_site_windows::tenant_of, settings::Settings};
 
-#[async_trait]
+#[boxed_async]
 impl AlertApi for DataPlaneHandle {
     async fn counted_alerts(&self, asked: AlertQuery) -> Result<api::alerts::Alerts, ApiError> {
         if asked.state.as_deref().is_some_and(|name| AlertState::from_name(name).is_none()) {

@@ -2,7 +2,6 @@
 
 use std::ops::ControlFlow;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
     self as api,
@@ -10,6 +9,7 @@ use millpond_api::{
     ingest::{IngestApi, Receipt, Source, Submission},
 };
 use millpond_core::dead_letter::DeadLetter;
+use millpond_macros::boxed_async;
 use millpond_payload::{Delivery, PayloadDecoder};
 use millpond_query::ApiError;
 use millpond_store::{Reader, RowKind, Rows};
@@ -20,7 +20,7 @@ use crate::{
     journal::{Work, read::unreadable},
 };
 
-#[async_trait]
+#[boxed_async]
 impl DeadLetterApi for DataPlaneHandle {
     async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<api::dead_letters::DeadLetter>, ApiError> {
         let DeadLetterQuery { reason, device, after, since, limit, meter } = asked;

@@ -5,7 +5,6 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use async_trait::async_trait;
 use millpond_core::{
     admission::Known,
     alert::{AlertEffect, Alerts},
@@ -18,6 +17,7 @@ use millpond_core::{
     window::Pane,
 };
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_payload::tap::Tap;
 use millpond_query::ApiError;
 use millpond_store::{CommitError, NodeLog, Opened, Reader, Store};
@@ -287,7 +287,7 @@ impl DataPlaneHandle {
 
 struct OwnFeed(Ready, Arc<JournalProgress>);
 
-#[async_trait]
+#[boxed_async]
 impl Feed for OwnFeed {
     async fn journals(&self) -> Vec<Ready> {
         let (settled, head) = (self.1.settled(), self.1.head());

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_api::ingest::{Claimant, IngestApi, Receipt, Refusal, Submission};
+use millpond_macros::boxed_async;
 use millpond_payload::{Conventions, names::Undecided};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -21,7 +21,7 @@ impl DataPlaneHandle {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl IngestApi for DataPlaneHandle {
     fn conventions(&self) -> Arc<Conventions> {
         self.settings.conventions()

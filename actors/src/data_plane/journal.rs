@@ -1,6 +1,5 @@
 //! The size of the journal, and what it deletes.
 
-use async_trait::async_trait;
 use millpond_api::journal::{
     Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, Reach, ResolutionBudget, Sealed,
 };
@@ -9,6 +8,7 @@ use millpond_core::{
     schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
 };
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use millpond_store::{Dropped, Usage, history};
 
@@ -22,7 +22,7 @@ const DAY_MS: f64 = 86_400_000.0;
 /// Number of the newest summaries from which their size is estimated.
 const SAMPLE: usize = 32;
 
-#[async_trait]
+#[boxed_async]
 impl JournalApi for DataPlaneHandle {
     async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
         self.read(move |reader| {

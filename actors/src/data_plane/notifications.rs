@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use async_trait::async_trait;
 use millpond_api::notifications::{Mute, NewMute, NotificationApi, Receiver, Test};
 use millpond_core::{
     problem::did_you_mean,
     time::{Span, Timestamp},
 };
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use millpond_store::{Reader, Table};
 use rand::RngExt;
@@ -21,7 +21,7 @@ use crate::{
 /// Maximum number of mutes.
 const MUTES_MAX: usize = 1000;
 
-#[async_trait]
+#[boxed_async]
 impl NotificationApi for DataPlaneHandle {
     async fn receivers(&self) -> Result<Vec<Receiver>, ApiError> {
         let settings = self.settings.now();

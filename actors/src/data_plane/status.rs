@@ -1,14 +1,14 @@
 //! The state of the data plane.
 
-use async_trait::async_trait;
 use millpond_api::overview::{Activity, Health, StatusApi, Topic};
 use millpond_core::{age::EARLIEST, time::Span};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use prometheus::TextEncoder;
 
 use crate::DataPlaneHandle;
 
-#[async_trait]
+#[boxed_async]
 impl StatusApi for DataPlaneHandle {
     fn name(&self) -> String {
         self.settings.now().name.clone()

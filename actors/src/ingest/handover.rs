@@ -27,7 +27,6 @@ use std::{
     },
 };
 
-use async_trait::async_trait;
 use millpond_api::ingest::Submission;
 use millpond_core::{
     admission::{Doubts, Known},
@@ -38,6 +37,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use millpond_store::{Append, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::Mutex;
@@ -63,7 +63,7 @@ const POLL: Span = Span::from_millis(20);
 const LEARNT: Rows<Known> = Rows::new(RowKind::Learnt);
 
 /// The other nodes of the site, as the way of events uses them.
-#[async_trait]
+#[boxed_async]
 pub trait Homes: Send + Sync {
     /// Requests what the former home nodes of these devices know about them. Waits at most `timeout` for a node that
     /// cannot be reached or does not know yet.

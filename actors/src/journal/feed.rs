@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     time::Timestamp,
 };
+use millpond_macros::boxed_async;
 use millpond_store::Reader;
 
-#[async_trait]
+#[boxed_async]
 pub trait Feed: Send + Sync + 'static {
     async fn journals(&self) -> Vec<Ready>;
 

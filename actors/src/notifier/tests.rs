@@ -4,7 +4,6 @@ mod node;
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_core::{
     alert::{Acknowledged, Alert, AlertState, LocalTime, Notification, NotificationKind},
     record,
@@ -15,6 +14,7 @@ use millpond_env::{
     Datagrams, Env, Listener, Net, Stream,
     testing::{self, Memory},
 };
+use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -75,7 +75,7 @@ struct Service {
     refusing: Arc<Mutex<BTreeMap<String, u16>>>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Net for Service {
     async fn listen(&self, _: std::net::SocketAddr) -> io::Result<Box<dyn Listener>> {
         Err(io::ErrorKind::Unsupported.into())

@@ -2,12 +2,12 @@
 
 use std::{borrow::Cow, cmp::Reverse, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_api::{
     alerts::{Alert, AlertAction, AlertApi, AlertQuery, Alerts, OF_SITE},
     notifications::NewAlert,
 };
 use millpond_core::{alert::AlertState, limits::LIST_LINES_MAX};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 
 use crate::{Cloud, presence::SILENT_RULE};
@@ -60,7 +60,7 @@ impl AllAlerts {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl AlertApi for AllAlerts {
     async fn counted_alerts(&self, asked: AlertQuery) -> Result<Alerts, ApiError> {
         let mut all = self.own.counted_alerts(asked.clone()).await?;

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_api::{
     cloud::{
         self, ArchiveFile, CloudApi, Forgotten, JournalLedger, Repair, Repaired, SiteLedger, SiteOfCloud, Sites,
@@ -12,6 +11,7 @@ use millpond_api::{
 };
 use millpond_core::{correction::Added, record::Class};
 use millpond_lake::{Commit, File, Lake, Tier, results::noun};
+use millpond_macros::boxed_async;
 use millpond_proto::uplink::account::Balance;
 use millpond_query::{ApiError, DEFAULT_TENANT, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
 
@@ -24,7 +24,7 @@ use crate::{
 /// By site.
 pub(crate) type Ledgers = BTreeMap<String, Vec<JournalLedger>>;
 
-#[async_trait]
+#[boxed_async]
 impl CloudApi for Cloud {
     fn added_at(&self, site: &str, device: &str, query: &Query) -> Vec<Added> {
         self.added(Some(site), device, query)

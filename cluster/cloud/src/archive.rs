@@ -19,7 +19,6 @@ use std::{
     },
 };
 
-use async_trait::async_trait;
 use millpond_actors::journal::ages::Ages;
 use millpond_core::{
     ids::{RecordId, Seq},
@@ -29,6 +28,7 @@ use millpond_core::{
 };
 use millpond_env::{Env, catalog::Register};
 use millpond_lake::{Lake, LakeError, Lakes, Lifecycle, Misplaced, Remains, Source, Staged, Taken};
+use millpond_macros::boxed_async;
 use millpond_proto::{RangeSet, replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader};
 use prometheus::{IntCounter, IntGauge};
@@ -536,7 +536,7 @@ impl Archive {
 }
 
 /// Removes events from the lake that were excluded after they had been moved.
-#[async_trait]
+#[boxed_async]
 impl Consumer for Archive {
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
         let late: Vec<LeftOut> = records

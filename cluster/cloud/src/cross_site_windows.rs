@@ -14,7 +14,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use millpond_actors::{
     DataPlaneHandle,
     journal::read::unreadable,
@@ -29,6 +28,7 @@ use millpond_core::{
     window::Pane,
 };
 use millpond_env::{Encoding, StateFile};
+use millpond_macros::boxed_async;
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
@@ -338,7 +338,7 @@ fn tenants_of(cloud: &Inner) -> BTreeSet<String> {
     cloud.replicas.sites().iter().map(|site| cloud.settings.site(site).tenant).collect()
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Windows {
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
         let is_of_windows = |record: &&Record| matches!(record.kind, RecordKind::Panes | RecordKind::LeftOut);

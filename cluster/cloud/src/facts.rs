@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use millpond_api::alerts::is_passed_on;
 use millpond_cluster::sites::SiteReplicas;
 use millpond_core::{
@@ -11,6 +10,7 @@ use millpond_core::{
     record::{self, Home, RecordKind},
     time::Timestamp,
 };
+use millpond_macros::boxed_async;
 use millpond_proto::twins::{Reported, twins_in};
 use millpond_store::ReadError;
 use parking_lot::Mutex;
@@ -155,7 +155,7 @@ impl Table {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for Facts {
     async fn apply(&self, site: &str, _: JournalId, records: &[Record]) {
         let mut more = OfSite::default();

@@ -1,6 +1,5 @@
 //! The life of a site: it moves to another tenant, gets a new box, or is removed.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::site::tenants::Assignment;
 use millpond_api::{
@@ -9,6 +8,7 @@ use millpond_api::{
 };
 use millpond_cluster::identity::{Predecessor, Terms};
 use millpond_core::{alert::AlertState, record::Class, time::Span};
+use millpond_macros::boxed_async;
 use millpond_proto::uplink::wishes::{End, Row};
 use millpond_query::{
     ApiError,
@@ -24,7 +24,7 @@ const HEARD_WITHIN: Span = Span::from_secs(10);
 /// Stands in the alerts of a replaced box in place of an operator.
 const REPLACEMENT: &str = "replacement";
 
-#[async_trait]
+#[boxed_async]
 impl FleetApi for Cloud {
     async fn move_site(&self, site: &str, tenant: &str) -> Result<Moved, ApiError> {
         self.check_known(site)?;

@@ -1,6 +1,5 @@
 //! Queues the [instructions](millpond_api::instructions) for sites, hands them out, and stores their outcomes.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
     commands::{Command, CommandApi, CommandStatus, NewCommand, Status},
@@ -13,6 +12,7 @@ use millpond_core::{
     record,
     time::Span,
 };
+use millpond_macros::boxed_async;
 use millpond_proto::{commands::OPEN_MAX, sites::Answer, twins::delta, uplink::wishes::Row};
 use millpond_query::{ApiError, Json};
 use serde_json::json;
@@ -34,7 +34,7 @@ const REPORT_BYTES_MAX: usize = 8192;
 /// With the hash, a second id has at most 60 bytes. A site would replace a longer one by a hash.
 const SECOND_ID_CHARS_KEPT: usize = 43;
 
-#[async_trait]
+#[boxed_async]
 impl InstructionApi for Cloud {
     fn sites_of(&self, device: &str) -> Vec<String> {
         let mut sites: Vec<String> = {

@@ -50,7 +50,6 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-use async_trait::async_trait;
 use millpond_actors::{
     DataPlaneHandle,
     journal::{ages::Ages, feed::Forgotten},
@@ -70,6 +69,7 @@ use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Boxed, Env, catalog::Register};
 use millpond_lake::ObjectStore;
 use millpond_lake::{LakeError, Lakes, Options};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     replication::JournalId,
     shared::sealing::Keyring,
@@ -107,7 +107,7 @@ pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error>
 }
 
 /// Gets the results of all sites, those of each journal in order. After a restart it may get the same results again.
-#[async_trait]
+#[boxed_async]
 pub trait Consumer: Send + Sync + 'static {
     /// A slow consumer delays only the applying of results.
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]);
@@ -456,7 +456,7 @@ impl Cloud {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Intake for Cloud {
     async fn answer(&self, site: &str, question: other_sites::Question) -> Option<Result<Json, ApiError>> {
         match question {

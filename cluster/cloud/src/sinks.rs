@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_actors::journal::feed::{CloudFeeds, Cursors, Feed, Forwarded, Ready};
 use millpond_core::ids::Seq;
 use millpond_env::{Encoding, Env, StateFile};
+use millpond_macros::boxed_async;
 use millpond_proto::replication::JournalId;
 use serde::{Deserialize, Serialize};
 
@@ -96,7 +96,7 @@ struct SinkFeed {
     key: Key,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Feed for SinkFeed {
     async fn journals(&self) -> Vec<Ready> {
         let cloud = &self.cloud;

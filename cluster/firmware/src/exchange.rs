@@ -6,7 +6,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_cluster::{
     identity::Trusted,
@@ -17,6 +16,7 @@ use millpond_core::{
     record::{self, Class},
     time::{Mono, Span, Timestamp},
 };
+use millpond_macros::boxed_async;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -119,7 +119,7 @@ impl Catalog {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Responder for Service {
     async fn respond(&self, site: Option<&str>, request: &[u8]) -> Option<Bytes> {
         let (after, devices) = match serde_json::from_slice(request).ok()? {

@@ -5,7 +5,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, duties::Offer, supervision::Branch};
 use millpond_api::{
@@ -26,6 +25,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use millpond_store::{RowKind, Rows};
 use parking_lot::Mutex;
@@ -314,7 +314,7 @@ fn version_of(offer: &Offered) -> Option<String> {
     offer.roll_back_to.clone().or_else(|| Some(offer.signed.as_ref()?.version.clone()))
 }
 
-#[async_trait]
+#[boxed_async]
 impl FirmwareApi for Service {
     fn overview(&self) -> Firmware {
         self.state.lock().catalog.overview()

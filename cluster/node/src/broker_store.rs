@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use async_trait::async_trait;
+use millpond_macros::boxed_async;
 
 use millpond_actors::{JournalWriter, OpenJournal, journal::ages::Ages};
 use millpond_core::record::Class;
@@ -36,7 +36,7 @@ impl BrokerStore {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for BrokerStore {
     fn write(&self, rows: Vec<Row>) -> Written {
         let put = |Row { table, key, value }| Put { table: kind_of(table).table(), key, value };

@@ -26,7 +26,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     audit::{APPLY, AuditApi, AuditRecord, Author},
@@ -37,6 +36,7 @@ use millpond_api::{
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::{definitions::DefinitionKind, time::Span};
 use millpond_gateway::{auth::Auth, broker::Broker};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     mesh::DefinitionEdits,
     shared::{self, QUARANTINE},
@@ -307,7 +307,7 @@ impl State {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ConfigurationApi for Configuration {
     async fn entries(&self, kind: Option<&str>) -> Result<api::Entries, ApiError> {
         kind.map(change::known_kind).transpose()?;

@@ -6,7 +6,6 @@ mod tests;
 
 use std::{ops::Range, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_api::{
     corrections::{Correction, CorrectionApi, CorrectionPreview, NewCorrection, Rename, Undo},
     devices::{Device, DeviceApi, RegistryApi},
@@ -16,6 +15,7 @@ use millpond_core::{
     signal::Kind,
     time::Timestamp,
 };
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, budget::Meter};
 
 use crate::{
@@ -38,7 +38,7 @@ struct Draft<'a> {
     made: Signature,
 }
 
-#[async_trait]
+#[boxed_async]
 impl CorrectionApi for Corrector {
     fn corrections(&self, tenant: Option<&str>) -> Vec<Correction> {
         let mut all = self.node.cloud.as_ref().map(|cloud| cloud.corrections(tenant)).unwrap_or_default();

@@ -21,7 +21,6 @@ mod timeline;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     notifications::Test,
@@ -30,6 +29,7 @@ use millpond_api::{
 };
 use millpond_cloud::Cloud;
 use millpond_core::plant::{ComputedSpec, Plant, history::History};
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Query, budget::Meter};
 use parking_lot::Mutex;
 
@@ -96,7 +96,7 @@ impl Floor {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl PlantApi for Floor {
     fn model(&self) -> Arc<Plant> {
         self.plane.settings.now().plant.now()

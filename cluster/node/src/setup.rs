@@ -2,7 +2,6 @@
 
 use std::{fmt::Display, io::Cursor, path::PathBuf, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::setup::{Browsing, Certificates, Invitation, Joined, NewInvitation, Offered, RegisterList, SetupApi};
@@ -10,6 +9,7 @@ use millpond_cluster::identity::{self, Guests, IdentityError, Newcomer, NodeIden
 use millpond_connectors::sources::{browse::Browse, modbus::list};
 use millpond_core::{ids::Incarnation, time::Span};
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_payload::tables::{Form, Problem, Table};
 use millpond_query::{ApiError, Json};
 use rustls::crypto::CryptoProvider;
@@ -97,7 +97,7 @@ impl Setup {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl SetupApi for Setup {
     fn schema(&self) -> Json {
         let mut schema = schemars::schema_for!(Config).to_value();

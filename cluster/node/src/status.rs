@@ -4,7 +4,6 @@ mod alerts;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, audit::Trail};
 use millpond_api::{
@@ -16,6 +15,7 @@ use millpond_api::{
 };
 use millpond_cluster::identity::read_origin;
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 
 use crate::{backup::Backups, configuration::Configuration, listeners::Renewal};
@@ -90,7 +90,7 @@ impl Status {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl StatusApi for Status {
     async fn health(&self) -> Health {
         let health = self.plane.health().await;

@@ -3,7 +3,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_actors::site::names::{Polled, Reservation};
 use millpond_actors::{
     DataPlaneHandle,
@@ -16,6 +15,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_proto::mesh::{Arrival, Asked, Input, Time};
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::IntCounter;
@@ -151,7 +151,7 @@ impl MeshApi {
 
 impl SiteApi for MeshApi {}
 
-#[async_trait]
+#[boxed_async]
 impl Homes for MeshApi {
     async fn arrive(&self, devices: &[String], patience: Span) -> Arrived {
         let begun = self.env.now();

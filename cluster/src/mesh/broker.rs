@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
     broker::{BrokerLink, BrokerPeers},
     calls::{Call, Codec, Handlers},
 };
 use millpond_core::{ids::Origin, site::SiteView, time::Span};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 
 use super::{Mesh, MeshApi, calls::Series};
@@ -24,7 +24,7 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
 
 struct ToPeer(Series);
 
-#[async_trait]
+#[boxed_async]
 impl BrokerLink for ToPeer {
     async fn send(&self, frame: Bytes, patience: Span) -> bool {
         self.0.ask(BROKER.within(patience), &frame).await.is_ok()

@@ -4,7 +4,6 @@
 #[cfg(test)]
 mod tests;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{
     calls::{Answer, Call, CallError, Handler, Handlers, Responding},
@@ -12,6 +11,7 @@ use millpond_api::{
 };
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_proto::wire::{self, Reply, Request};
 use millpond_query::{
     ApiError,
@@ -253,7 +253,7 @@ impl MeshApi {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl PeerApi for MeshApi {
     fn me(&self) -> Peer {
         self.me.clone()

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use millpond_api::{
     calls::{Call, Handlers},
     commands::{self as api, CommandApi, CommandStatus, NewCommand},
 };
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 use millpond_proto::{
     commands::{self, Command, CommandId, Draft, Effect, Entry, Status},
     mesh::{CommandError, Input, Placed},
@@ -90,7 +90,7 @@ impl PendingCommands {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CommandApi for MeshApi {
     async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
         let device = device.to_owned();

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use async_trait::async_trait;
 use millpond_api::definitions::{self as api, texts_of};
 use millpond_core::definitions::DefinitionSet;
+use millpond_macros::boxed_async;
 use millpond_proto::{
     definitions::{self, Heads, kind_of},
     documents::Kind,
@@ -16,7 +16,7 @@ use millpond_query::ApiError;
 
 use super::{MeshMsg, actor::Mesh, api::MeshApi, documents::refused, journal_writer::Reply};
 
-#[async_trait]
+#[boxed_async]
 impl api::ConflictApi for MeshApi {
     async fn conflicts(&self) -> Result<api::Conflicts, ApiError> {
         let all = |mesh: &Mesh| mesh.core.conflicts().iter().map(|conflict| mesh.conflict(conflict)).collect();
@@ -28,7 +28,7 @@ impl api::ConflictApi for MeshApi {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl api::DefinitionApi for MeshApi {
     async fn definitions(&self, kind: &str) -> Result<api::Definitions, ApiError> {
         let kind = kind.to_owned();

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use async_trait::async_trait;
 use millpond_actors::site::rows::{put_of, shared_key};
 use millpond_api::{
     calls::{Call, CallError, Handlers},
     devices::{Deleted, Device, DeviceFilter, DeviceQuery, Fields, LOGIN, RegistryApi, Revocation},
 };
 use millpond_core::ids::Origin;
+use millpond_macros::boxed_async;
 use millpond_proto::{documents::Kind, joined, mesh::query_plan::Cause};
 use millpond_query::{
     ApiError, Json,
@@ -163,7 +163,7 @@ impl MeshApi {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RegistryApi for MeshApi {
     async fn register_device(&self, device: &str, mut fields: Fields) -> Result<Device, ApiError> {
         let device = device.to_owned();

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_actors::journal::feed::{Cursors, Feed, Ready, SiteFeeds};
 use millpond_api::duties::{self as api, DutyApi};
 use millpond_core::{
@@ -12,6 +11,7 @@ use millpond_core::{
     record::Track,
     time::{Mono, Span, Timestamp},
 };
+use millpond_macros::boxed_async;
 use millpond_proto::{
     forwarding::{Backlog, Cursor, Sink},
     promises::Promise,
@@ -107,7 +107,7 @@ impl Mesh {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DutyApi for MeshApi {
     async fn duties(&self) -> Result<api::Duties, ApiError> {
         self.call(|mesh, reply| {
@@ -146,7 +146,7 @@ struct SinkFeed {
     sink: String,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Feed for SinkFeed {
     async fn journals(&self) -> Vec<Ready> {
         loop {

@@ -6,10 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use millpond_actors::{OpenJournal, site::tenants::Assignment};
 use millpond_api::configuration::NoteApi;
 use millpond_core::{definitions::DefinitionSet, ids::Origin, record::Class, time::Span};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     definitions::{self, Texts},
     documents::{Documents, Kind},
@@ -253,7 +253,7 @@ impl MeshApi {
 }
 
 /// A note is an entry whose name ends with the origin of its node.
-#[async_trait]
+#[boxed_async]
 impl NoteApi for MeshApi {
     fn notes(&self, kind: &str, name: &str) -> Vec<String> {
         self.notes_except(kind, name, &[self.me.origin])

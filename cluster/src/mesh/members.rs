@@ -1,10 +1,10 @@
 //! The nodes of the site, and which records this node has, for operators.
 
-use async_trait::async_trait;
 use millpond_api::members::{
     Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress, Removal,
 };
 use millpond_core::{ids::Origin, time::Timestamp};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     membership::Health,
     replication::{self, JournalId},
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::{actor::Mesh, api::MeshApi};
 use crate::transport::Link;
 
-#[async_trait]
+#[boxed_async]
 impl MemberApi for MeshApi {
     async fn members(&self) -> Result<Members, ApiError> {
         self.call(|mesh, reply| drop(reply.send(Ok(mesh.members())))).await

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
 use millpond_api::{
     calls::{Call, CallError, Handlers},
     other_sites::{OtherSiteApi, Question, Uplinks},
 };
 use millpond_core::duty::Duty;
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Json};
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,7 @@ impl MeshApi {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl OtherSiteApi for MeshApi {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Ok(self.sites.uplinks())

@@ -12,6 +12,7 @@ use millpond_actors::{
 };
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_proto::{
     mesh::Input,
     replication::{FetchEnd, FetchId, JournalId, RunKey},
@@ -135,7 +136,7 @@ impl Actor for PeerActor {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Child for PeerActor {
     /// The mesh closes the link, because it may already have a newer one than this actor had.
     async fn failed(&self) {

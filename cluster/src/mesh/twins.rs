@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::twins as api;
 use millpond_core::record::RecordKind;
+use millpond_macros::boxed_async;
 use millpond_proto::{
     devices::check_name,
     documents::Kind,
@@ -71,7 +71,7 @@ impl TwinCharges {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl api::TwinApi for MeshApi {
     async fn twin(&self, device: &str) -> Result<api::Twin, ApiError> {
         let device = device.to_owned();

@@ -13,7 +13,6 @@ use std::{
     },
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_actors::audit::{Run, StreamId, Trail};
 use millpond_api::{
@@ -26,6 +25,7 @@ use millpond_core::{
     record::Class,
     time::Span,
 };
+use millpond_macros::boxed_async;
 use millpond_proto::{
     sites::{Answer, Question},
     uplink::budget::Lane,
@@ -345,7 +345,7 @@ impl Exchange {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl AuditApi for Exchange {
     fn begin(&self, record: AuditRecord) -> Begun {
         self.state().trail.begin(record)

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::calls::{Call, Codec};
 use millpond_core::{ids::Origin, time::Span};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     sites::{Answer, Question},
     uplink::budget::Lane,
@@ -25,7 +25,7 @@ pub(crate) const FIRMWARE: Call<Bytes, Bytes> =
 
 const CLOUD_TIMEOUT: Span = Span::from_secs(120);
 
-#[async_trait]
+#[boxed_async]
 pub trait Responder: Send + Sync {
     /// `site` is `None` for a peer.
     async fn respond(&self, site: Option<&str>, request: &[u8]) -> Option<Bytes>;

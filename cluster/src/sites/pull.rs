@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_actors::supervision::Work;
 use millpond_core::{duty::Duty, ids::Origin, time::Span};
 use millpond_env::{Env, Mono};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     replication::{FetchEnd, RunKey},
     sites::{
@@ -44,7 +44,7 @@ struct Taker {
     heard_at: Mono,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Work for SiteActor {
     async fn run(&mut self, env: Env) {
         let (site, metrics) = (&self.trusted.site, &self.sites.metrics);

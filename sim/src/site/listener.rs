@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_cloud::Consumer;
 use millpond_core::{record::RecordKind, window::decode_panes};
+use millpond_macros::boxed_async;
 use millpond_proto::{replication::JournalId, wire::Record};
 use parking_lot::Mutex;
 
@@ -30,7 +30,7 @@ struct OfBoot {
     given: Arc<Mutex<Vec<PublishedResults>>>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Consumer for OfBoot {
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
         let records =

@@ -29,8 +29,8 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use millpond_env::{Datagrams, Listener, Neighbours, Net, Stream};
+use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 
 use self::{connection::Connection, link::Links, ports::Machine};
@@ -243,7 +243,7 @@ impl fmt::Debug for HostNet {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Net for HostNet {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         Ok(Box::new(dial::listen(&self.shared, self.place, addr)?))

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
-use async_trait::async_trait;
 use millpond_client::http::{Call, Client, Response, escape, query_string};
 use millpond_core::{record::Class, time::Span};
 use millpond_env::Env;
 use millpond_lake::iceberg::{self, Table};
+use millpond_macros::boxed_async;
 use millpond_query::Json;
 use serde_json::json;
 
@@ -28,7 +28,7 @@ pub(crate) fn plan(node: &Arc<Node>, cloud: &Cloud) -> Plan {
 
 struct Publisher(Arc<Node>, Cloud);
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Publisher {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let env = &Env { proxies: self.0.proxies.clone(), ..self.0.env.clone() };

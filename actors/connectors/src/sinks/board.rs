@@ -5,10 +5,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use async_trait::async_trait;
 use millpond_api::sinks::{self as api, RefusedItem, SinkAction, SinkApi};
 use millpond_core::time::Timestamp;
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -54,7 +54,7 @@ impl Shared {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl SinkApi for Board {
     fn sinks(&self) -> Vec<api::Sink> {
         let describe = |shared: Arc<Shared>| {

@@ -11,7 +11,6 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-use async_trait::async_trait;
 use millpond_actors::journal::feed::{Feed, Ready};
 use millpond_api::sinks::SinkState;
 use millpond_core::{
@@ -20,6 +19,7 @@ use millpond_core::{
 };
 use millpond_env::Mono;
 use millpond_lake::Lakes;
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 
 use self::progress::Progress;
@@ -53,7 +53,7 @@ pub(super) struct Forwarder {
     pub shared: Arc<Shared>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Forwarder {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let Err(error) = async { Running::start(self, status).await?.run().await }.await;

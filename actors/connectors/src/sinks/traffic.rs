@@ -12,10 +12,10 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-use async_trait::async_trait;
 use millpond_client::proxy::Proxy;
 use millpond_core::time::Span;
 use millpond_env::{Datagrams, Env, Listener, Net, Proxies, Stream};
+use millpond_macros::boxed_async;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// An attempt fails when less than [`PROGRESS_BYTES`] move in this time. Pings alone are fewer.
@@ -74,7 +74,7 @@ impl Traffic {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Net for Traffic {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         self.env.net.listen(addr).await

@@ -320,9 +320,9 @@ fn signed(name: &str, until_ms: i64, verifier: Option<&Verifier>, rest: &str) ->
 mod tests {
     use std::collections::BTreeMap;
 
-    use async_trait::async_trait;
     use millpond_api::configuration::NoteApi;
     use millpond_env::testing;
+    use millpond_macros::boxed_async;
 
     use super::*;
     use crate::auth::{AuthSettings, Role, UserSettings};
@@ -333,7 +333,7 @@ mod tests {
     #[derive(Default)]
     struct Upgraded(Mutex<BTreeMap<String, String>>);
 
-    #[async_trait]
+    #[boxed_async]
     impl NoteApi for Upgraded {
         fn notes(&self, kind: &str, _: &str) -> Vec<String> {
             Vec::from_iter((kind == SHARED_KEYS).then(|| hex::encode(KEY_OF_PEER)))

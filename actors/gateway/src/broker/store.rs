@@ -12,7 +12,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_broker::{
     Body, Clocks, ConnectionId, Fact, Input, Stamp, Stored, Write,
@@ -20,6 +19,7 @@ use millpond_broker::{
 };
 use millpond_core::time::Span;
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 
 use super::{fingerprint, hub::Hub};
 
@@ -55,7 +55,7 @@ pub type Written = Pin<Box<dyn Future<Output = bool> + Send>>;
 /// Keys with their values.
 pub type Page = Vec<(Vec<u8>, Bytes)>;
 
-#[async_trait]
+#[boxed_async]
 pub trait Store: Send + Sync + 'static {
     /// Writes all rows or none.
     fn write(&self, rows: Vec<Row>) -> Written;

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_broker::{Clocks, Fact, shelf::Opening};
+use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 
 use super::{
@@ -60,7 +60,7 @@ impl MemoryStore {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for MemoryStore {
     fn write(&self, rows: Vec<Row>) -> Written {
         let mut memory = self.0.lock();

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_api::{Services, other_sites::Question};
 use millpond_core::{
     correction::Added,
@@ -10,6 +9,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
+use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, Query, QueryAnswer,
     read::{Pages, Source},
@@ -33,7 +33,7 @@ impl NodeSource {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Pages for NodeSource {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let Some(site) = &self.site else { return self.node.queries.query(query).await };
@@ -66,7 +66,7 @@ impl Pages for NodeSource {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Source for NodeSource {
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         self.node.queries.series(query).await

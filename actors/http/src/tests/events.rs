@@ -48,7 +48,7 @@ async fn an_unknown_reason_is_refused_with_the_known_ones() {
 #[derive(Debug)]
 struct One(Option<tokio::io::DuplexStream>);
 
-#[async_trait::async_trait]
+#[millpond_macros::boxed_async]
 impl Listener for One {
     async fn accept(&mut self) -> std::io::Result<(Box<dyn Stream>, SocketAddr)> {
         match self.0.take() {

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_api::{
     Services,
     alerts::{Alert, AlertAction, AlertApi, AlertOrder, AlertQuery, Alerts},
@@ -19,6 +18,7 @@ use millpond_api::{
     windows::{LateEvent, Pane, PaneQuery, WindowApi},
 };
 use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
+use millpond_macros::boxed_async;
 use millpond_payload::Conventions;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
@@ -141,7 +141,7 @@ pub(super) fn field<'a>(document: &'a Value, key: &str) -> &'a str {
     document[key].as_str().unwrap_or_default()
 }
 
-#[async_trait]
+#[boxed_async]
 impl IngestApi for MemoryBackend {
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.credit.clone().acquire_many_owned(bytes as u32).await.ok()
@@ -187,7 +187,7 @@ impl IngestApi for MemoryBackend {
     fn listens(&self, _: &str, _: bool) {}
 }
 
-#[async_trait]
+#[boxed_async]
 impl Pages for MemoryBackend {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
         let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
@@ -219,7 +219,7 @@ impl Pages for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl QueryApi for MemoryBackend {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let mut all = Vec::new();
@@ -244,7 +244,7 @@ impl QueryApi for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DeviceApi for MemoryBackend {
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
         let DeviceQuery { after, tenant, limit, .. } = asked;
@@ -275,7 +275,7 @@ impl DeviceApi for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl WindowApi for MemoryBackend {
     async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         let PaneQuery { window, key, tenant, start, end, limit, .. } = asked;
@@ -291,7 +291,7 @@ impl WindowApi for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl AlertApi for MemoryBackend {
     async fn counted_alerts(&self, asked: AlertQuery) -> Result<Alerts, ApiError> {
         let AlertQuery { state, rule, tenant, search, is_acknowledged, order, limit, .. } = asked;
@@ -317,7 +317,7 @@ impl AlertApi for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DeadLetterApi for MemoryBackend {
     async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError> {
         let DeadLetterQuery { reason, device, after, limit, .. } = asked;
@@ -336,7 +336,7 @@ impl DeadLetterApi for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl JournalApi for MemoryBackend {
     async fn seal(&self) -> Result<(), ApiError> {
         Ok(())
@@ -356,7 +356,7 @@ impl JournalApi for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl StatusApi for MemoryBackend {
     async fn health(&self) -> Health {
         let ready = !self.seen().not_ready;
@@ -376,7 +376,7 @@ impl StatusApi for MemoryBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ConfigurationApi for MemoryBackend {
     async fn entries(&self, _: Option<&str>) -> Result<Entries, ApiError> {
         Ok(Entries::default())

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_api::{
     SiteApi,
     cloud::{Archive, CloudApi, Forgotten, Repair, Repaired, SiteLedger, Sites, SqlQuery},
@@ -14,6 +13,7 @@ use millpond_api::{
     rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
     twins::{Reported, Twin, TwinApi},
 };
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Json, sql::SqlAnswer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CommandApi for MemorySite {
     async fn send_command(&self, device: &str, command: NewCommand) -> Result<CommandStatus, ApiError> {
         let NewCommand { id, name, body, deadline_s } = command;
@@ -59,7 +59,7 @@ impl CommandApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ConflictApi for MemorySite {
     async fn conflicts(&self) -> Result<Conflicts, ApiError> {
         Err(ApiError::Unavailable)
@@ -72,7 +72,7 @@ impl ConflictApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RegistryApi for MemorySite {
     async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
         Err(ApiError::Unavailable)
@@ -99,7 +99,7 @@ impl RegistryApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl MemberApi for MemorySite {
     async fn remove_member(&self, _: &str, _: bool) -> Result<Removal, ApiError> {
         Err(ApiError::Unavailable)
@@ -115,7 +115,7 @@ impl MemberApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl OtherSiteApi for MemorySite {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Err(ApiError::Unavailable)
@@ -126,7 +126,7 @@ impl OtherSiteApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TwinApi for MemorySite {
     async fn twin(&self, device: &str) -> Result<Twin, ApiError> {
         self.called(format!("twin {device}"));
@@ -144,7 +144,7 @@ impl TwinApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl DefinitionApi for MemorySite {
     async fn definitions(&self, _: &str) -> Result<Definitions, ApiError> {
         Err(ApiError::Unavailable)
@@ -167,7 +167,7 @@ impl DefinitionApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CloudApi for MemorySite {
     fn added_at(&self, _: &str, _: &str, _: &millpond_query::Query) -> Vec<millpond_core::correction::Added> {
         Vec::new()
@@ -207,7 +207,7 @@ impl CloudApi for MemorySite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RolloutApi for MemorySite {
     async fn definition_sets(&self, _: Option<&str>) -> Result<DefinitionSets, ApiError> {
         Err(ApiError::Unavailable)

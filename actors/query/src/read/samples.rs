@@ -176,7 +176,7 @@ mod tests {
     /// A reading in each ns.
     struct Journal(Vec<f64>);
 
-    #[async_trait::async_trait]
+    #[millpond_macros::boxed_async]
     impl Pages for Journal {
         async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
             let times = Vec::from_iter(0..self.0.len() as i64);

@@ -16,6 +16,7 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use millpond_core::time::Span;
 use millpond_env::{Env, Spawner, StdRng};
+use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, Message, SupervisionEvent};
@@ -30,7 +31,7 @@ use crate::monitoring::health::HealthState;
 const DONE: &str = "done";
 
 /// A supervised actor. Each run starts from a clone, so state that a panic can leave half changed belongs in its `State`.
-#[async_trait]
+#[boxed_async]
 pub trait Child: Actor<Arguments = Run> + Clone {
     /// Called after a failure, before the pause.
     async fn failed(&self) {}
@@ -272,7 +273,7 @@ impl Spawner for Tasks {
 
 /// The work of an actor that gets no messages, such as a source. Its fields outlast a panic, so state that a panic can
 /// leave half changed belongs inside `run`.
-#[async_trait]
+#[boxed_async]
 pub trait Work: Send + 'static {
     /// Returns only when the work is done for good. Tasks spawned with `env` belong to this run.
     async fn run(&mut self, env: Env);
@@ -281,7 +282,7 @@ pub trait Work: Send + 'static {
     async fn panicked(&mut self) {}
 }
 
-#[async_trait]
+#[boxed_async]
 impl<F: FnMut() -> Running + Send + 'static, Running: Future<Output = ()> + Send> Work for F {
     async fn run(&mut self, _: Env) {
         self().await;
@@ -315,7 +316,7 @@ impl Actor for Worker {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Child for Worker {
     async fn failed(&self) {
         self.0.lock().await.work.panicked().await;

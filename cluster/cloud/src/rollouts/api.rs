@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_api::{
     configuration::{SECRET, hide_secrets},
     rollouts::{
@@ -11,6 +10,7 @@ use millpond_api::{
     },
 };
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 use millpond_proto::uplink::{
     cloud_definitions::{Shadow, State, Text, definition_set, head_of},
     rollout::{Begun, Canary, Plan, ROLLOUTS_MAX, Rollout, Rollouts, Step, UndoError},
@@ -23,7 +23,7 @@ use crate::Cloud;
 /// Maximum number of site patterns in one rollout.
 const PATTERNS_MAX: usize = 64;
 
-#[async_trait]
+#[boxed_async]
 impl RolloutApi for Cloud {
     async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError> {
         Ok(self.inner.control.intact()?.heads(tenant))

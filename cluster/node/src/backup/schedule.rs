@@ -5,13 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use millpond_actors::{DataPlaneHandle, STORE_FILE};
 pub use millpond_api::backup::LastBackup as Last;
 use millpond_api::backup::{BackupApi, BackupState, NewBackup};
 use millpond_cluster::sites::SiteReplicas;
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::{Encoding, Env, StateFile, StateFileError, catalog::Register};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use millpond_store::{ReadError, Reader};
 use parking_lot::Mutex;
@@ -249,7 +249,7 @@ pub fn last_of(written: &Written, target: String) -> Last {
 /// [`Backups`] as the listeners see them.
 struct Api(Arc<Backups>);
 
-#[async_trait]
+#[boxed_async]
 impl BackupApi for Api {
     fn state(&self) -> BackupState {
         let state = self.0.state.lock();

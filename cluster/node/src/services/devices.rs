@@ -1,8 +1,8 @@
 //! The devices of the node, its site and, on a cloud node, the sites.
 
-use async_trait::async_trait;
 use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
+use millpond_macros::boxed_async;
 use millpond_proto::shared::QUARANTINE;
 use millpond_query::{
     ApiError, Json,
@@ -12,7 +12,7 @@ use millpond_query::{
 use super::{RELEASE, is_of_another};
 use crate::{config::entries::Entry, services::Combined};
 
-#[async_trait]
+#[boxed_async]
 impl DeviceApi for Combined {
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
         let mut listed = Listed::complete(Vec::new());

@@ -1,6 +1,5 @@
 //! Queries over the events of one device, or of many.
 
-use async_trait::async_trait;
 use millpond_actors::journal::{
     read::search,
     search::{Journal, find},
@@ -8,6 +7,7 @@ use millpond_actors::journal::{
 };
 use millpond_api::{queries::QueryApi, rules::Preview};
 use millpond_core::{correction::Added, time::Timestamp};
+use millpond_macros::boxed_async;
 use millpond_query::{
     self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer, corrected,
     read::Pages,
@@ -18,7 +18,7 @@ use millpond_query::{
 use super::is_of_another;
 use crate::services::Combined;
 
-#[async_trait]
+#[boxed_async]
 impl Pages for Combined {
     async fn query(&self, question: Query) -> Result<QueryAnswer, ApiError> {
         let (found, warnings) = self.search(&question).await?;
@@ -36,7 +36,7 @@ impl Pages for Combined {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl QueryApi for Combined {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let question = query::series::question(&asked, self.device_types());

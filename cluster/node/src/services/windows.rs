@@ -1,6 +1,5 @@
 //! The panes of the site, and late events.
 
-use async_trait::async_trait;
 use millpond_actors::{journal::read::newest, panes::site_windows};
 use millpond_api::{
     self as api,
@@ -11,11 +10,12 @@ use millpond_core::{
     record::{self, Class, RecordKind},
     window::{LateEvent, WindowSpec},
 };
+use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Listed};
 
 use crate::services::Combined;
 
-#[async_trait]
+#[boxed_async]
 impl WindowApi for Combined {
     async fn window(&self, asked: PaneQuery) -> Result<Listed<api::windows::Pane>, ApiError> {
         let spec = self.known_window(&asked.window)?;

@@ -7,8 +7,8 @@ use std::{
     task::Poll,
 };
 
-use async_trait::async_trait;
 use millpond_env::{Listener, Stream};
+use millpond_macros::boxed_async;
 use tokio::sync::oneshot;
 
 use super::{
@@ -173,7 +173,7 @@ impl fmt::Debug for HostListener {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Listener for HostListener {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         let (id, peer) = std::future::poll_fn(|cx| {

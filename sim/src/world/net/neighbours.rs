@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, fmt, io, net::SocketAddr, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_env::Neighbours;
+use millpond_macros::boxed_async;
 use tokio::sync::oneshot;
 
 use super::Shared;
@@ -24,7 +24,7 @@ pub(super) fn look(shared: &Arc<Shared>, place: Place, at: SocketAddr) -> io::Re
     Ok(HostNeighbours { shared: shared.clone(), place, found: BTreeSet::new() })
 }
 
-#[async_trait]
+#[boxed_async]
 impl Neighbours for HostNeighbours {
     async fn next(&mut self) -> Option<Vec<SocketAddr>> {
         loop {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use async_trait::async_trait;
 use millpond_core::record::Class;
 use millpond_env::BlockDevice;
+use millpond_macros::boxed_async;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ struct File {
     device: Arc<dyn BlockDevice>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for File {
     fn encoding(&self) -> Encode {
         json::line

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use async_trait::async_trait;
 use bytes::Bytes;
+use millpond_macros::boxed_async;
 use millpond_query::Json;
 
 use crate::sinks::{
@@ -52,7 +52,7 @@ impl Influx {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Influx {
     fn encoding(&self) -> Encode {
         lines::line

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use anyhow::{Context, Result, anyhow, bail};
-use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     ResponseError,
@@ -21,6 +20,7 @@ use kafka_protocol::{
 };
 use millpond_core::time::Span;
 use millpond_env::Mono;
+use millpond_macros::boxed_async;
 
 use super::{
     Acks, Compression, SCHEME, Sasl, Settings,
@@ -76,7 +76,7 @@ struct Cluster {
     forbids_idempotence: bool,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Kafka {
     fn encoding(&self) -> Encode {
         self.settings.format.encoding()

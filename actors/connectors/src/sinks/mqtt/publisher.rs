@@ -1,10 +1,10 @@
 //! Publishes to another broker with QoS 1.
 
 use anyhow::Result;
-use async_trait::async_trait;
 use millpond_client::mqtt::{Connection, MqttError, Options};
 use millpond_core::time::Span;
 use millpond_env::Mono;
+use millpond_macros::boxed_async;
 
 use super::{
     MqttService, MqttVersion, Settings, azure,
@@ -32,7 +32,7 @@ pub struct Mqtt {
     messages_max: usize,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Mqtt {
     fn encoding(&self) -> Encode {
         self.settings.format.encoding()

@@ -5,9 +5,9 @@
 use std::{borrow::Cow, collections::BTreeMap, io::Write};
 
 use anyhow::{Context, Result, ensure};
-use async_trait::async_trait;
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono, Stream};
+use millpond_macros::boxed_async;
 use millpond_query::Json;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -68,7 +68,7 @@ impl Nats {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Nats {
     fn encoding(&self) -> Encode {
         self.settings.format.encoding()

@@ -3,9 +3,9 @@
 //! It needs only the permission to insert. Nothing outlives a transaction, so a pooler may change the server's connection.
 
 use anyhow::{Context, Result, bail, ensure};
-use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::SinkExt;
+use millpond_macros::boxed_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::{
     Client, Config, NoTls,
@@ -43,7 +43,7 @@ pub struct Postgres {
     first: usize,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Postgres {
     fn encoding(&self) -> Encode {
         self.table.encode

@@ -1,9 +1,9 @@
 //! Sends samples by remote write, and finds out with few requests which ones are too old for the server.
 
 use anyhow::Result;
-use async_trait::async_trait;
 use millpond_client::http::Response;
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 
 use super::remote_write;
 use crate::sinks::{
@@ -45,7 +45,7 @@ impl Prometheus {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Prometheus {
     fn encoding(&self) -> Encode {
         remote_write::series

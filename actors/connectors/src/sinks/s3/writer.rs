@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result};
-use async_trait::async_trait;
 use base64ct::{Base64, Encoding};
 use bytes::Bytes;
 use md5::{Digest, Md5};
 use millpond_client::http::{Call, Response};
 use millpond_lake::avro;
+use millpond_macros::boxed_async;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
 use super::{ObjectCompression, Settings};
@@ -73,7 +73,7 @@ impl S3 {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for S3 {
     fn encoding(&self) -> Encode {
         match self.settings.format {

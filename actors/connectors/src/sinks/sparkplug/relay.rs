@@ -6,7 +6,6 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::{Result, anyhow, bail};
-use async_trait::async_trait;
 use millpond_api::calls::{Call, CallError, Handler, Handlers};
 use millpond_client::mqtt::Options;
 use millpond_core::{
@@ -15,6 +14,7 @@ use millpond_core::{
     time::Span,
     value::Value,
 };
+use millpond_macros::boxed_async;
 use millpond_payload::Datum;
 use millpond_query::ApiError;
 use parking_lot::Mutex;
@@ -169,7 +169,7 @@ impl Relay {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Relay {
     fn encoding(&self) -> Encode {
         payload

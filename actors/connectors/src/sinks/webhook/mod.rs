@@ -1,8 +1,8 @@
 //! The sink `webhook`: a POST request for each load.
 
 use anyhow::Result;
-use async_trait::async_trait;
 use millpond_core::record::Class;
+use millpond_macros::boxed_async;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,7 @@ impl Kind for Settings {
 
 struct Webhook(Endpoint);
 
-#[async_trait]
+#[boxed_async]
 impl Sink for Webhook {
     fn encoding(&self) -> Encode {
         json::line

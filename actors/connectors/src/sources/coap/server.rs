@@ -15,10 +15,10 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use async_trait::async_trait;
 use coap_lite::{MessageClass, MessageType, Packet, ResponseType};
 use millpond_core::time::Span;
 use millpond_env::{Datagrams, Mono};
+use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -64,7 +64,7 @@ struct State {
     last_id: u16,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Coap {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (node, settings) = (self.0.clone(), self.1.clone());

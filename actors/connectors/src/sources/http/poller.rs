@@ -3,13 +3,13 @@
 use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Result, bail, ensure};
-use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::Uri;
 use millpond_client::http::Call;
 use millpond_core::{dead_letter::Reason, schema::Pattern, secrets};
 use millpond_env::Env;
 use millpond_gateway::mqtt::Address;
+use millpond_macros::boxed_async;
 use millpond_payload::Reading;
 
 use super::{Settings, exposition};
@@ -27,7 +27,7 @@ pub struct Poller {
     pub is_prometheus: bool,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Poller {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (env, settings) = (&self.node.env, &self.settings);

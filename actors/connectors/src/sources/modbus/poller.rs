@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, bail};
-use async_trait::async_trait;
 use millpond_core::{backoff::Backoff, time::Span};
 use millpond_env::Mono;
+use millpond_macros::boxed_async;
 use millpond_payload::Reading;
 use millpond_query::Json;
 
@@ -204,7 +204,7 @@ impl Modbus {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Modbus {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (env, name) = (&self.node.env.clone(), &self.device.settings.name.clone());

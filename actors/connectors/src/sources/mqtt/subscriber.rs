@@ -3,10 +3,10 @@
 use std::{convert::Infallible, sync::Arc};
 
 use anyhow::Result;
-use async_trait::async_trait;
 use millpond_client::mqtt::Options;
 use millpond_core::admission::Sender;
 use millpond_gateway::mqtt::Topics;
+use millpond_macros::boxed_async;
 
 use super::Settings;
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
 
 pub struct Subscriber(pub Arc<Node>, pub Settings);
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Subscriber {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let Subscriber(node, Settings { name, url, login, client_id, topics }) = self;

@@ -10,11 +10,11 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use async_trait::async_trait;
 use millpond_core::{
     batch::UNTIMED,
     time::{Span, Timestamp},
 };
+use millpond_macros::boxed_async;
 use millpond_payload::Reading;
 use opcua_types::{DataValue, StatusCode, Variant, custom::DataTypeTree};
 
@@ -61,7 +61,7 @@ impl Opcua {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Opcua {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (node, settings, source) = (&self.node.clone(), &self.settings.clone(), &mut *self);

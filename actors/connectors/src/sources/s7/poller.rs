@@ -3,8 +3,8 @@
 use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Result, bail};
-use async_trait::async_trait;
 use millpond_core::{time::Span, value::Quality};
+use millpond_macros::boxed_async;
 use millpond_payload::{Datum, Reading};
 
 use super::{
@@ -63,7 +63,7 @@ impl TellsMode {
 /// A range with its variables.
 type Joined = (Range, Vec<Located>);
 
-#[async_trait]
+#[boxed_async]
 impl Connector for S7 {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let S7 { node, settings, tells_mode } = self;

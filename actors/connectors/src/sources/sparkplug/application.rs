@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use anyhow::Result;
-use async_trait::async_trait;
 use millpond_client::mqtt::Options;
 use millpond_core::{dead_letter::Reason, time::Span};
+use millpond_macros::boxed_async;
 use millpond_payload::Datum;
 use millpond_query::Json;
 use prost::Message;
@@ -39,7 +39,7 @@ impl Sparkplug {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Connector for Sparkplug {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let mut devices = Devices::new(&self.node, &self.settings);

@@ -9,13 +9,13 @@ use std::{
     },
 };
 
-use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use millpond_api::broker::{BrokerPeers, SiteBroker};
 use millpond_client::mqtt::codec::*;
 use millpond_core::ids::Origin;
 use millpond_env::{Env, Listener, Stream, testing};
+use millpond_macros::boxed_async;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     sync::mpsc,
@@ -37,7 +37,7 @@ use crate::{
 #[derive(Debug)]
 struct Pipes(mpsc::UnboundedReceiver<DuplexStream>);
 
-#[async_trait]
+#[boxed_async]
 impl Listener for Pipes {
     async fn accept(&mut self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
         match self.0.recv().await {

@@ -2,7 +2,6 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use async_trait::async_trait;
 use millpond_api::{
     Services, SiteApi,
     commands::{CommandApi, CommandStatus, Commands, NewCommand, Status},
@@ -13,6 +12,7 @@ use millpond_api::{
     other_sites::{OtherSiteApi, Question, Uplinks},
     twins::{Reported, Twin, TwinApi},
 };
+use millpond_macros::boxed_async;
 use millpond_payload::Conventions;
 use millpond_query::{ApiError, Json};
 use parking_lot::Mutex;
@@ -62,7 +62,7 @@ impl FakeBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl IngestApi for FakeBackend {
     async fn credit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.credit.clone().acquire_many_owned(bytes as u32).await.ok()
@@ -120,7 +120,7 @@ impl FakeSite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CommandApi for FakeSite {
     async fn send_command(&self, _: &str, _: NewCommand) -> Result<CommandStatus, ApiError> {
         Err(ApiError::Unavailable)
@@ -140,7 +140,7 @@ impl CommandApi for FakeSite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ConflictApi for FakeSite {
     async fn conflicts(&self) -> Result<Conflicts, ApiError> {
         Err(ApiError::Unavailable)
@@ -151,7 +151,7 @@ impl ConflictApi for FakeSite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RegistryApi for FakeSite {
     async fn register_device(&self, _: &str, _: Fields) -> Result<Device, ApiError> {
         Err(ApiError::Unavailable)
@@ -178,7 +178,7 @@ impl RegistryApi for FakeSite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl MemberApi for FakeSite {
     async fn remove_member(&self, _: &str, _: bool) -> Result<Removal, ApiError> {
         Err(ApiError::Unavailable)
@@ -193,7 +193,7 @@ impl MemberApi for FakeSite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl OtherSiteApi for FakeSite {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Err(ApiError::Unavailable)
@@ -204,7 +204,7 @@ impl OtherSiteApi for FakeSite {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TwinApi for FakeSite {
     async fn twin(&self, _: &str) -> Result<Twin, ApiError> {
         Err(ApiError::Unavailable)

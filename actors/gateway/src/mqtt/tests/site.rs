@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
 use millpond_api::broker::{BrokerLink, BrokerPeers, SiteBroker};
 use millpond_core::ids::Origin;
 use millpond_env::{Entropy, Env, testing};
+use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 
 use super::{node::FakeBackend, *};
@@ -30,7 +30,7 @@ struct Link {
     frames: Mutex<Vec<Bytes>>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl BrokerLink for Link {
     async fn send(&self, frame: Bytes, patience: Span) -> bool {
         self.frames.lock().push(frame.clone());
