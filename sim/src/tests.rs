@@ -19,6 +19,7 @@ mod withdrawals;
 
 use std::sync::Arc;
 
+use millpond_core::erased::Erased;
 use rand::{SeedableRng, rngs::StdRng};
 
 use crate::{
@@ -42,10 +43,13 @@ fn keeps(name: &str, promise: Promise, seeds: &[u64]) {
 
 pub fn plan(text: &str) -> Plan {
     let scenario = Scenario::parse(text).unwrap_or_else(|error| panic!("{error}"));
-    let configs = scenario
-        .nodes
-        .iter()
-        .map(|node| node.config.clone().try_into().unwrap_or_else(|error| panic!("{}: {error}", scenario.name)));
+    let configs = scenario.nodes.iter().map(|node| {
+        node.config
+            .clone()
+            .try_into()
+            .map(Erased::into_inner)
+            .unwrap_or_else(|error| panic!("{}: {error}", scenario.name))
+    });
     Plan { configs: configs.collect(), scenario }
 }
 

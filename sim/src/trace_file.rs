@@ -67,7 +67,7 @@ impl TraceFile {
         {
             return Err(BadTrace::Format(format));
         }
-        let file: TraceFile = toml::from_str(text).map_err(unreadable)?;
+        let file: TraceFile = millpond_core::toml_text::parse(text).map_err(unreadable)?;
         file.scenario.check()?;
         Ok(file)
     }

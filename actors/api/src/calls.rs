@@ -6,7 +6,7 @@
 use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::{ids::Origin, record, time::Span};
+use millpond_core::{erased::Erased, ids::Origin, record, time::Span};
 use millpond_query::ApiError;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -85,7 +85,7 @@ impl<T: Serialize + DeserializeOwned> Codec<T> {
         format: Format::Json,
         // A value that JSON cannot express becomes an empty body, which the peer reports as malformed.
         encode: |value| serde_json::to_vec(value).unwrap_or_default().into(),
-        decode: |bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string()),
+        decode: |bytes| serde_json::from_slice(&bytes).map(Erased::into_inner).map_err(|error| error.to_string()),
     };
     pub const MESSAGE_PACK: Codec<T> = Codec {
         format: Format::Binary,

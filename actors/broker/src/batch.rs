@@ -128,7 +128,7 @@ pub fn encode<'a>(facts: impl Iterator<Item = Option<&'a (Stamp, Fact)>>, clocks
 /// # Errors
 /// When the bytes are no batch, or a fact is one that no broker writes.
 pub fn decode(bytes: &[u8], clocks: Clocks) -> Result<Vec<Option<(Stamp, Fact)>>, Malformed> {
-    let Batch { now, age_ms, logs, authors, topics, entries } = record::decode(bytes).map_err(|_| Malformed)?;
+    let Batch { now, age_ms, logs, authors, topics, entries } = record::decode_hot(bytes).map_err(|_| Malformed)?;
     let ahead = clocks.ahead_of(Clocks { now: Mono(now), age_ms });
     if !topics.iter().all(|name| topic::is_topic(name)) {
         return Err(Malformed);

@@ -135,7 +135,8 @@ impl Receiver {
     /// # Errors
     /// When the frame is malformed, or an earlier one of its difference is missing.
     pub fn receive(&mut self, frame: &[u8], now: Mono) -> Result<Vec<Input>, Malformed> {
-        let Frame { now: then, forwards, number, facts, kept, end } = record::decode(frame).map_err(|_| Malformed)?;
+        let Frame { now: then, forwards, number, facts, kept, end } =
+            record::decode_hot(frame).map_err(|_| Malformed)?;
         let clocks = Clocks { now, age_ms: 0 };
         let ahead = clocks.ahead_of(Clocks { now: Mono(then), age_ms: 0 });
         let mut inputs = Vec::new();

@@ -45,6 +45,7 @@ use anyhow::{Context, Result};
 use millpond_actors::journal::feed::Feed;
 use millpond_core::{
     duty::Duty,
+    erased::Erased,
     ids::device_hash,
     record::{Class, Track},
     time::{Span, Timestamp},
@@ -389,5 +390,5 @@ pub(crate) fn plan(
 
 /// Whether a sink can have this `kind`.
 pub fn is_kind(name: &str) -> bool {
-    serde_json::from_value::<SinkSettings>(serde_json::json!({ "kind": name })).is_ok()
+    serde_json::from_value::<Erased<SinkSettings>>(serde_json::json!({ "kind": name })).is_ok()
 }

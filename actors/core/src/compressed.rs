@@ -6,6 +6,8 @@ use std::io::BufWriter;
 use lz4_flex::frame::{FrameDecoder, FrameEncoder};
 use serde::{Serialize, Serializer, de::DeserializeOwned};
 
+use crate::erased::Erased;
+
 /// The first bytes of a frame. No MessagePack of a map starts with them.
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 /// Collects small writes before they are compressed.
@@ -24,7 +26,7 @@ pub fn append<S: Serialize>(bytes: Vec<u8>, state: &S) -> Vec<u8> {
 /// # Errors
 /// When the bytes do not come from [`append`], or hold another type.
 pub fn read<S: DeserializeOwned>(bytes: &[u8]) -> Result<S, rmp_serde::decode::Error> {
-    rmp_serde::decode::from_read(FrameDecoder::new(bytes))
+    rmp_serde::decode::from_read(FrameDecoder::new(bytes)).map(Erased::into_inner)
 }
 
 /// Whether the bytes start with a compressed state.

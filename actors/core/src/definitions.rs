@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 
 use crate::{
     admission::{Gate, Policy},
+    erased::Erased,
     expr::Expr,
     problem::SpecProblem,
     rule::{self, RuleSpec},
@@ -221,7 +222,7 @@ fn named<T: DeserializeOwned>(mut value: Json, name: &str) -> Result<T, String> 
             return Err(format!("the definition is called `{name}`, but its text has the name {said}"));
         }
     }
-    serde_json::from_value(value).map_err(|error| error.to_string())
+    serde_json::from_value(value).map(Erased::into_inner).map_err(|error| error.to_string())
 }
 
 fn place<T>(all: &mut Vec<T>, new: T, name: impl Fn(&T) -> &String) {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::time::Timestamp;
+use crate::{erased::Erased, time::Timestamp};
 
 mod band;
 mod episodes;
@@ -91,6 +91,7 @@ impl Models {
         match spec.against {
             Against::History => {
                 rmp_serde::from_slice(state)
+                    .map(Erased::into_inner)
                     .into_iter()
                     .for_each(|history| *entry(&mut self.histories, index) = history);
             }
@@ -119,7 +120,7 @@ impl Models {
 
     /// With bytes in another format the rule restarts learning.
     pub fn load(saved: &[u8]) -> Models {
-        rmp_serde::from_slice(saved).unwrap_or_default()
+        rmp_serde::from_slice(saved).map(Erased::into_inner).unwrap_or_default()
     }
 }
 

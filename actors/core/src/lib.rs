@@ -17,6 +17,7 @@ pub mod definitions;
 pub mod disk;
 pub mod downsample;
 pub mod duty;
+pub mod erased;
 pub mod exclusions;
 pub mod expr;
 pub mod identity;

@@ -8,7 +8,7 @@ use serde::{
     de::{self, SeqAccess, Visitor},
 };
 
-use crate::time::Timestamp;
+use crate::{erased::Erased, time::Timestamp};
 
 /// The content of a record's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::VariantArray)]
@@ -132,7 +132,7 @@ impl DropRange {
     }
 
     pub fn decode(payload: &[u8]) -> Result<DropRange, BadDropRange> {
-        rmp_serde::from_slice(payload).map_err(|error| BadDropRange(error.to_string()))
+        rmp_serde::from_slice(payload).map(Erased::into_inner).map_err(|error| BadDropRange(error.to_string()))
     }
 }
 
@@ -236,6 +236,14 @@ pub fn try_encode<T: Serialize>(value: &T) -> Option<Vec<u8>> {
 /// # Errors
 /// When the bytes are not MessagePack or do not contain a `T`.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Undecodable> {
+    decode_hot(bytes).map(Erased::into_inner)
+}
+
+/// Like [`decode`], for types of which a node reads very many. It is faster, but compiles the parser again for each type in `T`.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_hot<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Undecodable> {
     let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
     reader.set_max_depth(DEPTH_MAX);
     T::deserialize(&mut reader).map_err(|error| Undecodable(error.to_string()))

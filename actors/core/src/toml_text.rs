@@ -10,13 +10,13 @@ use toml_parser::{
     parser::{Event, EventKind, RecursionGuard, parse_document},
 };
 
-use crate::limits::TOML_DEPTH_MAX;
+use crate::{erased::Erased, limits::TOML_DEPTH_MAX};
 
 /// # Errors
 /// When the text is not TOML, is too deep, or does not describe a `T`.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
     check_depth(text)?;
-    toml::from_str(text)
+    toml::from_str(text).map(Erased::into_inner)
 }
 
 /// For callers that need another parser of the library. The text may have other errors.

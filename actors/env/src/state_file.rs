@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, io, marker::PhantomData, sync::Arc};
 
-use millpond_core::record;
+use millpond_core::{erased::Erased, record};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -102,7 +102,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> StateFile<T> {
         let Some(content) = self.env.disk.read(&self.path)? else { return Ok(None) };
         let decoded = match self.encoding {
             Encoding::Json | Encoding::PrettyJson => {
-                serde_json::from_slice(&content).map_err(|error| error.to_string())
+                serde_json::from_slice(&content).map(Erased::into_inner).map_err(|error| error.to_string())
             }
             Encoding::MessagePack => record::decode(&content).map_err(|error| error.to_string()),
         };

@@ -14,7 +14,7 @@ use futures_util::{
 };
 use hyper::{Uri, http::request::Parts};
 use millpond_api::{Services, SiteApi, audit::Author, cloud::CloudApi};
-use millpond_core::time::Timestamp;
+use millpond_core::{erased::Erased, time::Timestamp};
 use millpond_gateway::{broker::Broker, listeners::Caller};
 use millpond_query::budget::{Budget, Charge};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -137,7 +137,7 @@ pub(crate) struct JsonBody<T>(pub T);
 
 impl<T: DeserializeOwned + JsonSchema + 'static> ReadBody for JsonBody<T> {
     fn read(bytes: &[u8]) -> Result<JsonBody<T>, String> {
-        serde_json::from_slice(bytes).map(JsonBody).map_err(|error| error.to_string())
+        serde_json::from_slice(bytes).map(Erased::into_inner).map(JsonBody).map_err(|error| error.to_string())
     }
 
     fn content(schemas: &mut SchemaGenerator) -> Value {

@@ -32,6 +32,7 @@ use millpond_core::{
     admission::Policy,
     alert::AlertSettings,
     definitions::DefinitionSet,
+    erased::Erased,
     plant::PlantSpec,
     rule::RuleSpec,
     schema::{DeviceTypeSpec, SchemaSpec},
@@ -112,7 +113,7 @@ impl Config {
     /// # Errors
     /// The first key or value that does not fit.
     pub fn from_json(tree: serde_json::Value) -> serde_json::Result<Config> {
-        serde_json::from_value(tree)
+        serde_json::from_value(tree).map(Erased::into_inner)
     }
 
     /// The settings of the node behind the listeners. `cores` is the number of cores of the machine.
@@ -405,7 +406,8 @@ mod tests {
             ("node.url = 'https://10.0.0.5:8443/'", Some("https://10.0.0.100:8443/")),
             ("node.url = 'https://mill.example'", Some("https://mill.example")),
         ] {
-            let config: Config = toml::from_str(&format!("site.address = '10.0.0.100'\n{keys}")).unwrap();
+            let config: Config =
+                millpond_core::toml_text::parse(&format!("site.address = '10.0.0.100'\n{keys}")).unwrap();
             assert_eq!(config.console_url().as_deref(), expected, "{keys}");
         }
     }

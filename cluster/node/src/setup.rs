@@ -7,7 +7,7 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::setup::{Browsing, Certificates, Invitation, Joined, NewInvitation, Offered, RegisterList, SetupApi};
 use millpond_cluster::identity::{self, Guests, IdentityError, Newcomer, NodeIdentity, Terms, Token, files};
 use millpond_connectors::sources::{browse::Browse, modbus::list};
-use millpond_core::{ids::Incarnation, time::Span};
+use millpond_core::{erased::Erased, ids::Incarnation, time::Span};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_payload::tables::{Form, Problem, Table};
@@ -41,7 +41,7 @@ fn invalid(error: impl Display) -> ApiError {
 }
 
 fn read<T: DeserializeOwned>(value: impl Into<Json>) -> Result<T, ApiError> {
-    serde_json::from_value(value.into()).map_err(invalid)
+    serde_json::from_value(value.into()).map(Erased::into_inner).map_err(invalid)
 }
 
 impl Setup {

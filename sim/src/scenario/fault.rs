@@ -1,6 +1,6 @@
 //! The faults that a scenario can inject.
 
-use millpond_core::time::Span;
+use millpond_core::{erased::Erased, time::Span};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use super::range::Range;
@@ -295,14 +295,14 @@ impl<'de> Deserialize<'de> for Scheduled {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Scheduled, D::Error> {
         let mut table = toml::Table::deserialize(deserializer)?;
         let when: toml::Table = WHEN.iter().filter_map(|key| table.remove_entry(*key)).collect();
-        let when: When = when.try_into().map_err(D::Error::custom)?;
+        let when: When = when.try_into().map(Erased::into_inner).map_err(D::Error::custom)?;
         if when.at.is_some() == when.every.is_some() {
             return Err(D::Error::custom("a fault needs either `at` or `every`"));
         }
         if when.every.is_some_and(|every| every.0.0 <= 0) {
             return Err(D::Error::custom("`every` must be more than nothing"));
         }
-        Ok(Scheduled { when, fault: table.try_into().map_err(D::Error::custom)? })
+        Ok(Scheduled { when, fault: table.try_into().map(Erased::into_inner).map_err(D::Error::custom)? })
     }
 }
 

@@ -217,7 +217,7 @@ async fn of_sites(env: &Env, count: u64, panes: i64) -> Result<Costs> {
 
     let stop = CancellationToken::new();
     let _guard = stop.clone().drop_guard();
-    let spec = Arc::new(toml::from_str::<WindowSpec>(WINDOW)?);
+    let spec = Arc::new(millpond_core::toml_text::parse::<WindowSpec>(WINDOW)?);
     let last_end = || Timestamp(env.wall().0 - env.wall().0 % SIZE.0);
     let mut sites = Vec::new();
     for (number, site) in (0..).zip(&names) {

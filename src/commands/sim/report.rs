@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::Context;
+use millpond_core::erased::Erased;
 use millpond_sim::{promise::Promise, report::Report};
 use serde_json::json;
 
@@ -51,7 +52,7 @@ fn read(path: &Path) -> anyhow::Result<Report> {
     let name = path.display();
     let bytes = os::read(path)
         .map_err(|error| UserError::new(format!("cannot read {name}")).failure(Failure::NoInput).because(error))?;
-    serde_json::from_slice(&bytes).map_err(|error| {
+    serde_json::from_slice(&bytes).map(Erased::into_inner).map_err(|error| {
         let told = UserError::new(format!("{name} is not a report of a run")).failure(Failure::BadInput).because(error);
         told.hint("`millpond sim run SCENARIO --report FILE.json` writes one").into()
     })

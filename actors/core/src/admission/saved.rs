@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     compressed::{self, Each},
+    erased::Erased,
     time::Timestamp,
 };
 
@@ -45,7 +46,11 @@ pub(super) fn save(gate: &Gate) -> Vec<u8> {
 }
 
 pub(super) fn load(gate: &mut Gate, bytes: &[u8]) -> Result<(), LoadError> {
-    let read = if compressed::is_compressed(bytes) { compressed::read(bytes) } else { rmp_serde::from_slice(bytes) };
+    let read = if compressed::is_compressed(bytes) {
+        compressed::read(bytes)
+    } else {
+        rmp_serde::from_slice(bytes).map(Erased::into_inner)
+    };
     let saved: Saved<Vec<SavedDevice>> = read.map_err(|error| LoadError::Malformed(error.to_string()))?;
     if !(1..=VERSION).contains(&saved.version) {
         return Err(LoadError::Version(saved.version));

@@ -13,7 +13,10 @@ use super::{
     Against, Finding, LearnedSpec, Reading, entry, episodes::Episodes, finding::Baseline, range::Range,
     regression::Regression, sampling::Sampler,
 };
-use crate::time::{Span, Timestamp};
+use crate::{
+    erased::Erased,
+    time::{Span, Timestamp},
+};
 
 /// Fewer devices have no reliable majority.
 const DEVICES_MIN: usize = 5;
@@ -156,7 +159,7 @@ impl Fleet {
 
     /// The device begins its round anew.
     pub fn take_over(&mut self, index: u32, state: &[u8]) {
-        let Ok(member) = rmp_serde::from_slice::<Member>(state) else { return };
+        let Ok(Erased(member)) = rmp_serde::from_slice::<Erased<Member>>(state) else { return };
         self.forget(index);
         *entry(&mut self.members, index) = Member { sum: 0.0, count: 0.0, waited: 0, ..member };
     }

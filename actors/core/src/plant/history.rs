@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     correction::Book,
+    erased::Erased,
     ids::device_hash,
     planted::{self, Bug},
     time::{Span, Timestamp},
@@ -199,7 +200,9 @@ impl<T> Dated<T> {
                 earlier.text == version.text && earlier.at.since(version.at) <= AHEAD_MAX
             };
             // The entry of a later release may have keys that this one does not know.
-            let Ok(spec) = text.map(serde_json::from_str::<S>).transpose() else { continue };
+            let Ok(spec) = text.map(|text| serde_json::from_str(text).map(Erased::<S>::into_inner)).transpose() else {
+                continue;
+            };
             if previous.as_ref().is_some_and(is_repeat) {
                 continue;
             }
@@ -261,7 +264,10 @@ impl History {
         };
         let first_calendar = of(List::Shifts).map(|(_, versions)| versions[0].at).min().unwrap_or(now);
         let plan = |(_, versions): (String, &[&Version])| {
-            let spec = versions[0].text.as_deref().and_then(|text| serde_json::from_str::<ShiftSpec>(text).ok());
+            let spec = versions[0]
+                .text
+                .as_deref()
+                .and_then(|text| serde_json::from_str(text).map(Erased::<ShiftSpec>::into_inner).ok());
             let is_extra = spec.is_some_and(|spec| !spec.dates.is_empty());
             let covers_past = is_extra || versions[0].at.since(first_calendar) <= SITTING;
             Dated::new(versions, &clock, covers_past, |spec| Plan::of(&spec).ok())

@@ -181,11 +181,11 @@ impl Packed {
     /// `None` when it is erased or malformed.
     pub fn day(&self) -> Option<Day> {
         let has_name = (1..=DEVICE_NAME_BYTES_MAX).contains(&self.machine.len()) && !self.machine.contains('\0');
-        record::decode(&self.bytes).ok().filter(|day: &Day| has_name && day.date == self.date && day.is_valid())
+        record::decode_hot(&self.bytes).ok().filter(|day: &Day| has_name && day.date == self.date && day.is_valid())
     }
 
     pub fn week(&self) -> Option<Week> {
-        record::decode(&self.bytes).ok().filter(|week: &Week| week.sum.is_valid())
+        record::decode_hot(&self.bytes).ok().filter(|week: &Week| week.sum.is_valid())
     }
 
     pub fn stops(&self) -> Option<Vec<Stop>> {

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     batch::{Batch, DeviceRef, Shape},
+    erased::Erased,
     expr::Held,
     learned::Models,
     limits::RULE_SHAPES_MAX,
@@ -286,7 +287,7 @@ impl RuleBook {
     /// # Errors
     /// When the bytes do not come from `save`.
     pub fn load(&mut self, saved: &[u8]) -> Result<(), LoadError> {
-        let saved: Saved = rmp_serde::from_slice(saved)?;
+        let saved: Saved = rmp_serde::from_slice(saved).map(Erased::into_inner)?;
         for before in saved.rules {
             let Some(rule) = self.rules.iter_mut().find(|rule| *rule.name == *before.name) else { continue };
             rule.slots = Vec::new();

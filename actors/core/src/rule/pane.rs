@@ -9,6 +9,7 @@ use super::{
     phase::{Levels, Slot, Step},
 };
 use crate::{
+    erased::Erased,
     limits::RULE_KEYS_MAX,
     map::FixedMap,
     problem::SpecProblem,
@@ -123,7 +124,7 @@ impl PaneRules {
     /// # Errors
     /// When the bytes do not come from `save`.
     pub fn load(&mut self, saved: &[u8]) -> Result<(), LoadError> {
-        let saved: Vec<(String, Vec<(Box<str>, Key)>)> = rmp_serde::from_slice(saved)?;
+        let saved: Vec<(String, Vec<(Box<str>, Key)>)> = rmp_serde::from_slice(saved).map(Erased::into_inner)?;
         for (name, keys) in saved {
             if let Some(rule) = self.rules.iter_mut().find(|rule| *rule.name == *name) {
                 rule.keys = keys.into_iter().take(RULE_KEYS_MAX).collect();

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{GroupBy, WindowKind, WindowSpec, stats::Wants};
-use crate::{calendar::Period, compressed, time::Span, value::Quality};
+use crate::{calendar::Period, compressed, erased::Erased, time::Span, value::Quality};
 
 /// Increased when the layout of a checkpoint changes.
 const VERSION: u32 = 2;
@@ -79,12 +79,12 @@ pub fn decode<S: DeserializeOwned>(spec: &WindowSpec, bytes: &[u8]) -> Result<S,
     if !(1..=VERSION).contains(&version) {
         return Err(CheckpointError::Version(version));
     }
-    let definition: Definition = rmp_serde::decode::from_read(&mut rest)?;
+    let definition: Definition = rmp_serde::decode::from_read(&mut rest).map(Erased::into_inner)?;
     if definition != Definition::of(spec) {
         return Err(CheckpointError::Definition);
     }
     Ok(match version {
-        1 => rmp_serde::decode::from_read(rest)?,
+        1 => rmp_serde::from_slice(rest).map(Erased::into_inner)?,
         _ => compressed::read(rest)?,
     })
 }

@@ -1,7 +1,10 @@
 //! A configuration as entries, each with a kind and a name, which is how a site shares it.
 
 use millpond_api::configuration::SECRET;
-use millpond_core::definitions::{self, DefinitionKind};
+use millpond_core::{
+    definitions::{self, DefinitionKind},
+    erased::Erased,
+};
 use millpond_env::SharedFiles;
 use millpond_gateway::mqtt::TopicSettings;
 use millpond_proto::shared::{BLOCKED, QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
@@ -184,8 +187,8 @@ impl Entry {
     pub fn named_value(&self) -> Value {
         let (mut value, keys) = (self.value.clone(), name_keys(&self.kind));
         if let Some(fields) = value.as_object_mut().filter(|fields| keys.iter().all(|key| !fields.contains_key(*key))) {
-            let is_preset =
-                self.kind == TOPICS && serde_json::from_value::<TopicSettings>(json!({ "preset": self.name })).is_ok();
+            let is_preset = self.kind == TOPICS
+                && serde_json::from_value::<Erased<TopicSettings>>(json!({ "preset": self.name })).is_ok();
             fields.extend(keys.get(usize::from(is_preset)).map(|key| ((*key).to_owned(), self.name.clone().into())));
         }
         value

@@ -58,7 +58,7 @@ fn parse(text: &str) -> Result<Value, Vec<String>> {
         return serde_json::from_str(text).map_err(|error| vec![format!("the definition is not JSON: {error}")]);
     }
     millpond_core::toml_text::check_depth(text).map_err(|error| vec![error.message().to_owned()])?;
-    toml::from_str(text).map_err(|_| {
+    millpond_core::toml_text::parse(text).map_err(|_| {
         let (_, mut errors) = DeTable::parse_recoverable(text);
         errors.sort_by_key(|error| error.span().map(|span| span.start));
         let problem = |error: &toml::de::Error| {

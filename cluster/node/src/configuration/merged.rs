@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use millpond_core::{definitions::DefinitionKind, problem::SpecProblem};
+use millpond_core::{definitions::DefinitionKind, erased::Erased, problem::SpecProblem};
 use millpond_proto::shared::{self, QUARANTINE, TRUST};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -163,7 +163,7 @@ fn read_list<T: Clone + DeserializeOwned>(
     }
     let read = |entry: &Arc<Entry>| match known.get(&Arc::as_ptr(entry)) {
         Some(spec) => Some(T::clone(spec)),
-        None => serde_json::from_value(entry.named_value()).ok(),
+        None => serde_json::from_value(entry.named_value()).map(Erased::into_inner).ok(),
     };
     all.iter().filter(|entry| entry.kind == kind).map(read).collect()
 }
