@@ -4,8 +4,8 @@ use anyhow::{Context, Result, anyhow, ensure};
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{
     ResponseError,
-    messages::{RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
-    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
+    messages::{self, ApiKey, RequestHeader, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
+    protocol::{Decodable, Encodable, HeaderVersion, StrBytes},
 };
 use millpond_env::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -68,7 +68,7 @@ impl Connection {
 
     pub async fn send<R: Request + Sync>(&mut self, request: &R, version: i16) -> Result<()> {
         self.sent = self.sent.wrapping_add(1);
-        let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
+        let header = RequestHeader::default().with_request_api_key(R::KEY as i16).with_request_api_version(version);
         let header = header.with_correlation_id(self.sent).with_client_id(Some(self.client_id.clone()));
         let mut out = BytesMut::zeroed(4);
         header.encode(&mut out, R::header_version(version))?;
@@ -89,4 +89,35 @@ impl Connection {
         ensure!(header.correlation_id == self.sent, "the broker responded to another request");
         R::Response::decode(&mut bytes, version)
     }
+}
+
+/// The library has this trait only together with the code for brokers, which doubles its build.
+pub trait Request: Encodable + HeaderVersion {
+    const KEY: ApiKey;
+    type Response: Decodable + HeaderVersion;
+}
+
+impl Request for messages::InitProducerIdRequest {
+    const KEY: ApiKey = ApiKey::InitProducerId;
+    type Response = messages::InitProducerIdResponse;
+}
+
+impl Request for messages::MetadataRequest {
+    const KEY: ApiKey = ApiKey::Metadata;
+    type Response = messages::MetadataResponse;
+}
+
+impl Request for messages::ProduceRequest {
+    const KEY: ApiKey = ApiKey::Produce;
+    type Response = messages::ProduceResponse;
+}
+
+impl Request for SaslAuthenticateRequest {
+    const KEY: ApiKey = ApiKey::SaslAuthenticate;
+    type Response = messages::SaslAuthenticateResponse;
+}
+
+impl Request for SaslHandshakeRequest {
+    const KEY: ApiKey = ApiKey::SaslHandshake;
+    type Response = messages::SaslHandshakeResponse;
 }
