@@ -196,6 +196,12 @@ impl Key {
             metrics.merge(&stretch.metrics);
         }
         self.parts.insert(from, Stretch { end: to, metrics });
+        // The deltas of a recovery can be larger than those before the crash, and pass over a session that the journal has.
+        for (at @ (_, begin), state) in self.panes.range((start, i64::MIN)..(to, i64::MAX)) {
+            if begin >= from && !state.ahead.is_empty() && !absorbed.contains(&at) {
+                absorbed.push(at);
+            }
+        }
         let mut above = None;
         for old in absorbed.into_iter().filter(|old| *old != (to, from)) {
             self.due.remove(&old);

@@ -112,6 +112,21 @@ fn the_last_pane_of_a_silent_device_is_published_closed_and_once() {
     assert_eq!(other.panes.open(), []);
 }
 
+#[test]
+fn a_recovery_retracts_a_published_session_that_has_grown_since() {
+    let mut rig = Rig::new(session(50), 1);
+    rig.push_at(ms(1), &[(0, 100, 1.0)]);
+    rig.tick(ms(60_000));
+    assert_eq!(rig.lines(), ["d0 100..150 n=1 sum=1 r0 open"]);
+
+    let batches: [&[Event]; 3] = [&[(0, 100, 1.0)], &[(0, 120, 1.0)], &[(0, 1000, 1.0)]];
+    let mut journaled = rig.fired;
+    journaled.extend(recovered(&session(50), &journaled, &batches, &[]).fired);
+    let shown = crate::window::testing::view(&journaled).into_values();
+    assert_eq!(Vec::from_iter(shown.map(|pane| (pane.start, pane.end))), [(ms(100), ms(170))]);
+    assert_eq!(recovered(&session(50), &journaled, &batches, &[]).fired, [], "nothing is published twice");
+}
+
 /// Recovers a window that has published `journaled` from these batches, of which the events at `excluded` do not count.
 fn recovered(spec: &WindowSpec, journaled: &[Pane], batches: &[&[Event]], excluded: &[i64]) -> Rig {
     let mut rig = Rig::new(spec.clone(), 1);
