@@ -245,6 +245,31 @@ breaks = [{ device = "press-0001", fault = "bearing_wear", at = "20s", repaired 
     assert_eq!((report.counts.stored, report.counts.alerts), (report.counts.measured, 1));
 }
 
+#[test]
+fn the_alert_about_a_receiver_that_is_down_reaches_only_the_other_one() {
+    let text = r#"
+name = "receiver_down"
+about = "One of two receivers is unreachable for long enough to raise an alert."
+duration = "12m"
+settle = "6m"
+watch = "60s"
+receivers = ["down.example", "up.example"]
+fault = [{ at = "0s", kind = "partition", node = "edge", whom = "down.example", lasts = "11m" }]
+fleet = [{ node = "edge", devices = 1, every = "20s" }]
+
+[[node]]
+name = "edge"
+config.webhooks = [{ name = "down", url = "http://down.example/hook" }, { name = "up", url = "http://up.example/hook" }]
+config.rules = [{ name = "always", when = { type = "threshold", metric = "vibration", op = ">", value = -1.0 } }]
+"#;
+    let Outcome { report, evidence } = run(text, 1);
+    assert!(report.kept(), "{:#?}", report.broken);
+    let notifications = evidence.witness.notifications.iter();
+    let about_outage = notifications.filter(|notified| notified.body["rule"] == "millpond-receiver-down");
+    let receivers: Vec<&str> = about_outage.map(|notified| &*notified.receiver).collect();
+    assert_eq!(receivers, ["up.example"; 2], "its beginning and its end");
+}
+
 /// Four minutes of a scenario.
 fn short(name: &str) {
     run_for("4m", name);

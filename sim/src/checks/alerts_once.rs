@@ -148,7 +148,9 @@ fn deliveries(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said:
                 stuck.add(|| format!("{key} to {receiver}: {}", name(alert)));
             }
         };
-        for alert in latest.values().filter(|alert| alert.severity >= least) {
+        // The alert about a receiver that is down goes only to the other receivers.
+        let is_about_it = |alert: &Alert| *alert.rule == *"millpond-receiver-down" && *alert.key == *hook.name;
+        for alert in latest.values().filter(|alert| alert.severity >= least && !is_about_it(alert)) {
             let Some(notified) = alert.notified else { continue };
             if alert.digested {
                 let is_told = digests.contains(&(&*alert.rule, notified.as_millis()));
