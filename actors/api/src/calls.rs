@@ -92,6 +92,12 @@ impl<T: Serialize + DeserializeOwned> Codec<T> {
         encode: |value| record::encode(value).into(),
         decode: |bytes| record::decode(&bytes).map_err(|error| error.to_string()),
     };
+    /// The same bytes, for results with many values: see [`record::decode_hot`].
+    pub const MESSAGE_PACK_HOT: Codec<T> = Codec {
+        format: Format::Binary,
+        encode: |value| record::encode(value).into(),
+        decode: |bytes| record::decode_hot(&bytes).map_err(|error| error.to_string()),
+    };
 }
 
 impl Codec<Bytes> {

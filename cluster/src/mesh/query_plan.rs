@@ -10,7 +10,7 @@ use millpond_actors::journal::{
     search::{Journal, find},
     units::metric_units,
 };
-use millpond_api::calls::{Call, CallError, Handlers};
+use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_env::{Boxed, Env};
 use millpond_proto::{
@@ -36,7 +36,8 @@ use super::{
 use crate::transport::Link;
 
 /// A peer searches its journal and its replicas.
-pub(super) const QUERY: Call<Elsewhere, PartialResult> = Call::message_pack("query").within(TIMEOUT);
+pub(super) const QUERY: Call<Elsewhere, PartialResult> =
+    Call::new("query", Codec::MESSAGE_PACK, Codec::MESSAGE_PACK_HOT).within(TIMEOUT);
 /// The metrics in the journal and the replicas of a peer.
 pub(super) const METRICS: Call<All, MetricUnits> = Call::json("metrics_here");
 /// How long a peer may search. The request ends earlier when the peer is found to be down.

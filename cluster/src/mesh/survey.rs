@@ -39,9 +39,10 @@ use crate::transport::{Link, Replies};
 
 /// What a node has. The request is JSON, which nodes that do not know the call can read.
 pub(super) const HOLDINGS: Call<BTreeSet<StoreId>, Holdings> =
-    Call::new("holdings", Codec::JSON, Codec::MESSAGE_PACK).within(TIMEOUT);
+    Call::new("holdings", Codec::JSON, Codec::MESSAGE_PACK_HOT).within(TIMEOUT);
 /// The same with a search. A second response, like that of [`QUERY`], has its result.
-pub(super) const SEARCH: Call<Search, Holdings> = Call::new("search", Codec::JSON, Codec::MESSAGE_PACK).within(TIMEOUT);
+pub(super) const SEARCH: Call<Search, Holdings> =
+    Call::new("search", Codec::JSON, Codec::MESSAGE_PACK_HOT).within(TIMEOUT);
 /// How long the holdings wait for that result, so that both travel together.
 const TOGETHER: Span = Span::from_millis(100);
 /// Timeout for the holdings. It ends earlier when the peer is found to be down.
