@@ -60,9 +60,13 @@ fn find(folder: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     Ok(())
 }
 
-/// Finds the commit that `millpond version` names: in `MILLPOND_COMMIT`, or else in the checkout.
+/// Finds the commit that `millpond version` names: in `MILLPOND_COMMIT`, or for a release build in the checkout.
 fn name_commit() {
     println!("cargo::rerun-if-env-changed=MILLPOND_COMMIT");
+    // Otherwise each commit would build the program again before the next test.
+    if std::env::var_os("PROFILE").is_none_or(|profile| profile != "release") {
+        return;
+    }
     // Unpacked sources can lie within the checkout of another project.
     if std::env::var_os("MILLPOND_COMMIT").is_some() || !Path::new(".git").exists() {
         return;

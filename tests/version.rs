@@ -2,15 +2,32 @@
 
 use std::process::Command;
 
-use crate::support::{MILLPOND, run};
+use crate::support::{MILLPOND, folder, run};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[test]
 #[ignore = "needs git, and a checkout with its repository"]
-fn the_version_names_the_commit() {
+fn only_a_release_build_looks_up_its_commit() {
+    let out = folder();
+    let script = out.path().join("build");
+    run(Command::new("rustc").args(["--edition=2024", "src/build.rs", "-o"]).arg(&script));
+    let instructions = |profile: &str| {
+        run(Command::new(&script).env("OUT_DIR", out.path()).env("PROFILE", profile).env_remove("MILLPOND_COMMIT"))
+    };
     let commit = run(Command::new("git").args(["rev-parse", "--short=10", "HEAD"]));
-    assert_eq!(run(Command::new(MILLPOND).arg("version")), format!("millpond {VERSION} ({})\n", commit.trim()));
+    assert!(instructions("release").contains(&format!("cargo::rustc-env=MILLPOND_COMMIT={commit}")));
+    let of_tests = instructions("debug");
+    assert!(!of_tests.contains("HEAD") && !of_tests.contains(&commit), "{of_tests}");
+}
+
+#[test]
+fn the_version_names_the_commit_of_its_build() {
+    let expected = match option_env!("MILLPOND_COMMIT") {
+        Some(commit) => format!("millpond {VERSION} ({commit})\n"),
+        None => format!("millpond {VERSION}\n"),
+    };
+    assert_eq!(run(Command::new(MILLPOND).arg("version")), expected);
 }
 
 #[test]

@@ -13,7 +13,7 @@ pub async fn run(_: Args) -> anyhow::Result<ExitCode> {
     Ok(exit::OK)
 }
 
-/// Such as `millpond 0.2.0 (42c4db2f01)`. A build from sources without their repository may not know its commit.
+/// Such as `millpond 0.2.0 (42c4db2f01)`. Only a release build from a repository knows its commit, or one with `MILLPOND_COMMIT`.
 pub fn line() -> String {
     let version = env!("CARGO_PKG_VERSION");
     match option_env!("MILLPOND_COMMIT").filter(|commit| !commit.is_empty()) {
