@@ -12,12 +12,14 @@ mod foreign;
 mod ledger;
 mod lines;
 mod mesh;
+mod pace;
 mod plant;
 mod reconcile;
 mod relay;
 mod screen;
 mod show;
 mod status;
+mod upkeep;
 mod watch;
 
 use std::{path::PathBuf, pin::pin, sync::Arc};
@@ -121,10 +123,11 @@ impl Demo {
         let tokens = config::Tokens::new(env);
         let mesh = Mesh::start(env, options.data.as_deref(), &tokens).await?;
         eprintln!("storing a week of history …");
-        plant::store_history(&mesh.nodes[0].client(env, Some(&tokens.history))?, env.wall()).await?;
+        plant::store_history(&mesh.nodes[0].client(env, Some(&tokens.view))?, env.wall()).await?;
         let clients: Vec<HttpClient> =
             mesh.nodes.iter().map(|node| node.client(env, Some(&tokens.view))).collect::<anyhow::Result<_>>()?;
         let cloud = mesh.cloud.client(env, Some(&tokens.view))?;
+        upkeep::prepare(env, &clients[0], &cloud).await?;
         let ready = env.now();
         let nodes =
             mesh.nodes.iter().map(|node| NodeStatus::new(node.pid(), node.mqtt(), node.http(), ready)).collect();
@@ -175,6 +178,11 @@ impl Demo {
             let audited = audit::run(env.clone(), site, clients, before, status.clone(), stop.clone());
             self.watched.push(spawn(env, audited));
         }
+        let sealing = upkeep::keep_sealing(env.clone(), self.clients[nodes_of(0)].to_vec());
+        let sealing = stop.clone().run_until_cancelled_owned(sealing);
+        env.spawn(async move {
+            sealing.await;
+        });
         let client = self.cloud.clone();
         self.watched.push(spawn(env, cloud::run(env.clone(), client, self.since, status.clone(), stop.clone())));
     }

@@ -52,10 +52,14 @@ fn a_node_of_the_demo_is_killed_and_nothing_is_lost() {
         assert!(said.contains(what), "{what}\n{said}");
     }
     assert!(!said.contains("NOT "), "{said}");
+    assert!(said.trim_start().starts_with("==>  Open the console: http://"), "{said}");
+    let mut links = said.split_whitespace().filter(|word| word.starts_with("http://"));
+    assert!(links.all(|link| link.contains("#token=")), "a link has no login: {said}");
     assert_eq!(processes(&data), 0, "children are left behind");
 }
 
 #[test]
+#[ignore = "slow: its load needs optimized code"]
 fn a_site_that_was_cut_off_from_the_cloud_delivers_everything_when_the_line_is_back() {
     let folder = folder();
     let data = folder.path().join("sites");

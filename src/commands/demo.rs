@@ -35,8 +35,8 @@ pub struct Args {
     /// End the demo after this time
     #[arg(long = "for", value_name = "DURATION")]
     length: Option<Span>,
-    /// Total number of readings per second of all machines
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    /// Total number of readings per second of all machines. Use a release build for thousands
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
     /// Number of machines of the first site; the second site has a third as many
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(4..=100_000))]

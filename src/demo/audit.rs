@@ -1,17 +1,23 @@
 //! Checks that a site has stored every acknowledged reading, by querying one live node for the whole site.
 
+use std::collections::BTreeMap;
+
+use anyhow::Context;
 use millpond_client::{http::query_string, node::HttpClient};
 use millpond_core::time::{Span, Timestamp};
 use millpond_env::Env;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Shared,
+    Shared, pace,
     status::{Audit, Machine},
 };
 
+const FIRST_AFTER: Span = Span::from_secs(6);
 /// The minimum interval. A slow count runs less often.
 const EVERY: Span = Span::from_secs(2);
+/// The maximum number of series that a node returns.
+const SERIES_MAX: usize = 100;
 /// The maximum number of points that a node returns.
 const POINTS_MAX: u32 = 500_000;
 /// Beyond any timestamp that a machine could have.
@@ -23,19 +29,48 @@ const FAR_MS: u64 = 4_102_444_800_000;
 /// # Errors
 /// When the node does not respond.
 pub async fn stored(client: &HttpClient, machines: &[Machine], since: Timestamp) -> anyhow::Result<Vec<u64>> {
-    let mut counts = Vec::with_capacity(machines.len());
+    let mut by_metric: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for machine in machines {
+        by_metric.entry(machine.metric).or_default().push(&machine.name);
+    }
+    let mut counts = BTreeMap::new();
+    for (metric, names) in by_metric {
+        for names in names.chunks(SERIES_MAX) {
+            counts.extend(count(client, names, metric, since).await?);
+        }
+    }
+    Ok(machines.iter().map(|machine| counts.get(&machine.name).copied().unwrap_or(0)).collect())
+}
+
+/// The readings of a metric, by device.
+async fn count(
+    client: &HttpClient,
+    devices: &[&str],
+    metric: &str,
+    since: Timestamp,
+) -> anyhow::Result<BTreeMap<String, u64>> {
+    let mut counts = BTreeMap::new();
+    let mut cursor = None;
+    loop {
         let query = query_string(&[
-            ("device_id", Some(machine.name.clone())),
-            ("metric", Some(machine.metric.to_owned())),
+            ("device_id", Some(devices.join(","))),
+            ("metrics", Some(metric.to_owned())),
             ("start", Some(since.as_millis().to_string())),
             ("end", Some(FAR_MS.to_string())),
             ("limit", Some(POINTS_MAX.to_string())),
+            ("cursor", cursor),
         ]);
-        let answer = client.get(&format!("/v1/query{query}")).await?;
-        counts.push(answer["points"].as_array().map_or(0, |points| points.len() as u64));
+        let page = client.get(&format!("/v1/query{query}")).await?;
+        for series in page["series"].as_array().context("the response has no series")? {
+            let device = series["name"].as_str().context("a series has no name")?;
+            let points = series["points"].as_array().context("a series has no points")?;
+            *counts.entry(device.to_owned()).or_default() += points.len() as u64;
+        }
+        cursor = page["cursor"].as_str().map(str::to_owned);
+        if cursor.is_none() {
+            return Ok(counts);
+        }
     }
-    Ok(counts)
 }
 
 /// Counts repeatedly at one site. `before` holds the counts from when the demo began.
@@ -47,6 +82,8 @@ pub async fn run(
     status: Shared,
     stopping: CancellationToken,
 ) {
+    // The visitor's first page comes first.
+    stopping.run_until_cancelled(pace::pause(&env, &status, FIRST_AFTER)).await;
     while !stopping.is_cancelled() {
         let (machines, speaks) = {
             let status = status.lock();
@@ -68,10 +105,10 @@ pub async fn run(
             }
             status.audits[site] = Some(audit);
         }
-        tokio::select! {
-            biased;
-            () = stopping.cancelled() => return,
-            () = env.sleep(EVERY.max(Span(took.0 * 4))) => {}
-        }
+        let pause = async {
+            env.sleep(EVERY.max(Span(took.0 * 4))).await;
+            pace::pause(&env, &status, Span(took.0 * 30)).await;
+        };
+        stopping.run_until_cancelled(pause).await;
     }
 }

@@ -15,10 +15,11 @@ use super::{
     Shared,
     ledger::{Heads, Ledger},
     mesh::SITES,
+    pace,
     status::Machine,
 };
 
-const EVERY: Span = Span::from_millis(500);
+const EVERY: Span = Span::from_secs(3);
 /// The maximum number of points that a node returns.
 const POINTS_MAX: u32 = 500_000;
 /// Beyond any timestamp that a machine could have.
@@ -111,7 +112,7 @@ async fn watch(env: &Env, client: &HttpClient, mut newest: [i64; SITES.len()], s
         if let Ok(archived) = archived(client).await {
             status.lock().cloud.archived = archived;
         }
-        env.sleep(EVERY).await;
+        pace::pause(env, status, EVERY).await;
     }
 }
 

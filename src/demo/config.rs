@@ -14,7 +14,7 @@ use super::foreign;
 pub const WINDOW: &str = "machine_5s";
 /// The user who publishes for all machines.
 pub const FLEET_USER: &str = "demo-fleet";
-/// The user of the view.
+/// The user of the view, and of the visitor. It is an administrator, who sees *Setup*.
 pub const VIEW_USER: &str = "demo-view";
 
 /// Windows, rules and what the site promises; device types, schemas and users are added.
@@ -25,7 +25,6 @@ const BASE: &str = include_str!("rules.toml");
 pub struct Tokens {
     pub fleet: String,
     pub view: String,
-    pub history: String,
 }
 
 impl Tokens {
@@ -33,7 +32,7 @@ impl Tokens {
     pub fn new(env: &Env) -> Tokens {
         let mut rng = env.rng("demo.tokens");
         let mut token = || format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64());
-        Tokens { fleet: token(), view: token(), history: token() }
+        Tokens { fleet: token(), view: token() }
     }
 }
 
@@ -43,7 +42,7 @@ const CLOUD: &str = r#"
 level = "warn"
 
 [cloud]
-archive_every = "3s"
+archive_every = "30s"
 "#;
 
 /// The whole file of a node of a site.
@@ -54,15 +53,14 @@ pub fn site(tokens: &Tokens) -> String {
     }
     let filters = [&["devices/#"], &foreign::FILTERS[..]].concat();
     push_user(&mut text, FLEET_USER, "device", &tokens.fleet, &format!("publish = {filters:?}\nsubscribe = []\n"));
-    push_user(&mut text, VIEW_USER, "operator", &tokens.view, "");
-    push_user(&mut text, "demo-history", "admin", &tokens.history, "");
+    push_user(&mut text, VIEW_USER, "admin", &tokens.view, "");
     text
 }
 
 /// The whole file of the cloud node.
 pub fn cloud(tokens: &Tokens) -> String {
     let mut text = CLOUD.to_owned();
-    push_user(&mut text, VIEW_USER, "operator", &tokens.view, "");
+    push_user(&mut text, VIEW_USER, "admin", &tokens.view, "");
     text
 }
 
@@ -92,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_configurations_have_no_problems() {
-        let tokens = Tokens { fleet: "a".repeat(32), view: "b".repeat(32), history: "c".repeat(32) };
+        let tokens = Tokens { fleet: "a".repeat(32), view: "b".repeat(32) };
         let load = |text: &str| {
             let loaded = crate::config::load_text("demo", text, &[]);
             loaded.map_err(|problems| format!("{problems:?}")).unwrap()

@@ -1,5 +1,8 @@
-//! The fleets: simulated machines of each site that publish over MQTT at QoS 1, as fast as they measure. A third of a
-//! site's machines is connected to each of its nodes, and fails over to the next when that does not respond.
+//! The fleets: simulated machines of each site that publish over MQTT at QoS 1. A third of a site's machines is connected
+//! to each of its nodes, and fails over to the next when that does not respond.
+//!
+//! The connections take turns, and each publishes what its machines have measured since its last one. So the nodes, which share
+//! one computer, commit one after the other and not for each reading.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -25,7 +28,10 @@ use super::{
 const IN_FLIGHT: u16 = 2048;
 /// While this many readings are queued, the machines hold theirs back and send them later with their timestamps.
 const WAITING_MAX: usize = 50_000;
-const STEP: Span = Span::from_millis(5);
+/// The readings of a connection's turn, unless it would then be shorter or longer than these limits.
+const TURN_READINGS: i64 = 15;
+const TURN_MIN: Span = Span::from_millis(2);
+const TURN_MAX: Span = Span::from_millis(250);
 const RETRY: Span = Span::from_millis(100);
 /// A restarted node gets this long to find its peers before its machines return.
 const SETTLED: Span = Span::from_secs(3);
@@ -43,6 +49,7 @@ pub struct Machines {
     fleet: Fleet,
     foreign: Foreign,
     begun: (Mono, Timestamp),
+    turn: Span,
     lines: Vec<mpsc::UnboundedSender<Vec<Measured>>>,
     status: Shared,
 }
@@ -93,6 +100,7 @@ pub async fn open(
     status: &Shared,
 ) -> Result<(Vec<Machines>, Vec<FleetConnection>), MqttError> {
     let begun = (env.now(), env.wall());
+    let turn = Span(Span::from_secs(TURN_READINGS).0 / i64::from(options.rate.max(1))).clamp(TURN_MIN, TURN_MAX);
     let (mut machines, mut lines) = (Vec::new(), Vec::new());
     for site in 0..SITES.len() {
         let fleet = Fleet::new(options.seed.wrapping_add(site as u64), spec(options, site, begun.1));
@@ -140,7 +148,7 @@ pub async fn open(
                 status,
             });
         }
-        machines.push(Machines { site, fleet, foreign, begun, lines: senders, status: status.clone() });
+        machines.push(Machines { site, fleet, foreign, begun, turn, lines: senders, status: status.clone() });
     }
     Ok((machines, lines))
 }
@@ -152,24 +160,30 @@ impl Machines {
         let mut told = (self.site > 0, self.site > 0);
         let mut stepped = Vec::new();
         let first = self.fleet.machines().count();
-        while !stopping.is_cancelled() {
+        let mut gathered: [Vec<Measured>; OF_SITE] = Default::default();
+        // The sites alternate.
+        let mut due = env.now().after(Span(self.turn.0 * self.site as i64));
+        for line in (0..OF_SITE).cycle() {
+            if stopping.run_until_cancelled(env.clock.timer(due)).await.is_none() {
+                break;
+            }
+            due = due.after(Span(self.turn.0 * SITES.len() as i64));
             let now = env.now();
             self.tell_of_fault(now, &mut told);
             if self.status.lock().waiting[nodes_of(self.site)].iter().sum::<usize>() < WAITING_MAX {
                 // The wall time at the start, plus the monotonic time since.
                 let wall = self.begun.1.saturating_add(now.since(self.begun.0));
                 self.fleet.step(wall, &mut stepped);
-                let mut of: [Vec<Measured>; OF_SITE] = Default::default();
                 let foreign = self.foreign.step(wall).into_iter();
                 let foreign = foreign.map(|(at, payload)| Measured::Foreign((first + at) as u32, payload));
                 for measured in stepped.drain(..).map(|reading| Measured::Reading(Box::new(reading))).chain(foreign) {
-                    of[measured.machine() as usize % OF_SITE].push(measured);
-                }
-                for (line, readings) in self.lines.iter().zip(of).filter(|(_, readings)| !readings.is_empty()) {
-                    let _ = line.send(readings);
+                    gathered[measured.machine() as usize % OF_SITE].push(measured);
                 }
             }
-            env.sleep(STEP).await;
+            let _ = self.lines[line].send(std::mem::take(&mut gathered[line]));
+        }
+        for (line, readings) in self.lines.iter().zip(gathered) {
+            let _ = line.send(readings);
         }
     }
 
@@ -209,7 +223,11 @@ impl FleetConnection {
             let outcome = tokio::select! {
                 biased;
                 outcome = self.connection.pump() => outcome,
-                () = env.sleep(STEP) => Ok(()),
+                readings = self.source.recv(), if !ended => {
+                    self.waiting.extend(readings.into_iter().flatten());
+                    Ok(())
+                }
+                () = env.sleep(RETRY), if ended || returns => Ok(()),
             };
             self.count_acks(env.now());
             if let Err(error) = outcome {

@@ -15,19 +15,34 @@ use super::{
 use crate::commands::out;
 
 const EVERY: Span = Span::from_secs(2);
+/// The address of the console is repeated before it scrolls out of sight.
+const ADDRESS_EVERY: Span = Span::from_secs(10);
 /// Window results printed with each line of figures, besides those of the broken machine. The rest are counted.
 const PANES_SHOWN: usize = 2;
 
 #[derive(Debug)]
 pub struct Lines {
     next: Mono,
+    next_address: Mono,
     panes_left_out: u64,
     panes_shown: usize,
 }
 
 impl Lines {
     pub fn new(now: Mono) -> Lines {
-        Lines { next: now.after(EVERY), panes_left_out: 0, panes_shown: 0 }
+        Lines { next: now.after(EVERY), next_address: now, panes_left_out: 0, panes_shown: 0 }
+    }
+
+    /// Prints the address of the console, if that is due.
+    ///
+    /// # Errors
+    /// When the reader has closed stdout.
+    pub fn print_address(&mut self, status: &Status, now: Mono) -> anyhow::Result<()> {
+        if now < self.next_address {
+            return Ok(());
+        }
+        self.next_address = now.after(ADDRESS_EVERY);
+        out(format!("\n    ==>  Open the console: {}\n\n", status.console))
     }
 
     /// Prints what is new.

@@ -130,7 +130,7 @@ fn render_head(frame: &mut Frame<'_>, area: Rect, status: &Status, now: Mono) {
     };
     let waiting: usize = status.waiting.iter().sum();
     let lines = vec![
-        Line::from(vec!["  Console ".into(), strong(status.console.clone())]),
+        Line::from(vec!["     Open ".into(), Span::styled(status.console.clone(), Style::new().add_modifier(Modifier::BOLD | Modifier::REVERSED))]),
         Line::from(vec![
             strong(format!("{:>9.0}", status.recent.events_per_s)),
             " events/s   acknowledged in ".into(),

@@ -83,6 +83,7 @@ async fn until_the_end(
         let wish = match view {
             View::Screen(screen) => screen.draw(&status.lock(), now)?,
             View::Lines(lines) => {
+                lines.print_address(&status.lock(), now)?;
                 lines.print(&mut status.lock(), now)?;
                 None
             }

@@ -29,6 +29,8 @@ pub struct Status {
     pub data: PathBuf,
     /// The address that opens the web console of the first node, logged in.
     pub console: String,
+    /// Until then the view polls often.
+    pub eventful_until: Mono,
     pub nodes: Vec<NodeStatus>,
     pub cloud: CloudStatus,
     pub kills: u32,
@@ -158,6 +160,7 @@ impl Status {
             begun,
             data,
             console: String::new(),
+            eventful_until: begun,
             nodes,
             cloud: CloudStatus::default(),
             kills: 0,
@@ -190,12 +193,11 @@ impl Status {
     pub fn say_where(&mut self, now: Mono) {
         for (name, node) in NAMES.iter().zip(self.nodes.clone()) {
             let NodeStatus { pid, mqtt, http, .. } = node;
-            self.say(now, format!("{name} is ready: process {pid}, mqtt://{mqtt}, http://{http}"));
+            self.say(now, format!("{name} is ready: process {pid}, MQTT at {mqtt}, API at {http}"));
         }
         let CloudStatus { pid, http, .. } = &self.cloud;
-        self.say(now, format!("the cloud is ready: process {pid}, http://{http}"));
+        self.say(now, format!("the cloud is ready: process {pid}, API at {http}"));
         self.say(now, format!("data in {}", self.data.display()));
-        self.say(now, format!("console: {}", self.console));
     }
 
     /// The sum of the counts of all sites, once each has been counted.

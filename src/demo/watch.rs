@@ -1,5 +1,5 @@
-//! Polls each node once a second over HTTP, with a login like a user, for its members, replicas, journal, alerts and
-//! health. The first live node of a site also returns the windows of the whole site.
+//! Polls each node over HTTP, with a login like a user, for its members, replicas, journal and health. The first live
+//! node of a site also returns the alerts and windows of the whole site.
 
 use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_core::time::Span;
@@ -10,10 +10,13 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Shared, config,
     mesh::{NAMES, OF_SITE, site_of},
+    pace,
     status::Seen,
 };
 
-const EVERY: Span = Span::from_secs(1);
+const EVERY: Span = Span::from_secs(8);
+/// For the node that returns alerts and windows.
+const FIRST_EVERY: Span = Span::from_secs(3);
 
 pub async fn run(env: Env, node: usize, client: HttpClient, status: Shared, stopping: CancellationToken) {
     while !stopping.is_cancelled() {
@@ -21,18 +24,19 @@ pub async fn run(env: Env, node: usize, client: HttpClient, status: Shared, stop
         if is_up && ask(&env, node, &client, &status).await.is_err() {
             status.lock().nodes[node].seen = Seen::default();
         }
+        let every = if node.is_multiple_of(OF_SITE) { FIRST_EVERY } else { EVERY };
         tokio::select! {
             biased;
             () = stopping.cancelled() => return,
-            () = env.sleep(EVERY) => {}
+            () = pace::pause(&env, &status, every) => {}
         }
     }
 }
 
 async fn ask(env: &Env, node: usize, client: &HttpClient, status: &Shared) -> Result<(), HttpError> {
     let seen = Seen::of(&metrics(client).await?, &client.get("/v1/journal").await?, &client.get("/healthz").await?);
-    let alerts = client.get("/v1/alerts?limit=40").await?;
     let speaks = status.lock().first_of(site_of(node), |node| node.up_since.is_some()) == Some(node);
+    let alerts = if speaks { client.get("/v1/alerts?limit=40").await? } else { Value::Null };
     let panes =
         if speaks { client.get(&format!("/v1/windows/{}?limit=40", config::WINDOW)).await? } else { Value::Null };
     let now = env.now();

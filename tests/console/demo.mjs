@@ -20,6 +20,7 @@ try {
   assert.equal(await page.getByText('without data').count(), 0);
 
   await page.getByRole('link', { name: 'Press shop' }).click();
+  await page.getByRole('navigation').getByRole('link', { name: 'Setup' }).waitFor();
   await page.getByRole('navigation').getByRole('link', { name: 'Reports' }).click();
   await button('7 d').click();
   await page.waitForURL(/7d/);
