@@ -12,7 +12,7 @@ check:
 
 # Lint one crate with its tests: just lint millpond-core
 lint crate="millpond":
-    cargo clippy -p {{ crate }} --all-targets --profile test
+    cargo clippy -p {{ crate }} --all-targets
 
 # Format all crates
 fmt:
@@ -21,6 +21,20 @@ fmt:
 # Run the tests of one crate, all or those with a name: just test millpond-core window::
 test crate="millpond" name="":
     cargo test -p {{ crate }} {{ name }}
+
+# Run all tests of one crate with optimized code, also those that `cargo test` ignores: just slow millpond-sim planted::
+slow crate="millpond-sim" name="":
+    cargo test --profile optimized --features millpond/full -p millpond -p {{ crate }} {{ if crate == "millpond" { "--test '*'" } else { "--lib" } }} -- --include-ignored {{ name }}
+
+# Try the data of earlier releases and the situations from the field, all or some subjects: just cases released sinks
+cases *subjects:
+    .ci/install target/tools
+    cargo build --profile optimized --features full -p millpond
+    .ci/cases target/optimized/millpond {{ subjects }}
+
+# Build and pack the program for arm64, and test it in an emulator; needs root. As a release has it: just arm64 dist
+arm64 profile="dev":
+    .ci/arm64 {{ profile }}
 
 # Build the optimized program, for `sim` and `bench`
 build:
@@ -61,10 +75,6 @@ generate:
     target/debug/millpond reference promises > docs/reference/sim.md
     target/debug/millpond config schema > deploy/millpond.schema.json
     target/debug/millpond reference openapi | node src/console/schemas.mjs > src/console/schemas.ts
-
-# Give all tests one set of features again, after a change of dependencies; needs cargo-hakari
-features:
-    cargo hakari generate
 
 # Lock the Python packages of the tests; needs uv. pysparkplug asks for paho-mqtt 1, but works with 2
 lock-python:

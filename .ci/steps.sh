@@ -73,11 +73,10 @@ check_sources() {
 
 build_tests() { cargo test --locked --no-run --quiet; }
 
-# The README's test command. Many tests mostly wait, so more run at once than there are cores. It names those that hang.
-cargo_test() { RUST_TEST_THREADS=$((2 * $(nproc))) timeout --foreground 30m cargo test --locked --no-fail-fast; }
+# The README's test command. It names those that hang.
+cargo_test() { timeout --foreground 30m cargo test --locked --no-fail-fast; }
 
-# The profile lets clippy use the macros that the tests have built.
-clippy() { cargo clippy --locked --profile test --all-targets --quiet "$@" -- -D warnings; }
+clippy() { cargo clippy --locked --all-targets --quiet "$@" -- -D warnings; }
 
 # With the fuzz targets. The feature `sql` has a step of its own.
-lints() { clippy --features fuzz; }
+lints() { clippy --features full,fuzz; }

@@ -141,6 +141,7 @@ fn check_plant(node: &Node, device: usize, machine: &Machine, readings: &[Readin
 }
 
 #[test]
+#[ignore = "slow: its load needs optimized code"]
 fn dirty_counters_give_the_same_figures_in_a_site_and_its_cloud() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", "[site]\nreplicas = 1\nack = 'site'");

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::support::{files, run, sources};
 
-/// The crate that gives all tests one set of features. It has no code, so it may name every package.
-const FEATURES: &str = "millpond-test-features";
+/// The crate that gives the program and all tests one set of features. It uses no package, so it may name every package.
+const FEATURES: &str = "millpond-features";
 
 /// The crates from the lowest to the highest, each with those that it may depend on besides `macros` and `core`. `*`
 /// stands for all before it.
@@ -118,7 +118,9 @@ fn crates_depend_only_along_the_arrows() {
     let place = |name: &str| ARROWS.iter().position(|(known, _)| *known == short(name));
     for (name, dependencies) in dependencies().into_iter().filter(|(name, _)| name != FEATURES) {
         let at = place(&name).unwrap_or_else(|| panic!("{name} has no line in ARROWS"));
-        for dependency in dependencies.iter().filter(|dependency| dependency.starts_with("millpond")) {
+        for dependency in
+            dependencies.iter().filter(|dependency| dependency.starts_with("millpond") && *dependency != FEATURES)
+        {
             let is_named =
                 ARROWS[at].1 == "*" || is_listed("macros core", dependency) || is_listed(ARROWS[at].1, dependency);
             assert!(
@@ -189,19 +191,24 @@ fn pure_crates_can_name_no_runtime_network_or_clock() {
     }
 }
 
-/// Otherwise `cargo test -p CRATE` compiles again what `cargo test` has built.
+/// Otherwise `cargo test` compiles again what `cargo run` has built, and `cargo test -p CRATE` what `cargo test` has.
 #[test]
-fn the_tests_of_every_crate_have_the_features_of_the_whole() {
+fn the_program_and_the_tests_of_every_crate_have_the_features_of_the_whole() {
     let packages = |choice: &[&str]| -> BTreeSet<String> {
         let tree = cargo(&[&["tree", "--prefix", "none", "--format", "{p} {f}"], choice].concat());
         tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
     };
     let whole = packages(&[]);
-    // The tests of `sql` have a build of their own.
-    for name in dependencies().into_keys().filter(|name| short(name) != "sql") {
-        let alone = packages(&["--package", &name]);
-        let variants: Vec<_> = alone.difference(&whole).collect();
-        assert!(variants.is_empty(), "{name} needs other variants; run `cargo hakari generate`: {variants:#?}");
+    let check = |choice: &[&str]| {
+        let alone = packages(choice);
+        let differing: Vec<_> = alone.difference(&whole).map(|line| line.split(' ').next()).collect();
+        let needed: Vec<_> = whole.iter().filter(|line| differing.contains(&line.split(' ').next())).collect();
+        assert!(differing.is_empty(), "for {choice:?}, tests/features/Cargo.toml must turn on: {needed:#?}");
+    };
+    check(&["--package", "millpond", "--edges", "no-dev"]);
+    // The tests of `sql` have a build of their own, and the other two have none.
+    for name in dependencies().into_keys().filter(|name| !is_listed("sql macros features", name)) {
+        check(&["--package", &name]);
     }
 }
 

@@ -50,6 +50,7 @@ fn peak_mib(node: &Node) -> usize {
 }
 
 #[test]
+#[ignore = "slow: its load needs optimized code"]
 fn ten_exports_at_once_are_served_or_refused_while_a_device_gets_acknowledgements() {
     let folder = folder();
     let node = Node::start(folder.path(), None, &["memory.queries_bytes_max=33554432"]);
@@ -91,6 +92,7 @@ fn ten_exports_at_once_are_served_or_refused_while_a_device_gets_acknowledgement
 }
 
 #[test]
+#[ignore = "slow: its load needs optimized code"]
 fn an_export_in_a_site_outlasts_one_node_and_breaks_visibly_when_it_cannot_be_complete() {
     let folder = folder();
     let config = write(

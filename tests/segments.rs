@@ -5,7 +5,7 @@ use std::{ops::Range, process::Command};
 use serde_json::{Value, json};
 
 use crate::support::{
-    MILLPOND, Node, folder,
+    MILLPOND, Node, arguments, folder,
     mqtt::Publisher,
     run,
     site::{has_members, three},
@@ -106,4 +106,36 @@ fn single_messages_shrink_by_themselves_and_backups_follow() {
     run(Command::new(MILLPOND).arg("restore").arg(&target).arg("--data").arg(&restored));
     run(Command::new(MILLPOND).args(["journal", "verify"]).arg(&restored));
     assert_eq!(answers(&Node::start(&restored, None, &[])), answers(&node));
+}
+
+#[test]
+#[ignore = "needs the program for arm64 in MILLPOND_ARM64: .ci/arm64"]
+fn data_moves_between_this_processor_and_arm64() {
+    let folder = folder();
+    let start_arm = |data: &std::path::Path| {
+        let mut command = Command::new(std::env::var("MILLPOND_ARM64").expect("MILLPOND_ARM64 names a program"));
+        arguments(&mut command, data, None, &[]);
+        Node::launch(command)
+    };
+    // It leaves segments, records and entries of the commit log.
+    let store = |node: &Node, first: u64| {
+        at_once(node, first..first + 4000);
+        seal(node);
+        one_by_one(node, first + 4000..first + 4020);
+        answers(node)
+    };
+    let unmoved = Node::start(&folder.path().join("unmoved"), None, &[]);
+    let of_first_half = store(&unmoved, 0);
+    let of_both_halves = store(&unmoved, 4020);
+    assert_ne!(of_first_half, of_both_halves);
+
+    let data = folder.path().join("moved");
+    let here = Node::start(&data, None, &[]);
+    store(&here, 0);
+    here.kill();
+    let arm = start_arm(&data);
+    assert_eq!(answers(&arm), of_first_half);
+    assert_eq!(store(&arm, 4020), of_both_halves);
+    arm.kill();
+    assert_eq!(answers(&Node::start(&data, None, &[])), of_both_halves);
 }

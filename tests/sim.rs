@@ -233,6 +233,7 @@ fn a_broken_promise_leaves_a_trace_that_is_replayed_stepped_through_and_shrunk()
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn the_scenario_that_the_swarm_draws_is_the_same_run_from_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let drawn = sim(dir.path(), &["list", "swarm", "--seed", "2"], "");

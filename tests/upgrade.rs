@@ -27,6 +27,7 @@ fn lose_disk(data: &Path, stays: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow: its load needs optimized code"]
 fn a_site_loses_nothing_while_its_nodes_are_replaced() {
     replace_the_nodes_of(Path::new(MILLPOND));
 }

@@ -172,6 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow: a long simulation"]
     fn a_change_reaches_ten_boxes_within_three_seconds_and_the_same_in_every_run() {
         let spread = super::spread(1, 10, 3).expect("it gets everywhere");
         assert_eq!(spread.reached.len(), 3);

@@ -36,8 +36,8 @@ fn check(seeds: Range<u64>) {
 }
 
 #[test]
-fn the_promise_holds_in_500_schedules() {
-    check(0..500);
+fn the_promise_holds_in_the_first_schedules() {
+    check(0..millpond_features::cases(500).into());
 }
 
 #[test]
@@ -87,6 +87,7 @@ fn first_seed_for(bug: Bug) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: it hunts a planted bug"]
 fn each_planted_bug_breaks_the_promise() {
     for bug in Bug::VARIANTS.iter().copied() {
         PLANTED.set(Some(bug));

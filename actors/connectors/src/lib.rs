@@ -7,8 +7,8 @@
 //!
 //! A source is a duty, which one node of the site does. A sink runs on each node, for its journal and for those of lost nodes.
 //! Each connector is a task that [`supervisor`] restarts. All I/O goes through `Env`, except that of the OPC UA library.
-// What connectors share is unused when some of them are not built. Tests have all.
-#![cfg_attr(not(test), allow(dead_code, unused_imports, unused_variables))]
+// What connectors share is unused when some of them are not built. The lints have all.
+#![cfg_attr(not(all(test, feature = "dtls", feature = "opcua")), allow(dead_code, unused_imports, unused_variables))]
 
 mod address;
 mod iceberg;

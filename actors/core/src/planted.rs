@@ -1,7 +1,6 @@
 //! Deliberate bugs, which tests plant to prove that the simulation's checkers find them.
 //!
-//! Without the feature `planted-bugs`, which only tests enable, [`is`] is a constant and the program contains none of
-//! them.
+//! Only tests call `plant`. In a release build [`is`] is a constant, and the program contains none of them.
 
 /// Mistakes that a careless change could make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,25 +158,25 @@ pub enum Bug {
     ForgetWithdrawals,
 }
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(debug_assertions)]
 thread_local! {
     static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
 /// Plants a bug in everything that this thread runs from now on; `None` removes it.
-#[cfg(feature = "planted-bugs")]
+#[cfg(debug_assertions)]
 pub fn plant(bug: Option<Bug>) {
     PLANTED.set(bug);
 }
 
 /// Whether this bug is planted in this thread.
-#[cfg(feature = "planted-bugs")]
+#[cfg(debug_assertions)]
 pub fn is(bug: Bug) -> bool {
     PLANTED.get() == Some(bug)
 }
 
 /// Always false in a program for users.
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(debug_assertions))]
 pub const fn is(_: Bug) -> bool {
     false
 }

@@ -10,7 +10,6 @@ mod net;
 mod shared_files;
 mod state_file;
 mod task;
-#[cfg(feature = "testing")]
 pub mod testing;
 
 use std::sync::Arc;

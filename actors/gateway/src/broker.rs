@@ -17,7 +17,7 @@ mod inbox;
 mod line;
 mod peers;
 pub mod store;
-#[cfg(any(test, feature = "testing"))]
+#[cfg(debug_assertions)]
 pub mod testing;
 mod wills;
 mod withdrawal;

@@ -6,7 +6,7 @@ pub mod broker;
 pub mod listeners;
 pub mod mqtt;
 pub mod refused;
-#[cfg(feature = "testing")]
+#[cfg(debug_assertions)]
 pub mod testing;
 pub mod untaken;
 pub mod untimed;

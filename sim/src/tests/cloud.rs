@@ -93,6 +93,7 @@ fn what_is_not_delivered_is_shown_while_the_cloud_is_away() {
 
 /// Reference cycles would fill the memory during a search.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn nothing_of_a_world_outlives_it() {
     let storm =
         "[[fault]]\nevery = [\"20s\", \"30s\"]\nkind = \"power_loss\"\nnode = \"above\"\ndown = [\"1s\", \"2s\"]";

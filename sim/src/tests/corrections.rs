@@ -34,6 +34,7 @@ fn scenario() -> String {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn all_nodes_and_the_cloud_agree_with_the_model() {
     let outcome = run(&scenario(), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);

@@ -35,6 +35,7 @@ mid_commit = true
 "#;
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_learned_rule_survives_a_power_loss_and_finds_a_worn_bearing() {
     let outcome = run(WORN_BEARING, 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);

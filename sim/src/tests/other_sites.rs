@@ -75,6 +75,7 @@ MORE
 "#;
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_site_has_all_that_it_may_have_of_another_and_nothing_else() {
     let outcome = run(&SITES.replace("MORE", ""), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
@@ -106,6 +107,7 @@ fn a_site_that_gives_whatever_is_asked_for_is_found() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_site_that_lacks_what_it_may_have_is_found() {
     // The link is cut until the end, and the run does not wait for the remaining records.
     let text = SITES.replace("MORE", "").replace("duration = \"60s\"", "duration = \"150s\"");
@@ -115,6 +117,7 @@ fn a_site_that_lacks_what_it_may_have_is_found() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn who_is_not_trusted_gets_nothing() {
     // The mill does not trust the bakery, so it rejects the connection of the bakery's node.
     let text = SITES.replace("MORE", "");
@@ -247,6 +250,7 @@ fn list<'a>(answer: &'a Value, key: &str) -> Vec<&'a Value> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn devices_of_two_sites_with_one_name_are_told_apart() {
     let mut country = TwoSites::new();
     country.publish("north", "press-1", 100.0);

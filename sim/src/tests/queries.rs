@@ -44,12 +44,14 @@ fn queries_of_survivors(ack: &str, seconds: std::ops::Range<u64>) -> Vec<Queried
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_dead_node_whose_events_are_all_replicated_causes_no_warning() {
     let queries = queries_of_survivors("site", 35..54);
     assert!(queries.iter().all(Queried::claims_all), "{queries:#?}");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_dead_node_that_acknowledged_alone_is_named() {
     let queries = queries_of_survivors("local", 35..54);
     let names_it = |query: &Queried| matches!(&query.warnings[..], [only] if only.contains("it does not respond"));

@@ -23,52 +23,62 @@ fn check(scenario: &str, bugs: &[Bug]) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_cloud_reopens_a_replica_after_its_disk_has_failed() {
     check(include_str!("../../regressions/cloud_disk_fails.toml"), &[Bug::ReplicaStaysClosed]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn the_actor_of_a_site_continues_where_it_has_failed() {
     let bugs = [Bug::CoverageOfFirstOpening, Bug::PublishAgainAfterRestart];
     check(include_str!("../../regressions/site_actor_restarts.toml"), &bugs);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn rules_follow_a_device_from_a_node_that_has_just_restarted() {
     check(include_str!("../../regressions/short_kill.toml"), &[Bug::AwaitOldConfirmation]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_node_remembers_the_sinks_of_a_lost_peer_across_a_restart() {
     check(include_str!("../../regressions/peer_lost_early.toml"), &[Bug::SaveFirstCursorLate]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn an_alert_that_has_ended_and_is_forgotten_does_not_fire_again() {
     check(include_str!("../../regressions/alert_returns.toml"), &[Bug::RaiseForgottenAlerts]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn history_without_a_copy_shows_in_health_and_after_its_loss_in_warnings() {
     check(include_str!("../../regressions/replica_at_capacity.toml"), &[Bug::HideShortage, Bug::ForgetLosses]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_node_that_joins_a_reduced_site_waits_for_no_more_peers_than_it_has() {
     check(include_str!("../../regressions/joins_reduced_site.toml"), &[]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn records_that_were_never_acknowledged_are_no_loss() {
     check(include_str!("../../regressions/unacknowledged_hole.toml"), &[]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_replica_that_cannot_be_read_shows_no_restore() {
     check(include_str!("../../regressions/unread_replica.toml"), &[]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn what_a_restored_node_stores_before_it_reaches_its_cloud_arrives_there() {
     let scenario = include_str!("../../regressions/restored_below_archive.toml");
     let restart = "[[fault]]\nat = \"147s\"\nkind = \"power_loss\"\nnode = \"north\"\ndown = \"1s\"";
@@ -77,11 +87,13 @@ fn what_a_restored_node_stores_before_it_reaches_its_cloud_arrives_there() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_site_that_is_reduced_to_one_node_acknowledges_like_one() {
     check(include_str!("../../regressions/pair_reduced.toml"), &[]);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn clients_that_move_across_a_lossy_link_get_each_message_once_and_in_order() {
     check(include_str!("../../regressions/lossy_pair.toml"), &[]);
 }

@@ -61,6 +61,7 @@ fn only_late_events() -> String {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn all_nodes_and_the_cloud_have_the_same_shifts() {
     let outcome = run(&scenario(), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);

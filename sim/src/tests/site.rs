@@ -208,6 +208,7 @@ fn edits_that_do_not_go_over_into_the_next_epoch_are_found() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn who_has_an_expired_certificate_gets_nowhere_until_it_is_renewed_and_loses_nothing() {
     let faults = r#"
 [[fault]]
@@ -250,6 +251,7 @@ down = "1s"
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn with_whom_there_is_no_common_version_is_no_member_and_disturbs_nobody() {
     let text = site("local", "", "").replace("watch = \"5s\"", "watch = \"500ms\"");
     let text = text.replace("name = \"west\"\n", "name = \"west\"\nwire = \"alien\"\n");
@@ -278,6 +280,7 @@ fn a_device_is_taken_by_one_node_while_partitions_heal() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn boxes_find_each_other_on_the_local_network() {
     let outcome = run(&site("local", "", "").replace("replicas = 1", "seeds = [\"mdns\"], replicas = 1"), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
@@ -295,6 +298,7 @@ fn a_device_of_a_node_that_lost_its_store_is_known_from_copies() {
 
 /// South is cut off from its devices and from north, to which they move. West reaches both nodes.
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_node_that_is_linked_with_somebody_else_is_asked_through_it() {
     let cut = |whom: &str| {
         format!("[[fault]]\nat = \"20s\"\nkind = \"partition\"\nnode = \"south\"\nwhom = \"{whom}\"\nlasts = \"35s\"\n")

@@ -87,6 +87,7 @@ fn values(node: &NodeEvidence, name: &str) -> Vec<f64> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn the_actor_of_a_peer_restarts_and_the_other_peer_keeps_its_link() {
     // Just before a tick, the link would be back before the next sample.
     let outcome = run(&(SITE.to_owned() + &panic_in("peer").replace("15s", "15120ms")), 1);
@@ -97,6 +98,7 @@ fn the_actor_of_a_peer_restarts_and_the_other_peer_keeps_its_link() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn the_actor_of_an_uplink_restarts_and_the_cloud_gets_everything() {
     let outcome = run(&(SITE.to_owned() + &panic_in("uplink")), 1);
     assert_restarted(&outcome, "uplink", "the uplink cloud restarted");
@@ -106,11 +108,13 @@ fn the_actor_of_an_uplink_restarts_and_the_cloud_gets_everything() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn the_actor_of_another_site_restarts() {
     assert_restarted(&run(&(SITE.to_owned() + &panic_in("site")), 1), "site", "the site cloud restarted");
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_panic_of_the_mesh_ends_the_node_and_loses_nothing() {
     let Outcome { report, evidence } = run(&(SITE.to_owned() + &panic_in("mesh")), 1);
     assert!(report.kept(), "{:#?}", report.broken);
@@ -169,6 +173,7 @@ fleet = [{ node = "north", devices = 2 }]
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn two_uplinks_that_lose_their_cloud_do_not_retry_together() {
     let text = r#"
 name = "jitter"

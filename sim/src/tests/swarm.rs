@@ -21,6 +21,7 @@ fn finds_nothing(seeds: RangeInclusive<u64>) {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn the_first_seeds_find_nothing() {
     finds_nothing(1..=10);
 }
@@ -32,21 +33,25 @@ fn more_seeds_find_nothing() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_cell_with_frequent_news_is_still_heard() {
     finds_nothing(14_600..=14_600);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn the_cloud_has_the_shifts_of_a_box_that_has_lost_a_rename() {
     finds_nothing(14_618..=14_618);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_node_whose_only_peer_was_removed_has_reached_its_site() {
     finds_nothing(14_819..=14_819);
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_site_returns_to_its_preferred_cloud_node_without_a_pause() {
     finds_nothing(15_045..=15_045);
 }

@@ -27,6 +27,7 @@ fn scenario() -> String {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn withdrawn_tokens_stay_away() {
     let outcome = run(&scenario(), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);

@@ -101,7 +101,7 @@ fn encoded(batch: &Batch) -> Vec<u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(millpond_features::cases(400)))]
 
     #[test]
     fn any_batch_comes_back_bit_by_bit(batch in batches()) {

@@ -255,7 +255,7 @@ fn pieces() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(millpond_features::cases(2000)))]
     #[test]
     fn no_source_panics(source in prop_oneof![pieces(), "\\PC{0,60}"]) {
         match Expr::compile(&source) {

@@ -423,8 +423,8 @@ fn failures(seeds: Range<u64>) -> Vec<String> {
 }
 
 #[test]
-fn the_figures_of_300_plants_are_true_or_doubted() {
-    assert_eq!(failures(0..300), [""; 0]);
+fn the_figures_of_the_first_plants_are_true_or_doubted() {
+    assert_eq!(failures(0..millpond_features::cases(300).into()), [""; 0]);
 }
 
 #[test]

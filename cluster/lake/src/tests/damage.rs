@@ -15,7 +15,7 @@ async fn read_all(store: &Arc<dyn ObjectStore>) -> Result<(usize, Vec<Json>, Vec
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(millpond_features::cases(300)))]
     #[test]
     fn a_damaged_object_is_an_error_that_names_it(
         object in any::<prop::sample::Index>(), at in any::<prop::sample::Index>(), flip in 0u8.., cut in any::<bool>(),

@@ -109,7 +109,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(millpond_features::cases(60)))]
     #[test]
     fn each_row_is_there_once_or_named_as_lost(steps in prop::collection::vec((0..2_usize, step()), 1..30)) {
         block_on(async {

@@ -128,7 +128,7 @@ fn at(s: i64) -> Timestamp {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(millpond_features::cases(48)))]
     #[test]
     fn a_search_finds_what_a_site_would(
         input in prop::collection::vec((0u8..3, prop::collection::vec((0u8..4, 0i64..120_000, any::<i8>()), 1..300)), 1..6),

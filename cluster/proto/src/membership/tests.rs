@@ -191,7 +191,7 @@ fn machines_find_each_other_from_two_addresses() {
 #[test]
 fn a_dead_node_is_suspected_soon_and_then_down() {
     for count in SIZES {
-        for seed in 0..12 {
+        for seed in 0..u64::from(millpond_features::cases(12)) {
             let mut site = Site::new(seed, count);
             site.settles_within(3_000);
             site.run(5_000 + seed * 37);

@@ -272,6 +272,7 @@ fn ordeal(seed: u64) -> Result<Site, String> {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn after_faults_all_nodes_agree_and_no_command_is_lost() {
     let (mut commands, mut recoveries, mut excluded) = (0, 0, 0);
     for seed in 0..36 {

@@ -238,8 +238,8 @@ fn first_failure(seeds: std::ops::Range<u64>) -> Option<String> {
 }
 
 #[test]
-fn the_shifts_of_100_plants_are_true() {
-    assert_eq!(first_failure(0..100), None);
+fn the_shifts_of_the_first_plants_are_true() {
+    assert_eq!(first_failure(0..millpond_features::cases(100).into()), None);
 }
 
 #[test]

@@ -84,7 +84,7 @@ fn what_is_wrong(seed: u64) -> Option<String> {
 
 #[test]
 fn after_any_ordeal_all_agree_and_nothing_saved_is_lost() {
-    for seed in 0..40 {
+    for seed in 0..u64::from(millpond_features::cases(40)) {
         assert_eq!(what_is_wrong(seed), None, "seed {seed}");
     }
 }

@@ -89,7 +89,7 @@ fn survives(bytes: &[u8]) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(millpond_features::cases(300)))]
 
     #[test]
     fn noise_changes_nothing(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {

@@ -39,7 +39,7 @@ fn rehearse(dice: u64, nodes: usize, steps: &[Step]) -> Result<Seen, String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 256, max_shrink_iters: 3000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: millpond_features::cases(256), max_shrink_iters: 3000, ..ProptestConfig::default() })]
     #[test]
     fn everybody_ends_with_what_they_are_to_hold((dice, nodes, steps) in steps()) {
         if let Err(what) = rehearse(dice, nodes, &steps) {
