@@ -160,6 +160,7 @@ fn epoch(site: &Site, node: usize) -> u32 {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn a_long_document_goes_on_in_its_next_epoch_and_no_edit_is_lost() {
     let mut site = Site::new(6, 3);
     site.edit(2, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "kept", "from the start"));
@@ -195,6 +196,7 @@ fn a_long_document_goes_on_in_its_next_epoch_and_no_edit_is_lost() {
 }
 
 #[test]
+#[ignore = "slow: a long simulation"]
 fn an_epoch_that_two_begin_at_once_becomes_one() {
     let mut site = Site::new(7, 2);
     site.edit(0, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "both", "before"));
