@@ -272,16 +272,19 @@ fn ordeal(seed: u64) -> Result<Site, String> {
 }
 
 #[test]
-#[ignore = "slow: a long simulation"]
 fn after_faults_all_nodes_agree_and_no_command_is_lost() {
     let (mut commands, mut recoveries, mut excluded) = (0, 0, 0);
-    for seed in 0..36 {
+    let seeds = millpond_features::cases(36);
+    for seed in 0..u64::from(seeds) {
         let site = ordeal(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         (commands, recoveries) = (commands + site.accepted.len(), recoveries + site.published.len());
         excluded += site.excluded;
     }
     let seen = [commands, recoveries, excluded];
-    assert!(seen.iter().all(|count| *count > 5), "quiet runs: {seen:?} commands, recoveries and excluded events");
+    assert!(
+        seen.iter().all(|count| *count > seeds as usize / 7),
+        "quiet runs: {seen:?} commands, recoveries and excluded events"
+    );
 }
 
 #[test]

@@ -140,9 +140,16 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
     assert_eq!(site.docs(0).size().values, 0);
 }
 
+/// Without optimization, its epochs are a quarter as long.
+fn site_for_epochs(seed: u64, count: usize) -> Site {
+    let mut site = Site::new(seed, count);
+    site.limit_operations(u64::from(millpond_features::cases(OPS_MAX as u32)).max(OPS_MAX / 4));
+    site
+}
+
 /// Adds operations until the next epoch is due, in few changes.
 fn fill(site: &mut Site, node: usize) {
-    for round in 0..OPS_MAX / 500 + 2 {
+    for round in 0..site.ops_max / 500 + 2 {
         for number in 0..500 {
             let text = format!("{round} {number}");
             site.edit(node, |docs, now, wall| {
@@ -160,9 +167,8 @@ fn epoch(site: &Site, node: usize) -> u32 {
 }
 
 #[test]
-#[ignore = "slow: a long simulation"]
 fn a_long_document_goes_on_in_its_next_epoch_and_no_edit_is_lost() {
-    let mut site = Site::new(6, 3);
+    let mut site = site_for_epochs(6, 3);
     site.edit(2, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "kept", "from the start"));
     site.edit(2, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "removed", "early"));
     site.settles_within(5_000).expect("they agree");
@@ -176,7 +182,7 @@ fn a_long_document_goes_on_in_its_next_epoch_and_no_edit_is_lost() {
     fill(&mut site, 0);
     site.run(5_000);
     assert_eq!((epoch(&site, 0), epoch(&site, 1)), (1, 1));
-    assert!(site.docs(1).size().operations < OPS_MAX / 2);
+    assert!(site.docs(1).size().operations < site.ops_max / 2);
     site.start(2);
     site.edit(2, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "late", "not even a change yet"));
     site.settles_within(5_000).expect("they agree");
@@ -196,9 +202,8 @@ fn a_long_document_goes_on_in_its_next_epoch_and_no_edit_is_lost() {
 }
 
 #[test]
-#[ignore = "slow: a long simulation"]
 fn an_epoch_that_two_begin_at_once_becomes_one() {
-    let mut site = Site::new(7, 2);
+    let mut site = site_for_epochs(7, 2);
     site.edit(0, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "both", "before"));
     site.settles_within(5_000).expect("they agree");
     site.cut(0, 1);

@@ -51,10 +51,7 @@ fn ordeal(seed: u64, count: usize, steps: usize) -> (Site, Option<u64>) {
     let mut site = Site::new(seed, count);
     if seed % 2 == 1 {
         // A low limit, so that epochs start all the time, often on several nodes concurrently.
-        site.ops_max = 10;
-        for node in 0..count {
-            site.edit(node, |docs, _, _| docs.ops_max = 10);
-        }
+        site.limit_operations(10);
     }
     for _ in 0..steps {
         if site.rng.random_bool(0.8) {

@@ -77,6 +77,14 @@ impl Site {
         site
     }
 
+    /// Sets the number of operations that starts a new epoch.
+    pub fn limit_operations(&mut self, ops_max: u64) {
+        self.ops_max = ops_max;
+        for node in 0..self.machines.len() {
+            self.edit(node, |docs, _, _| docs.ops_max = ops_max);
+        }
+    }
+
     pub fn now(&self) -> u64 {
         self.network.now
     }
