@@ -21,6 +21,12 @@ impl DiskSpace {
     }
 }
 
+/// Truncates a file in memory, or extends it with zeros. Without optimization, `Vec::resize` writes each byte separately.
+pub fn resize_file(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.extend_from_slice(&vec![0; len - bytes.len()]);
+}
+
 /// A file addressed by bytes, open for reading and writing by one owner at a time.
 #[expect(clippy::len_without_is_empty, reason = "no caller needs to know whether a device is empty")]
 pub trait BlockDevice: Debug + Send + Sync + 'static {

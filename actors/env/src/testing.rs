@@ -13,7 +13,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use millpond_core::time::Timestamp;
+use millpond_core::{disk::resize_file, time::Timestamp};
 use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
@@ -261,14 +261,14 @@ impl BlockDevice for File {
         self.change(|bytes| {
             let end = offset as usize + data.len();
             if bytes.len() < end {
-                bytes.resize(end, 0);
+                resize_file(bytes, end);
             }
             bytes[offset as usize..end].copy_from_slice(data);
         })
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(|bytes| bytes.resize(len as usize, 0))
+        self.change(|bytes| resize_file(bytes, len as usize))
     }
 
     fn sync(&self) -> io::Result<()> {

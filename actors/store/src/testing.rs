@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, io, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
-    disk::{BlockDevice, DiskSpace},
+    disk::{BlockDevice, DiskSpace, resize_file},
     ids::Origin,
     record::{Hlc, RecordKind},
     time::Timestamp,
@@ -206,13 +206,13 @@ fn apply(image: &mut Vec<u8>, op: &Op, mut keeps: impl FnMut(usize) -> bool) {
     match op {
         Op::SetLen(len) => {
             if keeps(0) {
-                image.resize(*len as usize, 0);
+                resize_file(image, *len as usize);
             }
         }
         Op::Write(offset, data) => {
             let offset = *offset as usize;
             if image.len() < offset + data.len() {
-                image.resize(offset + data.len(), 0);
+                resize_file(image, offset + data.len());
             }
             for (i, sector) in data.chunks(SECTOR).enumerate() {
                 if keeps(i) {

@@ -158,12 +158,11 @@ pub(crate) fn set_ballast(txn: &WriteTransaction, options: &Options, present: bo
     if present {
         // Not zeros, because a file system with compression would reserve no space for them.
         let mut noise = 0x9e37_79b9_7f4a_7c15u64;
-        let ballast: Vec<u8> = (0..options.ballast_bytes)
-            .map(|_| {
-                noise = noise.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
-                (noise >> 56) as u8
-            })
-            .collect();
+        let mut ballast = vec![0; options.ballast_bytes];
+        for byte in &mut ballast {
+            noise = noise.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
+            *byte = (noise >> 56) as u8;
+        }
         store.insert(names::BALLAST, ballast.as_slice())?;
     } else {
         store.remove(names::BALLAST)?;

@@ -8,7 +8,7 @@ use millpond_core::{
     alert::{Alert, AlertState},
     batch::{Batch, BatchBuilder},
     block,
-    disk::BlockDevice,
+    disk::{BlockDevice, resize_file},
     ids::Origin,
     record::{self, Hlc, RecordKind},
     rule::Severity,
@@ -85,14 +85,14 @@ impl BlockDevice for Memory {
         let mut bytes = self.0.lock();
         let end = offset as usize + data.len();
         if bytes.len() < end {
-            bytes.resize(end, 0);
+            resize_file(&mut bytes, end);
         }
         bytes[offset as usize..end].copy_from_slice(data);
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.lock().resize(len as usize, 0);
+        resize_file(&mut self.0.lock(), len as usize);
         Ok(())
     }
 
