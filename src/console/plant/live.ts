@@ -1,6 +1,6 @@
 // What the tiles of a dashboard share: the newest values, the node's clock, and equal requests.
-import { computed, type Signal, signal } from '@preact/signals';
-import { useEffect, useMemo } from 'preact/hooks';
+import { computed, effect, type Signal, signal } from '@preact/signals';
+import { useEffect, useMemo, useState } from 'preact/hooks';
 import { type ApiError, needsLogin } from '../api';
 import { MINUTE, now, SECOND } from '../format';
 import { polled } from '../loaded';
@@ -81,4 +81,24 @@ export function useShared<T>(url: string, everyMs: number): { data?: T; error?: 
     };
   }, [entry]);
   return entry.answer.value;
+}
+
+const HEAD_START_MAX = 2 * SECOND;
+
+/** False until the shared requests have their first answers. A small node then computes the figures before the charts. */
+export function useAfterFigures(): boolean {
+  const [isDue, setDue] = useState(false);
+  useEffect(() => {
+    if (isDue) return;
+    const timer = setTimeout(() => setDue(true), HEAD_START_MAX);
+    const answers = [...shared.values()].map(({ answer }) => answer);
+    const stop = effect(() => {
+      if (answers.every(({ value }) => 'data' in value || 'error' in value)) setDue(true);
+    });
+    return () => {
+      clearTimeout(timer);
+      stop();
+    };
+  }, [isDue]);
+  return isDue;
 }

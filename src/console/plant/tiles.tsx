@@ -10,7 +10,7 @@ import { t } from '../texts';
 import { Bars } from './bars';
 import { Curve } from './curve';
 import { caveat, FigureTable, figureOf, Legend, nameOf } from './figures';
-import { nodeNow, readingsOf, useLast, useShared } from './live';
+import { nodeNow, readingsOf, useAfterFigures, useLast, useShared } from './live';
 import { judgeFigure, marksOf } from './marks';
 import { isStale, labelOf, machinesIn, metricLabel, written } from './model';
 import { Notices } from './notices';
@@ -48,6 +48,8 @@ export function Content({ tile }: { tile: Tile }) {
     alerts: Notices,
   };
   const Kind = kinds[tile.kind];
+  const isDue = useAfterFigures();
+  if (!isDue && (tile.kind === 'chart' || tile.kind === 'timeline')) return <Loading />;
   return <Kind {...tile} />;
 }
 
