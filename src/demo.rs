@@ -157,6 +157,7 @@ impl Demo {
             Demo { env, mesh, clients, cloud, status, since, before, begun, stop, published, unwatch, watched };
         demo.publish(machines, lines);
         demo.watch();
+        upkeep::await_machines(&demo.env, &demo.status).await;
         Ok(demo)
     }
 

@@ -7,12 +7,13 @@ use millpond_core::time::Span;
 use millpond_env::Env;
 use serde_json::json;
 
-use super::{cloud, mesh::SITES};
+use super::{Shared, cloud, mesh::SITES};
 
 const SEAL: &str = "/v1/journal/seal";
 /// One node after the other seals at this interval.
 const SEAL_EVERY: Span = Span::from_secs(10);
 const DELIVERY_TIMEOUT: Span = Span::from_secs(10);
+const ARRIVAL_TIMEOUT: Span = Span::from_secs(5);
 const POLL_EVERY: Span = Span::from_millis(300);
 
 /// Seals and archives the history that `node` has stored, and has the files of its console compressed.
@@ -35,6 +36,14 @@ pub async fn prepare(env: &Env, node: &HttpClient, cloud: &HttpClient) -> anyhow
     }
     cloud.post("/v1/cloud/archive", &json!({})).await.context("the history cannot be archived")?;
     Ok(())
+}
+
+/// Waits until each machine has an acknowledged reading. Nodes are busy with their new devices until then.
+pub async fn await_machines(env: &Env, status: &Shared) {
+    let until = env.now().after(ARRIVAL_TIMEOUT);
+    while env.now() < until && status.lock().machines.iter().any(|machine| machine.acked == 0) {
+        env.sleep(POLL_EVERY).await;
+    }
 }
 
 /// Each refresh of the wall reads all records that are not sealed, and a node seals only after a thousand.
