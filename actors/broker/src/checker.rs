@@ -63,17 +63,17 @@ fn the_promise_holds_in_many_schedules() {
 /// A seed that finds a bug saves time. When schedules change, the search continues after it.
 fn first_seed_for(bug: Bug) -> u64 {
     match bug {
-        Bug::LogOnlyForKnownSubscribers => 75,
+        Bug::LogOnlyForKnownSubscribers => 540,
         Bug::AckWithoutCopies => 5,
         Bug::ConfirmWithoutCatchingUp => 95_721,
         Bug::AcceptWithoutPeers => 60,
         Bug::HideEndedSession => 25_256,
-        Bug::CursorForUnknownSubscriptions => 216,
+        Bug::CursorForUnknownSubscriptions => 256,
         Bug::SendBeforeIdIsSafe => 1962,
         Bug::SameIdsAtAllNodes => 2642,
         Bug::UseIdWithoutClearing => 22_590,
         Bug::NoTwins => 3861,
-        Bug::RepetitionByIdAlone => 216,
+        Bug::RepetitionByIdAlone => 256,
         Bug::NoWillsForDeadNode => 3351,
         Bug::WillAfterLaterConnection => 653,
         Bug::RetainedWillByStampAlone => 1650,
@@ -87,7 +87,6 @@ fn first_seed_for(bug: Bug) -> u64 {
 }
 
 #[test]
-#[ignore = "slow: it hunts a planted bug"]
 fn each_planted_bug_breaks_the_promise() {
     for bug in Bug::VARIANTS.iter().copied() {
         PLANTED.set(Some(bug));
