@@ -14,7 +14,13 @@ use millpond_core::{
 };
 use parking_lot::Mutex;
 
-use crate::{names::Names, time::Zone};
+use crate::{
+    names::Names,
+    time::{
+        Zone,
+        pace::{Form, Pace, Sighting},
+    },
+};
 
 /// Maximum number of remembered decisions. Further ones are made again each time.
 const REMEMBERED_MAX: usize = 65_536;
@@ -39,19 +45,7 @@ struct DeviceType {
 #[derive(Debug, Default)]
 struct Memory {
     texts: Mutex<FixedMap<u64, ()>>,
-    times: Mutex<FixedMap<u64, TimeKey>>,
-}
-
-/// What is known of a key whose values look like times.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct TimeKey {
-    /// A hash of its last value, and when that arrived.
-    last: u64,
-    received: Timestamp,
-    /// The message before had the same value.
-    pub is_repeated: bool,
-    pub was_ever_repeated: bool,
-    pub was_ever_present: bool,
+    times: Mutex<FixedMap<u64, Pace>>,
 }
 
 impl Conventions {
@@ -140,22 +134,23 @@ impl Conventions {
         }
     }
 
-    /// Notes a value that looks like a time. Decoding the same message again changes nothing.
-    pub(super) fn met_time(&self, name: &[&str; 2], value: &str, is_present: bool, received: Timestamp) -> TimeKey {
-        let name = hash(name);
-        let last = hash(&[value]);
+    /// Notes a value that looks like a time, and returns whether it is that of its event.
+    pub(super) fn gives_time(&self, device: &str, path: &str, seen: Sighting, form: Form) -> bool {
+        let name = hash(&[device, path]);
         let mut times = self.memory.times.lock();
-        let mut key =
-            TimeKey { last, received, is_repeated: false, was_ever_repeated: false, was_ever_present: is_present };
-        if let Some(before) = times.get(&name) {
-            key.is_repeated = before.last == last && (before.received != received || before.is_repeated);
-            key.was_ever_repeated = before.was_ever_repeated || key.is_repeated;
-            key.was_ever_present |= before.was_ever_present;
-        }
+        let mut pace = times.get(&name).copied().unwrap_or(Pace::new(seen));
+        let gives_time = pace.gives_time(seen, form);
         if times.len() < REMEMBERED_MAX || times.contains_key(&name) {
-            times.insert(name, key);
+            times.insert(name, pace);
         }
-        key
+        gives_time
+    }
+
+    /// Whether the schema of a device lists a metric, or rejects it. `None` when it does neither.
+    pub(super) fn declares(&self, device: &str, metric: &str) -> Option<bool> {
+        let schema = self.type_of(device).and_then(|of| self.schemas.get(of.schema?))?;
+        let is_listed = schema.metrics.contains_key(metric);
+        (is_listed || !schema.additional).then_some(is_listed)
     }
 
     fn type_of(&self, device: &str) -> Option<&DeviceType> {

@@ -15,7 +15,6 @@ mod telegraf;
 
 use std::borrow::Cow;
 
-pub(crate) use self::object::HEADS;
 pub(super) use envelope::may_be_event;
 pub use paths::{NamePart, Paths};
 pub(super) use samples::is_value_key;

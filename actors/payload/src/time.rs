@@ -4,6 +4,7 @@
 //! measurement. Times before the year 2010 are not changed here; admission knows that such a device has no clock.
 
 pub(super) mod looks;
+pub(super) mod pace;
 mod written;
 
 use millpond_core::time::Timestamp;

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Keys that describe the event, besides those of times.
-pub(crate) const HEADS: [&str; 4] = ["device", "device_id", "seq", "quality"];
+pub(super) const HEADS: [&str; 4] = ["device", "device_id", "seq", "quality"];
 /// Keys that may name the device when there is no `device`.
 const DEVICE_NAMES: [&str; 5] = ["deviceId", "deviceName", "devEUI", "machine", "machineId"];
 /// Maximum number of keys in a record that are not metrics: one of each head, and two for a date and its time of day.

@@ -350,18 +350,43 @@ fn arriving(conventions: &Conventions, after_s: i64, payload: &str) -> (String, 
 }
 
 #[test]
-fn a_number_that_is_the_present_is_the_time_and_no_metric() {
-    for value in ["1772439300", "1772439300.0", "\"1772439300\"", "1772439300000", "1772439300000000"] {
-        let (event, unused) = arriving(&Conventions::default(), 2, &format!(r#"{{"zeit":{value},"a":1}}"#));
-        assert_eq!((&*event, unused.len()), ("d 2026-03-02T08:15:00Z a=1", 0), "{value}");
+fn a_number_that_gives_the_time_stays_a_metric() {
+    for form in ["N", "N.0", "\"N\"", "N000", "N000000"] {
+        let conventions = Conventions::default();
+        let send = |second: i64| {
+            let value = form.replace('N', &(1_772_439_300 + second).to_string());
+            arriving(&conventions, second + 2, &format!(r#"{{"zeit":{value},"a":1}}"#)).0
+        };
+        let events = [0, 10, 20].map(send);
+        assert!(events.iter().all(|event| event.contains("zeit=")), "{events:?}");
+        assert_eq!(events[0].starts_with("d - "), !form.ends_with("000"), "{events:?}");
+        assert!(events[2].starts_with("d 2026-03-02T08:15:20Z"), "{events:?}");
     }
 }
 
 #[test]
-fn a_key_that_has_had_the_present_also_dates_events_from_a_buffer() {
+fn a_key_that_has_kept_pace_also_dates_events_from_a_buffer() {
     let conventions = Conventions::default();
-    arriving(&conventions, 0, r#"{"zeit":1772439300,"a":1}"#);
-    assert_eq!(arriving(&conventions, 7200, r#"{"zeit":1772439360,"a":2}"#).0, "d 2026-03-02T08:16:00Z a=2");
+    for second in [0, 10, 20] {
+        arriving(&conventions, second, &format!(r#"{{"zeit":{},"a":1}}"#, 1_772_439_300 + second));
+    }
+    let (event, _) = arriving(&conventions, 7200, r#"{"zeit":1772439360,"a":2}"#);
+    assert!(event.starts_with("d 2026-03-02T08:16:00Z"), "{event}");
+}
+
+#[test]
+fn a_schema_decides_whether_a_time_is_a_metric() {
+    let of = |metric: &str, payload: &str| {
+        let device_type = serde_json::json!({ "name": "plc", "devices": ["d"], "schema": "plc" });
+        let metrics = serde_json::json!({ metric: { "type": "i64" } });
+        let schema = serde_json::json!({ "name": "plc", "version": 1, "additional": false, "metrics": metrics });
+        let types = [serde_json::from_value(device_type).expect("a type")];
+        let schemas = [serde_json::from_value(schema).expect("a schema")];
+        arriving(&Conventions::new(&Default::default(), &types, &schemas), 2, payload).0
+    };
+    assert_eq!(of("heartbeat", r#"{"heartbeat":1772439300}"#), "d - heartbeat=1772439300");
+    assert_eq!(of("plc_epoch", r#"{"plc_epoch":1772439300}"#), "d 2026-03-02T08:15:00Z plc_epoch=1772439300");
+    assert_eq!(of("a", r#"{"zeit":1772439300,"a":1}"#), "d 2026-03-02T08:15:00Z a=1");
 }
 
 #[test]

@@ -1,18 +1,17 @@
 //! Finds the time of a record that has no common name for it, by what its values look like.
 //!
-//! A record also has other dates, such as that of the last service, and counters as large as times. A number therefore
-//! needs a name that says so, or must be the present, or have been it. A date that stays the same is no time of an event.
+//! A record also has other dates, such as that of the last service, and counters as large as times. A value therefore
+//! needs a name that says so, or must [behave like a clock](super::pace). Without such a name it stays a metric.
 //! Where a doubt is left, the candidates are reported, so that a person can choose.
 
 use millpond_core::time::Span;
 
-use super::{Moment, PLAUSIBLE_S, of_number, of_parts, parse, rank};
-use crate::{
-    Delivery, TimeField,
-    forms::{HEADS, is_value_key},
-    row::Field,
-    tape::View,
+use super::{
+    Moment, PLAUSIBLE_S, of_number, of_parts,
+    pace::{Form, Sighting},
+    parse, rank,
 };
+use crate::{Delivery, TimeField, forms::is_value_key, row::Field, tape::View};
 
 /// Parts of the names of other moments.
 const OTHER: [&str; 34] = [
@@ -53,7 +52,6 @@ const OTHER: [&str; 34] = [
 ];
 const ENDINGS: [&str; 14] =
     ["ms", "millis", "us", "micros", "ns", "nanos", "s", "sec", "seconds", "utc", "iso", "local", "str", "string"];
-const NEAR: Span = Span::from_secs(300);
 /// Local times are up to 14 hours ahead.
 const AHEAD_MAX: Span = Span::from_secs(86_400);
 /// Many counters are as large as seconds since 1970. So only those of this period are candidates.
@@ -68,7 +66,7 @@ pub(crate) struct Found<'t> {
     path: String,
     /// Its name says that it is the time.
     is_named: bool,
-    /// It may turn out to be another date, so it is stored too.
+    /// It is stored too.
     pub is_metric: bool,
 }
 
@@ -133,10 +131,12 @@ pub(crate) fn find<'t>(record: View<'t>, device: &str, delivery: &Delivery<'_>) 
     let likeliest = all.iter().map(|(level, found)| (!found.is_named, *level)).min();
     all.retain(|(level, found)| Some((!found.is_named, *level)) == likeliest);
     let mut all = Vec::from_iter(all.into_iter().map(|(_, found)| found));
-    if let [found] = &all[..]
-        && (found.is_named || is_certain(found, device, delivery))
-    {
-        return Ok(all.remove(0));
+    if let [found] = &mut all[..] {
+        let declared = delivery.conventions.declares(device, &found.path);
+        found.is_metric = declared.unwrap_or(found.is_metric);
+        if found.is_named || is_certain(found, device, delivery) {
+            return Ok(all.remove(0));
+        }
     }
     Err(all
         .iter()
@@ -147,17 +147,15 @@ pub(crate) fn find<'t>(record: View<'t>, device: &str, delivery: &Delivery<'_>) 
 
 /// Whether a value is the time although its name does not say so.
 fn is_certain(found: &Found<'_>, device: &str, delivery: &Delivery<'_>) -> bool {
-    let is_present = ahead(found.moment, delivery).0.abs() <= NEAR.0;
-    let key = delivery.conventions.met_time(&[device, &found.path], &written(found), is_present, delivery.received);
-    if is_date(found.value) {
-        return !key.was_ever_repeated;
-    }
-    // The second is an event from the device's buffer.
-    is_present || key.was_ever_present && !key.is_repeated
-}
-
-fn is_date(value: View<'_>) -> bool {
-    value.text().is_some_and(|text| text.contains(':'))
+    let Some(value) = found.moment.at(|| None) else { return false };
+    let seen = Sighting { value, received: delivery.received };
+    let form = match found.value.field() {
+        Some(Field::Text(text)) if text.contains(':') => Form::Date,
+        // What the schema rejects as a metric is no counter either.
+        Some(field) if found.is_metric && moment(field, false).is_none() => Form::Seconds,
+        _ => Form::Fine,
+    };
+    delivery.conventions.gives_time(device, &found.path, seen, form) || !found.is_metric && seen.is_present()
 }
 
 fn written(found: &Found<'_>) -> String {
@@ -189,10 +187,7 @@ fn collect<'t>(view: View<'t>, outer: &str, level: u8, delivery: &Delivery<'_>, 
             && !is_other(key)
             && !is_value_key(key)
         {
-            // An event needs a metric.
-            let is_alone = view.entries().all(|(other, _)| other == key || HEADS.contains(&other));
-            let is_metric = is_date(value) || is_alone;
-            all.push((level, Found { moment, value, path: path(), is_named: false, is_metric }));
+            all.push((level, Found { moment, value, path: path(), is_named: false, is_metric: true }));
         }
     }
 }
