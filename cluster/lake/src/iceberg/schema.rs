@@ -120,7 +120,7 @@ impl Schema {
         schema
     }
 
-    /// Adds the missing columns at the end. `metrics` are all that the table has ever had.
+    /// Adds the missing columns at the end, and renames none. `metrics` are all that the table has ever had.
     pub fn extend(&mut self, metrics: &[MetricOf]) {
         let ids: BTreeMap<_, i32> = metrics.iter().map(|of| ((of.value_type, &*of.name), metric_id(of))).collect();
         let mut users = BTreeMap::<i32, usize>::new();
@@ -132,27 +132,19 @@ impl Schema {
         let mut fields = self.fields.clone();
         // Two metrics with one hash would be mixed, so the table has neither.
         fields.retain(|field| users.get(&field.id) <= Some(&1));
-        let known: BTreeMap<i32, usize> = fields.iter().enumerate().map(|(at, field)| (field.id, at)).collect();
+        let known = BTreeSet::from_iter(fields.iter().map(|field| field.id));
         let mut taken = BTreeSet::from_iter(fields.iter().map(|field| field.name.to_lowercase()));
-        for ((value_type, metric), id) in ids.iter().filter(|(_, id)| users[id] == 1) {
+        for ((value_type, metric), id) in ids.iter().filter(|(_, id)| users[id] == 1 && !known.contains(id)) {
             let mut name = names::column_of(metric);
-            // Most engines ignore case. A query with either spelling must fail, and not get the other metric.
-            let is_ambiguous = spellings[&metric.to_lowercase()].len() > 1;
-            if is_ambiguous {
+            // Most engines ignore case.
+            if spellings[&metric.to_lowercase()].len() > 1 {
                 name = format!("{name}_{id}");
-            }
-            let existing = known.get(id).copied();
-            if existing.is_some_and(|at| !is_ambiguous || fields[at].name.starts_with(&name)) {
-                continue;
             }
             while !taken.insert(name.to_lowercase()) {
                 name = format!("{name}_{}", value_type.name());
             }
             let kind = ["double", "long", "boolean", "string", "binary"][*value_type as usize];
-            match existing {
-                Some(at) => fields[at].name = name,
-                None => fields.push(Field::new(*id, &name, kind)),
-            }
+            fields.push(Field::new(*id, &name, kind));
         }
         if fields != self.fields {
             self.id += 1;
@@ -206,12 +198,20 @@ mod tests {
     }
 
     #[test]
-    fn no_column_has_a_name_that_stands_for_two_spellings() {
-        for [first, second] in [["Temperature", "temperature"], ["temperature", "Temperature"]] {
-            let names = columns(&[(first, ValueType::F64), ("Force", ValueType::F64), (second, ValueType::F64)]);
-            assert!(names[0].starts_with(&format!("{first}_")) && names[2].starts_with(&format!("{second}_")));
-            assert!(names.contains(&"temperature_1868632186".to_owned()), "{names:?}");
-            assert_eq!(names[1], "Force");
-        }
+    fn of_two_spellings_only_the_newcomer_gets_another_name() {
+        let names = columns(&[("Temperature", ValueType::F64), ("temperature", ValueType::F64)]);
+        assert_eq!(names, ["Temperature", "temperature_1868632186"]);
+    }
+
+    #[test]
+    fn spellings_that_arrive_together_both_get_other_names_and_keep_them() {
+        let metric = |name: &str| MetricOf { name: name.into(), value_type: ValueType::F64, unit: String::new() };
+        let metrics = ["temperature", "Temperature", "TEMPERATURE"].map(metric);
+        let mut schema = Schema::default();
+        schema.extend(&metrics[..2]);
+        let before = schema.fields.clone();
+        assert!(before.iter().all(|field| !field.name.eq_ignore_ascii_case("temperature")));
+        schema.extend(&metrics);
+        assert_eq!(schema.fields.split_last().map(|(_, older)| older), Some(&before[..]));
     }
 }
