@@ -142,6 +142,8 @@ struct Tally {
     /// Cells that are not numbers, and the first of them.
     texts: u64,
     first_text: Option<Problem>,
+    /// Those of `texts` that only say that there is no reading.
+    outages: u64,
     /// A number whose format is still ambiguous.
     open: Option<(Cell, u64)>,
     /// Cells such as `0012`, which are names and not numbers.
@@ -316,6 +318,7 @@ impl Tally {
             }
             Err(problem) => {
                 self.texts += 1;
+                self.outages += u64::from(is_outage(cell));
                 self.first_text.get_or_insert_with(|| problem.at(line));
                 return CellKind::Word;
             }
@@ -327,7 +330,8 @@ impl Tally {
         let numbers = self.integers + self.fractions;
         // A few words among numbers are sensor faults. Names have no fractions, so fractions allow more words.
         let faults_max = if self.fractions > 0 { numbers / 2 } else { numbers / 20 };
-        let is_number = numbers > 0 && self.codes == 0 && self.bools == 0 && self.texts <= faults_max;
+        let words = self.texts - self.outages;
+        let is_number = numbers > 0 && self.codes == 0 && self.bools == 0 && words <= faults_max;
         match self {
             _ if is_number && self.large > 0 && self.fractions == 0 => ValueType::I64,
             _ if is_number => ValueType::F64,
@@ -432,6 +436,12 @@ fn datum(cell: &Cell, value_type: ValueType, numbers: &mut Numbers) -> Option<Da
         ValueType::Bool => boolean(cell).map(Datum::Bool),
         ValueType::Text | ValueType::Bytes => (*cell != Cell::Empty).then(|| Datum::Text(cell.to_string())),
     }
+}
+
+/// However many of these a column has, its numbers stay numbers.
+fn is_outage(cell: &Cell) -> bool {
+    const WORDS: [&str; 6] = ["unavailable", "unknown", "undefined", "invalid", "offline", "bad"];
+    matches!(cell, Cell::Text(text) if WORDS.iter().any(|word| text.eq_ignore_ascii_case(word)))
 }
 
 /// As spreadsheets write them, in English, German, French, Spanish and Italian.

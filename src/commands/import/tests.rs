@@ -83,6 +83,14 @@ fn a_column_of_names_beside_one_of_values_is_found_whatever_their_titles() {
 }
 
 #[test]
+fn numbers_stay_numbers_however_often_their_sensor_is_unavailable() {
+    let rows = "a,2026-03-13 08:15,8.5\na,2026-03-13 08:16,unavailable\na,2026-03-13 08:17,UNKNOWN\n";
+    let form = Form { zone: Some(Zone::UTC), ..Form::default() };
+    let found = events(&format!("device,time,kw\n{rows}"), None, None, &form).unwrap();
+    assert_eq!(found, ["a 2026-03-13T08:15:00 kw=F64(8.5)"]);
+}
+
+#[test]
 fn the_user_can_say_what_the_columns_are() {
     let form = Form { zone: Some(Zone::UTC), ..Form::default() };
     let text = "Start;End;Line;Temp;Remark\n2026-03-13 08:15;2026-03-13 08:16;a;5;x\n";
