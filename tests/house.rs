@@ -143,6 +143,18 @@ fn only_tests_import_everything_of_their_parent() {
     }
 }
 
+#[test]
+fn no_undecodable_record_becomes_an_empty_one() {
+    for root in ["src", "actors", "cluster"] {
+        sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(root), &mut |path, text| {
+            for line in text.lines().filter(|line| line.contains(".unwrap_or_default()")) {
+                let decodes = line.contains("record::decode") || line.contains("decode_panes(");
+                assert!(!decodes || path.ends_with("tests.rs"), "{} must use `Reader::decode`: {line}", path.display());
+            }
+        });
+    }
+}
+
 /// Cargo would pass over them without a word.
 #[test]
 fn a_crate_that_turns_unit_tests_off_has_none() {

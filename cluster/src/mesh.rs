@@ -86,6 +86,7 @@ pub(crate) use self::{
 pub use self::{
     api::MeshApi,
     entries::Stored,
+    record_reader::check_record,
     replicas::{FOLDER, Open, journal_of},
     start::has_peers,
 };

@@ -11,6 +11,7 @@ pub mod budget;
 pub mod calendar;
 pub mod clock;
 pub mod compressed;
+pub mod content;
 pub mod correction;
 pub mod dead_letter;
 pub mod definitions;

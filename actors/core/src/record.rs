@@ -40,6 +40,20 @@ impl RecordKind {
         Self::ALL.iter().copied().find(|kind| *kind as u8 == code)
     }
 
+    /// What such a record contains, for people.
+    pub fn items(self) -> &'static str {
+        match self {
+            RecordKind::Events => "events",
+            RecordKind::Panes => "panes",
+            RecordKind::Alerts => "alerts",
+            RecordKind::Late => "late events",
+            RecordKind::DropRange => "drop ranges",
+            RecordKind::Homes => "moves of devices",
+            RecordKind::Twin => "reported states",
+            RecordKind::LeftOut => "exclusions",
+        }
+    }
+
     pub fn class(self) -> Class {
         match self {
             RecordKind::Events => Class::Raw,

@@ -4,7 +4,8 @@ use millpond_api::journal::{
     Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, Reach, ResolutionBudget, Sealed,
 };
 use millpond_core::{
-    record::{self, Class, DropRange, RecordKind},
+    content,
+    record::Class,
     schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
 };
@@ -14,7 +15,7 @@ use millpond_store::{Dropped, Usage, history};
 
 use crate::{
     DataPlaneHandle,
-    journal::read::{newest, unreadable},
+    journal::read::{newest_items, unreadable},
     settings::RetentionSettings,
 };
 
@@ -27,10 +28,8 @@ impl JournalApi for DataPlaneHandle {
     async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
         self.read(move |reader| {
             let mut found = Vec::new();
-            newest(reader, Class::State, |row| {
-                if row.kind == RecordKind::DropRange
-                    && let Ok(range) = record::decode::<DropRange>(row.payload)
-                {
+            newest_items(reader, &content::DROP_RANGES, |row, ranges| {
+                for range in ranges {
                     found.push(DroppedRecords { at: row.hlc.wall_ms(), range: range.into(), seq: row.seq.0 });
                 }
                 found.len() < limit

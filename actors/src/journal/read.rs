@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use millpond_core::{ids::Seq, record::Class, time::Span};
+use millpond_core::{content::Content, ids::Seq, record::Class, time::Span};
 use millpond_env::Env;
 use millpond_query::{ApiError, PartialResult, Query};
 use millpond_store::{ReadError, Reader, RecordRef};
@@ -47,6 +47,22 @@ pub fn unreadable(error: ReadError) -> ApiError {
         ReadError::Closed => ApiError::Unavailable,
         other => ApiError::Failed(other.to_string()),
     }
+}
+
+/// Calls `f` for the items of each record of a kind, newest record first, until it returns `false`.
+pub fn newest_items<T>(
+    reader: &Reader,
+    content: &Content<T>,
+    mut f: impl FnMut(&RecordRef<'_>, Vec<T>) -> bool,
+) -> Result<(), ApiError> {
+    let mut goes_on = Ok(true);
+    newest(reader, content.kind.class(), |row| {
+        if row.kind == content.kind {
+            goes_on = reader.decode(content, &row).map(|items| f(&row, items));
+        }
+        matches!(goes_on, Ok(true))
+    })?;
+    goes_on.map(drop).map_err(unreadable)
 }
 
 /// Calls `f` for the records of a class, newest first, until it returns `false`.

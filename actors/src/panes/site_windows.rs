@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
+    content,
     ids::{Incarnation, Origin, Seq},
     record::{Class, RecordKind},
     time::Timestamp,
-    window::{self, Pane, WindowSpec, decode_panes},
+    window::{self, Pane, WindowSpec},
 };
 use millpond_env::Env;
 use millpond_query::{ApiError, budget::Meter};
@@ -129,10 +130,10 @@ impl Shares {
             if row.kind != RecordKind::Panes {
                 return true;
             }
-            let panes = match decode_panes(row.payload) {
+            let panes = match reader.decode(&content::PANES, &row) {
                 Ok(panes) => panes,
                 Err(error) => {
-                    failure = Some(ApiError::Failed(format!("record {} is damaged (MP0402): {error}", row.seq.0)));
+                    failure = Some(ApiError::Failed(error.to_string()));
                     return false;
                 }
             };

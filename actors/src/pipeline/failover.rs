@@ -9,11 +9,12 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use millpond_core::{
     admission::Known,
+    content,
     ids::Seq,
-    record::{Class, RecordKind},
+    record::Class,
     rule::{Phase, Signal},
     time::Timestamp,
-    window::{Pane, Whose, WindowEffect, decode_panes},
+    window::{Pane, Whose, WindowEffect},
 };
 use millpond_store::{Append, ReadError, Reader};
 
@@ -96,8 +97,8 @@ fn keep_larger(panes: &mut Vec<Pane>, copy: &Reader, cursor: Seq) -> Result<(), 
     let size = |pane: &Pane| pane.metrics.iter().map(|metric| metric.count).sum::<u64>();
     let mut sizes: BTreeMap<_, u64> = panes.iter().map(|pane| (name(pane), 0)).collect();
     copy.scan(Class::Pane, cursor.next(), |row| {
-        let published = (row.kind == RecordKind::Panes).then(|| decode_panes(row.payload).ok()).flatten();
-        for pane in published.iter().flatten().filter(|pane| pane.of.is_none()) {
+        let published = copy.decode_or_report(&content::PANES, &row);
+        for pane in published.iter().filter(|pane| pane.of.is_none()) {
             sizes.entry(name(pane)).and_modify(|known| *known = size(pane));
         }
         ControlFlow::Continue(())

@@ -14,15 +14,15 @@ use std::{
 use millpond_core::{
     alert::Alerts,
     batch::Batch,
-    block,
+    block, content,
     exclusions::Exclusions,
     ids::Seq,
     planted::{self, Bug},
     problem::SpecProblem,
-    record::{self, Class, Hlc, Homecoming, RecordKind},
+    record::{Class, Hlc, Homecoming, RecordKind},
     rule::Signal,
     time::Timestamp,
-    window::{LateEvent, Pane, WindowEffect, decode_panes},
+    window::{LateEvent, Pane, WindowEffect},
 };
 use millpond_store::{Put, ReadError, Reader, RowKind, Table};
 
@@ -130,15 +130,9 @@ pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Re
     let (mut journaled, mut late): (Vec<Pane>, Vec<LateEvent>) = (Vec::new(), Vec::new());
     reader.scan(Class::Pane, cursor.next(), |row| {
         recovered.hlc = recovered.hlc.max(row.hlc);
-        match row.kind {
-            RecordKind::Panes => {
-                // Panes published on behalf of other nodes are not this node's own.
-                let said = decode_panes(row.payload).unwrap_or_default();
-                journaled.extend(said.into_iter().filter(|pane| pane.of.is_none()));
-            }
-            RecordKind::Late => late.extend(record::decode::<Vec<LateEvent>>(row.payload).unwrap_or_default()),
-            _ => {}
-        }
+        // Panes published on behalf of other nodes are not this node's own.
+        journaled.extend(reader.decode_or_report(&content::PANES, &row).into_iter().filter(|pane| pane.of.is_none()));
+        late.extend(reader.decode_or_report(&content::LATE, &row));
         ControlFlow::Continue(())
     })?;
     // Merged panes of other sites are not panes of these windows; only the rules use them.
@@ -346,6 +340,7 @@ fn replay(
             Ok(batch) => batch,
             Err(error) => {
                 tracing::error!(seq = row.seq.0, %error, "cannot read a journaled block; excluding it (MP0402)");
+                reader.report_undecodable(row.kind, row.seq);
                 return ControlFlow::Continue(());
             }
         };
@@ -371,10 +366,8 @@ fn replay(
 fn arrivals(reader: &Reader, cursor: Seq) -> Result<VecDeque<(Seq, Timestamp, Homecoming)>, ReadError> {
     let mut arrivals = VecDeque::new();
     reader.scan(Class::State, cursor.next(), |row| {
-        if row.kind == RecordKind::Homes {
-            let homes: Vec<Homecoming> = record::decode(row.payload).unwrap_or_default();
-            arrivals.extend(homes.into_iter().map(|home| (row.seq, row.committed_at(), home)));
-        }
+        let homes = reader.decode_or_report(&content::HOMECOMINGS, &row);
+        arrivals.extend(homes.into_iter().map(|home| (row.seq, row.committed_at(), home)));
         ControlFlow::Continue(())
     })?;
     Ok(arrivals)

@@ -15,7 +15,7 @@ use millpond_core::{
     record::{Class, RecordKind},
     rule::{PaneRules, Phase, Signal},
     time::{Mono, Span},
-    window::{self, GroupBy, Pane, WindowSpec, decode_panes},
+    window::{self, GroupBy, Pane, WindowSpec},
 };
 use millpond_store::Reader;
 
@@ -93,7 +93,9 @@ impl SiteWindow {
         let read = move || journals.iter().flat_map(|(journal, reader)| past(reader, *journal, &name, since)).collect();
         let records: Vec<(Source, Bytes)> = args.env.unblock(read).await.unwrap_or_default();
         for (source, record) in records {
-            decode_panes(&record).unwrap_or_default().into_iter().for_each(|pane| self.take(args, source, pane));
+            args.panes_in(source.journal, source.record, &record)
+                .into_iter()
+                .for_each(|pane| self.take(args, source, pane));
         }
         self.has_read_past = true;
     }

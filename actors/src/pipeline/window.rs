@@ -8,11 +8,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::Publisher;
 use millpond_core::{
+    content,
     ids::{Incarnation, Origin, Seq},
     record::{self, Blob, Class, RecordKind},
     rule::{PaneRules, Signal},
     time::{Span, Timestamp},
-    window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect, decode_panes},
+    window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect},
 };
 use millpond_env::Env;
 use millpond_store::{Append, Reader};
@@ -116,6 +117,20 @@ pub struct Arguments {
     pub own: ((Origin, Incarnation), Reader),
 }
 
+impl Arguments {
+    /// The panes in a record of this node or of a peer. Its journal reports one that cannot be decoded.
+    pub(super) fn panes_in(&self, journal: (Origin, Incarnation), record: Seq, payload: &[u8]) -> Vec<Pane> {
+        content::PANES.of(RecordKind::Panes, payload).unwrap_or_else(|_| {
+            let replicas = self.site.replicas().unwrap_or_default().into_iter();
+            let all = replicas.map(|copy| ((copy.origin, copy.incarnation), copy.reader)).chain([self.own.clone()]);
+            for (_, reader) in all.filter(|(of, _)| *of == journal) {
+                reader.report_undecodable(RecordKind::Panes, record);
+            }
+            Vec::new()
+        })
+    }
+}
+
 pub struct State {
     args: Arguments,
     plane: Option<Arc<Pipeline>>,
@@ -180,7 +195,7 @@ impl Actor for Window {
             }
             WindowMsg::Parts { by, record, panes } => {
                 state.follow_site();
-                decode_panes(&panes).unwrap_or_default().into_iter().for_each(|pane| state.add_part(by, record, pane));
+                state.args.panes_in(by, record, &panes).into_iter().for_each(|pane| state.add_part(by, record, pane));
                 state.tell_merged();
             }
             WindowMsg::Pipeline(plane) => state.plane = Some(plane),
@@ -311,8 +326,12 @@ impl State {
                 tracing::error!(records = panes.len(), "cannot store panes");
                 continue;
             }
-            for pane in panes.iter().filter(|_| are_wanted).flat_map(|record| decode_panes(record).unwrap_or_default())
-            {
+            let decode = |record| {
+                content::PANES.of(RecordKind::Panes, record).inspect_err(
+                    |error| tracing::error!(%error, "rules and subscribers do not get some new panes (MP0402)"),
+                )
+            };
+            for pane in panes.iter().filter(|_| are_wanted).filter_map(|record| decode(&record[..]).ok()).flatten() {
                 if !pane.open && self.of_site.is_none() {
                     self.args.core.rules.apply(&pane, &mut signals);
                 }

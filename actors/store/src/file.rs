@@ -1,6 +1,7 @@
 //! The open file of a store or a replica: durable transactions, and the handling of device failures.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::{
         Arc,
@@ -11,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use millpond_core::{
     disk::BlockDevice,
-    ids::{Incarnation, Origin},
-    record::{Class, DropRange},
+    ids::{Incarnation, Origin, Seq},
+    record::{Class, DropRange, RecordKind},
 };
 use parking_lot::{Mutex, RwLock};
 use redb::{Database, Durability, ReadableDatabase, TableError, WriteTransaction};
@@ -83,6 +84,7 @@ pub(crate) struct Shared {
     pub suspect: Mutex<Option<(Class, u64)>>,
     pub caches: Mutex<Caches>,
     pub unreadable: Mutex<Unreadable>,
+    pub undecodable: Mutex<BTreeMap<RecordKind, BTreeSet<Seq>>>,
 }
 
 /// The store is not open. The file is unchanged unless a variant states otherwise.
@@ -141,6 +143,7 @@ impl File {
             suspect: Mutex::default(),
             caches: Mutex::default(),
             unreadable: Mutex::default(),
+            undecodable: Mutex::default(),
         });
         identity.boots += 1;
         let log = log()?.map(|log| Log::open(log, owner(&identity, &state), state.logged));
@@ -498,6 +501,7 @@ impl File {
             watch,
             suspect: Default::default(),
             unreadable: Default::default(),
+            undecodable: Mutex::default(),
             caches: Mutex::default(),
         });
         let (health, log) = (Health::Good, Some(log));

@@ -58,6 +58,7 @@ mod succession;
 pub mod summaries;
 mod tables;
 mod transaction;
+mod undecodable;
 mod usage;
 mod verify;
 

@@ -3,7 +3,11 @@
 use std::{io, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::{ids::Seq, record::Class, time::Timestamp};
+use millpond_core::{
+    ids::Seq,
+    record::{Class, RecordKind},
+    time::Timestamp,
+};
 use parking_lot::MutexGuard;
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 
@@ -38,6 +42,9 @@ pub enum ReadError {
     Io(#[source] io::Error),
     #[error("the store is damaged: {detail}")]
     Corrupt { detail: String },
+    /// The record is intact, so a copy from elsewhere would not help.
+    #[error("the {} in record {} cannot be read (MP0402)", .kind.items(), .seq.0)]
+    Undecodable { kind: RecordKind, seq: Seq },
 }
 
 impl Reader {

@@ -21,9 +21,10 @@ use std::{
 
 use millpond_actors::journal::ages::Ages;
 use millpond_core::{
+    content,
     ids::{RecordId, Seq},
     planted::{self, Bug},
-    record::{self, Class, LeftOut, RecordKind},
+    record::{Class, LeftOut},
     time::Span,
 };
 use millpond_env::{Env, catalog::Register};
@@ -390,7 +391,7 @@ impl Archive {
                 }
                 if let Some(first) = due.first() {
                     let exclusions =
-                        if class == Class::Raw { reader.exclusions(Seq(first))? } else { Default::default() };
+                        if class == Class::Raw { reader.certain_exclusions(Seq(first))? } else { Default::default() };
                     Reading::new(class, source, tenant, exclusions).fill(load, &reader, &due)?;
                 }
                 Ok::<_, ReadError>(floor)
@@ -539,11 +540,8 @@ impl Archive {
 #[boxed_async]
 impl Consumer for Archive {
     async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
-        let late: Vec<LeftOut> = records
-            .iter()
-            .filter(|record| record.kind == RecordKind::LeftOut)
-            .flat_map(|record| record::decode::<Vec<LeftOut>>(&record.payload).unwrap_or_default())
-            .collect();
+        let late: Vec<LeftOut> =
+            records.iter().flat_map(|record| content::EXCLUSIONS.of_checked(record.kind, &record.payload)).collect();
         if late.is_empty() {
             return;
         }

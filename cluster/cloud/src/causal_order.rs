@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
+use millpond_cluster::mesh::check_record;
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
@@ -110,6 +111,7 @@ fn read(
                 return ControlFlow::Break(());
             }
             bytes += row.payload.len();
+            check_record(reader, row.seq, row.kind, row.payload);
             records.push(copied(&row));
             ControlFlow::Continue(())
         })?;

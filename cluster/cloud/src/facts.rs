@@ -7,11 +7,12 @@ use millpond_api::alerts::is_passed_on;
 use millpond_cluster::sites::SiteReplicas;
 use millpond_core::{
     alert::{Alert, AlertState},
-    record::{self, Home, RecordKind},
+    content,
+    record::RecordKind,
     time::Timestamp,
 };
 use millpond_macros::boxed_async;
-use millpond_proto::twins::{Reported, twins_in};
+use millpond_proto::twins::{REPORTS, Reported};
 use millpond_store::ReadError;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -50,23 +51,14 @@ pub(crate) struct OfSite {
 
 impl OfSite {
     pub fn add(&mut self, kind: RecordKind, payload: &[u8]) {
-        match kind {
-            RecordKind::Homes => {
-                for home in record::decode::<Vec<Home>>(payload).unwrap_or_default() {
-                    self.devices.entry(home.device).or_default();
-                }
-            }
-            RecordKind::Alerts => {
-                let alerts = record::decode::<Vec<Alert>>(payload).unwrap_or_default();
-                for alert in alerts.into_iter().filter(|alert| alert.fired.is_some()) {
-                    alert.join_into(&mut self.alerts);
-                }
-            }
-            _ => {
-                for (device, reported) in twins_in(kind, payload) {
-                    self.devices.entry(device).or_default().merge(&reported);
-                }
-            }
+        for home in content::HOMES.of_checked(kind, payload) {
+            self.devices.entry(home.device).or_default();
+        }
+        for alert in content::ALERTS.of_checked(kind, payload).into_iter().filter(|alert| alert.fired.is_some()) {
+            alert.join_into(&mut self.alerts);
+        }
+        for (device, reported) in REPORTS.of_checked(kind, payload) {
+            self.devices.entry(device).or_default().merge(&reported);
         }
     }
 

@@ -14,15 +14,17 @@ use std::{
     ops::ControlFlow,
 };
 
+use millpond_cluster::mesh::check_record;
 use millpond_core::{
     alert::AlertState,
+    content,
     exclusions::Exclusions,
     ids::Seq,
-    record::{self, Class, DropRange, Hlc, LeftOut, RecordKind},
+    record::{self, Class, Hlc, LeftOut, RecordKind},
     time::{Span, Timestamp},
 };
 use millpond_proto::{RangeSet, lineage::Stamp};
-use millpond_store::{Put, ReadError, Reader, RowKind};
+use millpond_store::{Put, ReadError, Reader, RecordRef, RowKind};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::facts::{OfSite, surplus};
@@ -73,21 +75,20 @@ impl Head {
         let replica = replica.snapshot()?;
         let mut head: Head = row(&replica, HEAD)?;
         replica.scan(Class::State, head.through.next(), |row| {
-            head.add(row.seq, row.hlc, row.kind, row.payload);
+            head.add(&replica, &row);
             ControlFlow::Continue(())
         })?;
         Ok(head)
     }
 
-    fn add(&mut self, seq: Seq, hlc: Hlc, kind: RecordKind, payload: &[u8]) {
-        if kind == RecordKind::LeftOut {
-            self.left_out = seq;
-        } else if kind == RecordKind::DropRange
-            && let Ok(range) = DropRange::decode(payload)
-        {
+    fn add(&mut self, replica: &Reader, row: &RecordRef<'_>) {
+        if row.kind == RecordKind::LeftOut {
+            self.left_out = row.seq;
+        }
+        for range in replica.decode_or_report(&content::DROP_RANGES, row) {
             let (last, at) = self.deleted_at_site.entry(range.class).or_default();
             *last = range.last.max(*last);
-            *at = Timestamp::from_millis(hlc.wall_ms()).max(*at);
+            *at = Timestamp::from_millis(row.hlc.wall_ms()).max(*at);
         }
     }
 
@@ -120,10 +121,11 @@ impl Saved {
                 if row.seq > through {
                     return ControlFlow::Break(());
                 }
-                self.head.add(row.seq, row.hlc, row.kind, row.payload);
+                check_record(replica, row.seq, row.kind, row.payload);
+                self.head.add(replica, &row);
                 self.body.facts.add(row.kind, row.payload);
                 if row.kind == RecordKind::LeftOut {
-                    self.body.exclusions.push((row.hlc, record::decode(row.payload).unwrap_or_default()));
+                    self.body.exclusions.push((row.hlc, replica.decode_or_report(&content::EXCLUSIONS, &row)));
                 }
                 ControlFlow::Continue(())
             })?;

@@ -12,6 +12,7 @@ use std::{
 use millpond_api::alerts::{OF_SITE, is_passed_on};
 use millpond_core::{
     alert::{Alert, AlertState},
+    content,
     ids::Seq,
     record::{self, Class, RecordKind},
     time::Span,
@@ -124,7 +125,7 @@ fn passed_in(journals: &[Reader]) -> Passed {
     let mut passed = Passed::new();
     for journal in journals {
         let scanned = journal.scan(Class::Alert, Seq(1), |row| {
-            let alerts = record::decode::<Vec<Alert>>(row.payload).unwrap_or_default();
+            let alerts = journal.decode_or_report(&content::ALERTS, &row);
             alerts.into_iter().filter(is_passed_on).for_each(|alert| _ = alert.join_into(&mut passed));
             ControlFlow::Continue(())
         });

@@ -251,7 +251,7 @@ pub fn exercise(bytes: &[u8]) {
     if let Ok(Request::Changes { after, devices }) = serde_json::from_slice(bytes) {
         catalog.exchange(time.now, ("forge", "default"), after.change, devices);
     }
-    for entry in record::decode::<Page>(bytes).unwrap_or_default().entries {
+    for entry in record::decode::<Page>(bytes).into_iter().flat_map(|page| page.entries) {
         catalog.merge(time.now, entry);
     }
     if let Ok(report) = serde_json::from_slice(bytes) {

@@ -25,6 +25,7 @@ mod standing;
 mod status;
 #[cfg(test)]
 mod testing;
+mod undecodable;
 mod unheard;
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
@@ -366,6 +367,7 @@ impl Parts {
 
         configuration.models.lock().clone_from(&config.models);
 
+        let undecodable = undecodable::Undecodable { plane: plane.clone(), other_sites: replicas.clone() };
         let backups = Backups::open(plane, config.backup.clone(), Some(replicas)).await?;
         let own = Arc::new(plane.clone());
         let combined = Arc::new(Combined {
@@ -373,6 +375,7 @@ impl Parts {
             site: site.clone(),
             configuration: configuration.clone(),
             cloud: cloud.clone(),
+            undecodable: undecodable.clone(),
         });
         site.serve(services::handlers().with(combined.clone()));
         site.serve(configuration::handlers().with(configuration.clone()));
@@ -396,6 +399,7 @@ impl Parts {
             backups: backups.clone(),
             floor: floor.clone(),
             unheard,
+            undecodable,
             trail,
             configuration: configuration.clone(),
             renewal: renewal.clone(),

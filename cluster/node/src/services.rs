@@ -28,6 +28,7 @@ pub struct Combined {
     pub site: Arc<MeshApi>,
     pub configuration: Arc<Configuration>,
     pub cloud: Option<Cloud>,
+    pub undecodable: crate::undecodable::Undecodable,
 }
 
 const SERVICES: &str = "question/services";

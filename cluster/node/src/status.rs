@@ -59,6 +59,7 @@ pub struct Status {
     pub trail: Trail,
     pub floor: Arc<crate::plant::Floor>,
     pub unheard: Arc<crate::unheard::Unheard>,
+    pub undecodable: crate::undecodable::Undecodable,
     pub configuration: Arc<Configuration>,
     pub renewal: Arc<Renewal>,
     pub examination: Option<Examination>,
@@ -107,6 +108,7 @@ impl StatusApi for Status {
             .degraded_by(Topic::Plant, self.floor.problems())
             .degraded_by(Topic::Uplink, self.plane.site.rows.refusals())
             .degraded_by(Topic::Configuration, self.unheard.problems.lock().clone())
+            .degraded_by(Topic::Unreadable, self.undecodable.problems())
             .degraded_by(Topic::Unreadable, self.configuration.auth.damage().map(str::to_owned))
     }
 

@@ -14,12 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_core::{
-    ids::Origin,
-    limits::DEVICE_NAME_BYTES_MAX,
-    record::{self, Home, RecordKind},
-    schema::Pattern,
-};
+use millpond_core::{ids::Origin, limits::DEVICE_NAME_BYTES_MAX, record::Home, schema::Pattern};
 
 use crate::documents::{Kind, Slot};
 
@@ -35,14 +30,6 @@ pub fn check_name(device: &str) -> Result<(), InvalidName> {
         || device.len() > DEVICE_NAME_BYTES_MAX
         || device.contains(|c: char| c.is_control() || matches!(c, '+' | '#' | '/'));
     if is_bad { Err(InvalidName(device.to_owned())) } else { Ok(()) }
-}
-
-/// The homes in a record.
-pub fn homes_in(kind: RecordKind, payload: &[u8]) -> Vec<Home> {
-    if kind != RecordKind::Homes {
-        return Vec::new();
-    }
-    record::decode(payload).unwrap_or_default()
 }
 
 /// A device type and the patterns of its devices' names.

@@ -21,6 +21,7 @@ mod reported;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
+    content::Content,
     ids::Origin,
     record::{self, Hlc, RecordKind},
 };
@@ -33,13 +34,8 @@ const AT_ONCE: usize = 256;
 /// A reported state up to this size is written whole into each record, so that the newest record is enough to know it.
 const WHOLE_BYTES_MAX: usize = 4 << 10;
 
-/// The reported states in a record.
-pub fn twins_in(kind: RecordKind, payload: &[u8]) -> Vec<(String, Reported)> {
-    if kind != RecordKind::Twin {
-        return Vec::new();
-    }
-    record::decode(payload).unwrap_or_default()
-}
+/// Reported states with their devices.
+pub const REPORTS: Content<(String, Reported)> = Content::new(RecordKind::Twin, |bytes| record::decode(bytes));
 
 /// What to write for a report, in one transaction. Then call [`Twins::saved`].
 #[derive(Clone, Debug, PartialEq)]
@@ -296,9 +292,9 @@ mod tests {
     fn records_are_read_back_and_other_records_are_none() {
         let mut twins = Twins::default();
         let report = write(&mut twins, 1, json!({"a": {"b": [1]}}));
-        assert_eq!(twins_in(RecordKind::Twin, &report.record), [("press".to_owned(), report.change)]);
-        assert!(twins_in(RecordKind::Homes, &report.record).is_empty());
-        assert!(twins_in(RecordKind::Twin, b"\xff\x00nonsense").is_empty());
+        assert_eq!(REPORTS.of_checked(RecordKind::Twin, &report.record), [("press".to_owned(), report.change)]);
+        assert!(REPORTS.of_checked(RecordKind::Homes, &report.record).is_empty());
+        assert!(REPORTS.of(RecordKind::Twin, b"\xff\x00nonsense").is_err());
     }
 
     #[test]
@@ -306,7 +302,7 @@ mod tests {
         let mut twins = Twins::default();
         let large = write(&mut twins, 1, json!({"a": "x".repeat(WHOLE_BYTES_MAX)}));
         let small = write(&mut twins, 2, json!({"b": 1}));
-        assert_eq!(twins_in(RecordKind::Twin, &small.record), [("press".to_owned(), small.change)]);
+        assert_eq!(REPORTS.of_checked(RecordKind::Twin, &small.record), [("press".to_owned(), small.change)]);
         assert!(small.row.len() > large.change.value().to_string().len());
     }
 

@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use millpond_actors::{DataPlaneHandle, journal::replica::Replica, retention_of};
 use millpond_api::{Publisher, broker::SiteBroker, peers::Peer};
 use millpond_core::{
+    content,
     definitions::DefinitionSet,
     ids::{Origin, Seq},
     record::Track,
@@ -14,7 +15,6 @@ use millpond_core::{
 };
 use millpond_env::{Env, StdRng};
 use millpond_proto::{
-    devices::homes_in,
     identity::Known,
     mesh::{Effect, Input, MeshCore, StateRecord, Time},
     replication::JournalId,
@@ -423,7 +423,8 @@ impl Mesh {
         }
         let (records, last) = state_records(&self.context.node.reader, self.followed.read_to.next(), StateRecord::OWN)?;
         self.followed.read_to = head.max(last);
-        let homes: Vec<_> = records.iter().flat_map(|record| homes_in(record.kind, &record.payload)).collect();
+        let homes: Vec<_> =
+            records.iter().flat_map(|record| content::HOMES.of_checked(record.kind, &record.payload)).collect();
         if !records.is_empty() {
             self.input(Input::Own(records));
         }

@@ -6,10 +6,10 @@ use std::{collections::VecDeque, ops::ControlFlow};
 
 use millpond_api as api;
 use millpond_core::{
-    alert::Alert,
+    content,
     ids::Seq,
     planted::{self, Bug},
-    record::{self, Class, RecordKind, Track},
+    record::{Class, RecordKind, Track},
     time::Span,
 };
 use millpond_proto::{
@@ -84,7 +84,7 @@ impl AlertRelay {
             published.push_front((journal_id, record.seq));
             published.truncate(PUBLISHED_MAX);
             let node = core.name_of(run.origin);
-            for alert in record::decode::<Vec<Alert>>(&record.payload).unwrap_or_default() {
+            for alert in content::ALERTS.of_checked(record.kind, &record.payload) {
                 if !api::alerts::is_passed_on(&alert)
                     && let Ok(json) = serde_json::to_vec(&api::alerts::Alert::from(&alert))
                 {

@@ -196,7 +196,7 @@ pub(super) async fn ask_seen(
 ) -> Option<Vec<Known>> {
     let request = Request::Seen { origin, devices };
     match ask(env, link, SETTLE.min(patience), &request).await? {
-        Reply::Seen(known) => Some(known.iter().filter_map(|bytes| record::decode(bytes).ok()).collect()),
+        Reply::Seen(known) => known.iter().map(|bytes| record::decode(bytes).ok()).collect(),
         _ => None,
     }
 }

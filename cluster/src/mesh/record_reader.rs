@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use millpond_core::{
+    content,
     ids::Seq,
     record::{self, Class, RecordKind, Track},
     window::{decode_panes, is_packed},
@@ -11,6 +12,7 @@ use millpond_core::{
 use millpond_proto::{
     mesh::StateRecord,
     replication::JournalId,
+    twins::REPORTS,
     wire::{RUN_BYTES_MAX, Record, Run, is_known},
 };
 use millpond_store::{ReadError, Reader, RecordRef};
@@ -152,6 +154,7 @@ pub(super) fn state_records(
     let (mut records, mut last) = (Vec::new(), Seq(0));
     reader.scan(Class::State, first, |row| {
         if kinds.contains(&row.kind) {
+            check_record(reader, row.seq, row.kind, row.payload);
             let payload = Bytes::copy_from_slice(row.payload);
             records.push(StateRecord { seq: row.seq, kind: row.kind, payload });
         }
@@ -159,6 +162,27 @@ pub(super) fn state_records(
         ControlFlow::Continue(())
     })?;
     Ok((records, last))
+}
+
+/// Reports a record of this journal if it cannot be decoded. Call it for what is passed on to code that has no reader.
+/// Events and panes are too many to decode them once more: searches and lists report those.
+pub fn check_record(reader: &Reader, seq: Seq, kind: RecordKind, payload: &[u8]) {
+    let is_readable = match kind {
+        RecordKind::Events | RecordKind::Panes | RecordKind::Late => true,
+        RecordKind::Alerts => content::ALERTS.of(kind, payload).is_ok(),
+        RecordKind::DropRange => content::DROP_RANGES.of(kind, payload).is_ok(),
+        RecordKind::Homes => content::HOMES.of(kind, payload).is_ok(),
+        RecordKind::LeftOut => content::EXCLUSIONS.of(kind, payload).is_ok(),
+        RecordKind::Twin => REPORTS.of(kind, payload).is_ok(),
+    };
+    if !is_readable {
+        reader.report_undecodable(kind, seq);
+    }
+}
+
+/// The same for records that the replica is about to store.
+pub(crate) fn check_run(replica: &Reader, run: &Run) {
+    run.records.iter().for_each(|record| check_record(replica, record.seq, record.kind, &record.payload));
 }
 
 pub(super) fn record_of(row: &RecordRef<'_>) -> Record {

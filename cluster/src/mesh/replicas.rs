@@ -328,6 +328,9 @@ impl Replicas {
             *is_saved = true;
         }
         let runs = std::mem::take(&mut copy.runs);
+        if let Some(open) = &copy.open {
+            runs.iter().for_each(|run| super::record_reader::check_run(&open.reader, run));
+        }
         let keys: Vec<RunKey> = runs.iter().map(RunKey::of).collect();
         let grows = keys.iter().any(|run| run.track == Track::Raw);
         let commit = ReplicaCommit {

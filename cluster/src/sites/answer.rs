@@ -15,7 +15,8 @@ use millpond_api::{
 };
 use millpond_core::{
     alert::{Alert, AlertState},
-    record::{self, Class, RecordKind},
+    content,
+    record::{Class, RecordKind},
     time::Timestamp,
     window::WindowSpec,
 };
@@ -146,9 +147,9 @@ fn alerts_since(
             if row.kind != RecordKind::Alerts || row.max_time < start {
                 return true;
             }
-            match record::decode::<Vec<Alert>>(row.payload) {
+            match copy.reader.decode(&content::ALERTS, &row) {
                 Ok(alerts) => alerts.into_iter().for_each(|alert| _ = alert.join_into(&mut all)),
-                Err(error) => failure = Some(format!("record {} is damaged (MP0402): {error}", row.seq.0)),
+                Err(error) => failure = Some(error.to_string()),
             }
             failure.is_none()
         })?;

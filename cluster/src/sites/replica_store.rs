@@ -13,7 +13,7 @@ use std::{
 };
 
 use millpond_actors::journal::{ages::Ages, replica::Replica, sealing::Sealing};
-use millpond_core::window::WindowSpec;
+use millpond_core::{record::RecordKind, window::WindowSpec};
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_proto::{
     RangeSet,
@@ -192,6 +192,16 @@ impl SiteReplicas {
         self.sites.lock().iter().map(|(site, held)| (site.clone(), of_site(held))).collect()
     }
 
+    /// The site and the kind of each record that could not be decoded.
+    pub fn undecodable(&self) -> Vec<(String, RecordKind)> {
+        let mut all = Vec::new();
+        for (site, held) in self.sites.lock().iter() {
+            let records = held.copies.values().flat_map(|open| open.reader.undecodable_records());
+            all.extend(records.map(|(kind, _)| (site.clone(), kind)));
+        }
+        all
+    }
+
     /// All replicas by path, for backups.
     pub fn journals(&self) -> Vec<(String, Reader)> {
         let of_site = |(site, journals): (String, Vec<(JournalId, replicas::Open)>)| {
@@ -220,6 +230,7 @@ impl SiteReplicas {
     pub fn keep(&self, site: &str, run: Run) -> Result<u64, String> {
         let journal_id = RunKey::of(&run).journal_id;
         let open = self.copy(site, journal_id)?;
+        crate::mesh::record_reader::check_run(&open.reader, &run);
         let commit = ReplicaCommit {
             runs: vec![replicas::replica_run(run)],
             retain: Some(self.ages.spare(self.retention)),

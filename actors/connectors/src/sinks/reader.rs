@@ -8,12 +8,13 @@ use millpond_core::{
     alert::Alert,
     batch::Batch,
     block::Decoder,
+    content,
     exclusions::{ExcludedRows, Exclusions},
     ids::{Incarnation, Origin, Seq, device_hash},
-    record::{self, Class, DropRange, LeftOut, RecordKind, Track},
+    record::{self, Class, LeftOut, RecordKind, Track},
     time::Timestamp,
     value::{Quality, Value},
-    window::{Pane, decode_panes},
+    window::Pane,
 };
 use millpond_lake::Lakes;
 use millpond_query::Json;
@@ -280,16 +281,13 @@ impl Reader {
             if self.scope == Scope::Own || row.seq <= journal.results {
                 notes.read_through = row.seq;
             }
-            if row.kind == RecordKind::LeftOut {
-                for left in record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default() {
-                    notes.excluded.add(left);
+            for left in journal.reader.decode_or_report(&content::EXCLUSIONS, &row) {
+                notes.excluded.add(left);
+            }
+            if self.scope == Scope::Own && (oldest > Seq(0) || row.committed_at() >= self.began) {
+                for range in journal.reader.decode_or_report(&content::DROP_RANGES, &row) {
+                    lose(range.class, (range.first, range.last), range.records, range.events);
                 }
-            } else if row.kind == RecordKind::DropRange
-                && self.scope == Scope::Own
-                && (oldest > Seq(0) || row.committed_at() >= self.began)
-                && let Ok(range) = DropRange::decode(row.payload)
-            {
-                lose(range.class, (range.first, range.last), range.records, range.events);
             }
             ControlFlow::Continue(())
         })?;
@@ -383,12 +381,12 @@ impl Items {
                 self.add_events(record, site, &batch, &excluded(&batch), &journal.forgotten, by_row);
             }
             RecordKind::Panes => {
-                for (n, pane) in decode_panes(payload)?.iter().enumerate() {
+                for (n, pane) in content::PANES.of(kind, payload)?.iter().enumerate() {
                     self.add_pane(&format!("{record}/{n}"), site, pane);
                 }
             }
             RecordKind::Alerts => {
-                for (n, alert) in record::decode::<Vec<Alert>>(payload)?.iter().enumerate() {
+                for (n, alert) in content::ALERTS.of(kind, payload)?.iter().enumerate() {
                     self.add_alert(&format!("{record}/{n}"), site, alert);
                 }
             }

@@ -3,10 +3,11 @@
 use std::ops::{ControlFlow, RangeInclusive};
 
 use millpond_core::{
+    content,
     ids::Seq,
     record::{Class, RecordKind},
     time::{Span, Timestamp},
-    window::{Pane, decode_panes},
+    window::Pane,
 };
 use millpond_store::{ReadError, Reader};
 
@@ -25,7 +26,7 @@ pub fn published(reader: &Reader, ends: RangeInclusive<Timestamp>, mut see: impl
             return ControlFlow::Break(());
         }
         if row.kind == RecordKind::Panes && row.max_time >= *ends.start() && row.min_time <= *ends.end() {
-            let panes = decode_panes(row.payload).unwrap_or_default();
+            let panes = reader.decode_or_report(&content::PANES, &row);
             panes.into_iter().rev().filter(|pane| pane.merged && ends.contains(&pane.end)).for_each(&mut see);
         }
         ControlFlow::Continue(())

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
+    content,
     exclusions::Exclusions,
     ids::Seq,
     ranges::RangeSet,
-    record::{self, Class, LeftOut, RecordKind},
+    record::{Class, LeftOut, RecordKind},
 };
 use redb::{ReadableTable, WriteTransaction};
 
@@ -48,8 +49,8 @@ fn key(record: u64) -> Vec<u8> {
     [&[EXCLUSION][..], &record.to_be_bytes()].concat()
 }
 
-fn listed(payload: &[u8]) -> Vec<LeftOut> {
-    record::decode(payload).unwrap_or_default()
+fn record_in(key: &[u8]) -> Option<Seq> {
+    Some(Seq(u64::from_be_bytes(key.get(1..)?.try_into().ok()?)))
 }
 
 /// Keeps a record of exclusions that is about to be deleted, because events can be kept for longer.
@@ -74,8 +75,11 @@ impl Reader {
     /// Calls `each` for the exclusions in the records from `from` on. Each follows the record that it is about.
     pub fn left_out(&self, from: Seq, mut each: impl FnMut(LeftOut)) -> Result<(), ReadError> {
         let reader = self.snapshot()?;
-        reader.range(Table::History, &key(from.0), |_, payload| {
-            listed(&payload).into_iter().for_each(&mut each);
+        reader.range(Table::History, &key(from.0), |key, payload| {
+            match content::EXCLUSIONS.of(RecordKind::LeftOut, &payload) {
+                Ok(all) => all.into_iter().for_each(&mut each),
+                Err(_) => self.report_undecodable(RecordKind::LeftOut, record_in(key).unwrap_or(Seq(u64::MAX))),
+            }
             ControlFlow::Continue(())
         })?;
         reader.left_out_in_journal(from, each).map(drop)
@@ -86,7 +90,7 @@ impl Reader {
         let reader = self.snapshot()?;
         let mut found = BTreeMap::new();
         reader.range(Table::History, &key(0), |key, payload| {
-            found.extend(key[1..].try_into().map(|record| (Seq(u64::from_be_bytes(record)), payload)));
+            found.extend(record_in(key).map(|record| (record, payload)));
             ControlFlow::Continue(())
         })?;
         reader.scan(Class::State, Seq(0), |row| {
@@ -105,13 +109,20 @@ impl Reader {
         Ok(exclusions)
     }
 
+    /// The same for a copy of the events that could not warn of its duplicates.
+    pub fn certain_exclusions(&self, from: Seq) -> Result<Exclusions, ReadError> {
+        let exclusions = self.exclusions(from)?;
+        match self.undecodable_records().into_iter().find(|(kind, seq)| *kind == RecordKind::LeftOut && *seq > from) {
+            Some((kind, seq)) => Err(ReadError::Undecodable { kind, seq }),
+            None => Ok(exclusions),
+        }
+    }
+
     /// Returns the number of records that were read.
     fn left_out_in_journal(&self, from: Seq, mut each: impl FnMut(LeftOut)) -> Result<u64, ReadError> {
         let mut count = 0;
         self.scan(Class::State, from, |row| {
-            if row.kind == RecordKind::LeftOut {
-                listed(row.payload).into_iter().for_each(&mut each);
-            }
+            self.decode_or_report(&content::EXCLUSIONS, &row).into_iter().for_each(&mut each);
             count += 1;
             ControlFlow::Continue(())
         })?;

@@ -122,7 +122,11 @@ impl Reading {
                     last = row.seq.0 - 1;
                     return ControlFlow::Break(());
                 }
+                let before = load.unreadable;
                 self.add(load, row.seq, row.kind, row.payload);
+                if load.unreadable > before {
+                    replica.report_undecodable(row.kind, row.seq);
+                }
                 ControlFlow::Continue(())
             })?;
             if first <= last {

@@ -8,10 +8,11 @@ use millpond_actors::{
 };
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
+    content,
     ids::Seq,
     record::{Class, RecordKind},
     time::{Span, Timestamp},
-    window::{Pane, decode_panes},
+    window::Pane,
 };
 use millpond_lake::Source;
 use millpond_query::{ApiError, budget::Gauge};
@@ -144,7 +145,8 @@ impl Reading {
             }
             if row.kind == RecordKind::Panes && row.max_time >= first && row.min_time <= self.last {
                 // When a record has two panes of one name, the last one counts.
-                outcome = self.add(source, row.seq, decode_panes(row.payload).unwrap_or_default().into_iter().rev());
+                outcome =
+                    self.add(source, row.seq, replica.reader.decode_or_report(&content::PANES, &row).into_iter().rev());
                 first = self.first();
             }
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

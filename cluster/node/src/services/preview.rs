@@ -9,11 +9,11 @@ use millpond_api::{
 };
 use millpond_core::{
     block::Decoder,
+    content,
     definitions::{DefinitionKind, DefinitionSet},
     record::{Class, RecordKind, Track},
     rule::{Condition, RuleSpec, Trial},
     time::Timestamp,
-    window::decode_panes,
 };
 use millpond_proto::replication::JournalId;
 use millpond_query::{
@@ -154,15 +154,17 @@ fn panes(
     trial: &mut Trial,
 ) -> Result<u64, ApiError> {
     let mut read = 0;
+    let mut decoded = Ok(Vec::new());
     let scanned = journal.scan(Class::Pane, millpond_core::ids::Seq(0), |record| {
         let is_in = record.kind == RecordKind::Panes && record.max_time >= start && record.min_time < end;
-        let panes = if is_in { decode_panes(record.payload).unwrap_or_default() } else { Vec::new() };
+        decoded = if is_in { journal.decode(&content::PANES, &record) } else { Ok(Vec::new()) };
+        let Ok(panes) = &decoded else { return ControlFlow::Break(()) };
         for pane in panes.iter().filter(|pane| *pane.window == *window && pane.end > start && pane.end <= end) {
             trial.pane(pane);
             read += 1;
         }
         if read < EVENTS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    scanned.map_err(unreadable)?;
+    scanned.and(decoded).map_err(unreadable)?;
     Ok(read)
 }

@@ -87,6 +87,7 @@ impl Combined {
             warnings.add(cloud.warnings_of_loss(question));
             warnings.add(cloud.warning_of_move(question.tenant.as_deref().unwrap_or(query::DEFAULT_TENANT)));
         }
+        warnings.add(self.undecodable.warnings(Missing::Events, question.tenant.as_deref()));
         Ok((found, warnings))
     }
 

@@ -1,17 +1,16 @@
 //! The panes of the site, and late events.
 
-use millpond_actors::{journal::read::newest, panes::site_windows};
+use millpond_actors::{journal::read::newest_items, panes::site_windows};
 use millpond_api::{
     self as api,
     windows::{PaneQuery, WindowApi},
 };
-use millpond_core::{
-    problem::did_you_mean,
-    record::{self, Class, RecordKind},
-    window::{LateEvent, WindowSpec},
-};
+use millpond_core::{content, problem::did_you_mean, window::WindowSpec};
 use millpond_macros::boxed_async;
-use millpond_query::{ApiError, warnings::Listed};
+use millpond_query::{
+    ApiError,
+    warnings::{Listed, Missing},
+};
 
 use crate::services::Combined;
 
@@ -31,7 +30,8 @@ impl WindowApi for Combined {
         if let Some(cloud) = &self.cloud {
             cloud.complete_totals(&spec, &asked, &mut listed).await?;
         }
-        let Listed { items, warnings } = listed;
+        let Listed { items, mut warnings } = listed;
+        warnings.add(self.undecodable.warnings(Missing::Panes, asked.tenant.as_deref()));
         meter.add(items.iter().map(api::windows::Pane::memory_bytes).sum())?;
         Ok(Listed {
             items: items.into_iter().map(|pane| self.plane.site.lacks.shown(&spec, &pane)).collect(),
@@ -45,12 +45,7 @@ impl WindowApi for Combined {
         self.plane
             .read(move |reader| {
                 let mut found = Vec::new();
-                newest(reader, Class::Pane, |row| {
-                    let late = if row.kind == RecordKind::Late {
-                        record::decode::<Vec<LateEvent>>(row.payload).unwrap_or_default()
-                    } else {
-                        Vec::new()
-                    };
+                newest_items(reader, &content::LATE, |_, late| {
                     found.extend(late.iter().rev().filter(|event| *event.window == *name).map(Into::into));
                     found.len() < limit
                 })?;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use millpond_core::{
+    content,
     ids::{Origin, Seq},
     planted::{self, Bug},
     record::{Class, Home, RecordKind, Track},
@@ -11,11 +12,10 @@ use rand::RngExt;
 
 use super::{Effect, MeshCore, StateRecord, Time};
 use crate::{
-    devices::homes_in,
     failover::{Ranges, Recovered},
     links::LinkId,
     replication::{self, JournalId, RunKey},
-    twins::twins_in,
+    twins::REPORTS,
     wire::{self, Message, Run},
 };
 
@@ -114,8 +114,8 @@ impl<R: RngExt> MeshCore<R> {
             if kind == RecordKind::LeftOut {
                 self.dedup.excludes(journal_id, seq);
             }
-            homes.extend(homes_in(kind, payload));
-            twins.extend(twins_in(kind, payload));
+            homes.extend(content::HOMES.of_checked(kind, payload));
+            twins.extend(REPORTS.of_checked(kind, payload));
         }
         self.move_homes(journal_id.origin, &homes, effects);
         for (device, reported) in twins {
@@ -133,7 +133,7 @@ impl<R: RngExt> MeshCore<R> {
             if record.kind == RecordKind::LeftOut {
                 effects.push(Effect::Excluded(record.seq));
             }
-            for home in homes_in(record.kind, &record.payload) {
+            for home in content::HOMES.of_checked(record.kind, &record.payload) {
                 self.dedup.arrived(record.seq, &home);
                 self.devices.learn(self.me.origin, &home);
                 self.devices.set_inherited(&home.device, false);

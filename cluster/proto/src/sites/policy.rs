@@ -18,10 +18,10 @@ use bytes::Bytes;
 use millpond_core::{
     alert::Alert,
     batch::Batch,
-    block,
+    block, content,
     correction::{Book, Correction, Entry, Signature},
     planted::{self, Bug},
-    record::{self, Class, Home, Homecoming, LeftOut, RecordKind, Track},
+    record::{self, Class, Home, LeftOut, RecordKind, Track},
     rule::{Condition, RuleSpec},
     schema::Pattern,
     summary::Summary,
@@ -247,7 +247,7 @@ impl Filter {
             return None;
         }
         let gets_all_values = self.classes.contains(&Class::Raw) && self.masking.is_none() && self.devices.is_none();
-        let record = self.of_devices(if gets_all_values { record } else { without_rules(record) })?;
+        let record = self.of_devices(if gets_all_values { record } else { without_rules(record)? })?;
         match &self.masking {
             Some(masking) => masking.record(record, &self.by_device, &mut self.decoder),
             None => Some(record),
@@ -307,10 +307,10 @@ fn part_of_list<T: Serialize + DeserializeOwned>(record: Record, wanted: impl Fn
 }
 
 /// The state of rules that a device has brought along has values of its events. It goes only where all events go.
-fn without_rules(record: Record) -> Record {
-    let is_bare = |homes: Vec<Homecoming>| homes.iter().all(|home| home.rules.is_none());
-    if record.kind != RecordKind::Homes || record::decode(&record.payload).is_ok_and(is_bare) {
-        return record;
+fn without_rules(record: Record) -> Option<Record> {
+    if content::HOMECOMINGS.of(record.kind, &record.payload).ok()?.iter().all(|home| home.rules.is_none()) {
+        return Some(record);
     }
-    Record { payload: record::encode(&crate::devices::homes_in(record.kind, &record.payload)).into(), ..record }
+    let homes = content::HOMES.of(record.kind, &record.payload).ok()?;
+    Some(Record { payload: record::encode(&homes).into(), ..record })
 }

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use millpond_core::{
+    content,
     ids::Seq,
     planted::{self, Bug},
     record::{DropRange, RecordKind},
-    window::decode_panes,
 };
 
 use crate::{replication::JournalId, wire::Record};
@@ -46,7 +46,7 @@ fn has_to_wait(record: &Record, applied: &BTreeMap<JournalId, Seq>) -> bool {
     if record.kind != RecordKind::Panes || planted::is(Bug::ApplyBeforeAfter) {
         return false;
     }
-    let panes = decode_panes(&record.payload).unwrap_or_default();
+    let panes = content::PANES.of_checked(record.kind, &record.payload);
     panes.iter().filter_map(|pane| pane.of.as_ref()).any(|of| {
         let journal_id = JournalId { origin: of.origin, incarnation: of.incarnation };
         applied.get(&journal_id).is_none_or(|applied| *applied < of.through)

@@ -6,6 +6,7 @@ use millpond_core::{
     admission::content,
     batch::Batch,
     block,
+    content::HOMES,
     exclusions::{Exclusions, Positions},
     ids::{Seq, device_hash},
     plant::Plant,
@@ -20,7 +21,6 @@ use millpond_proto::{
         round::{self, Extent, Own},
         timed::{self, OwnTimed},
     },
-    devices::homes_in,
     wire::{Claimed, Reply, Request, Timed},
 };
 use millpond_store::{ReadError, Reader, RecordRef};
@@ -100,7 +100,7 @@ pub(super) fn compare_replicas(readers: &[Reader], plant: &Plant, request: &Requ
     let of_replica = |reader: &Reader| {
         let mut arrivals = Vec::new();
         let scanned = reader.scan(Class::State, Seq(0), |row| {
-            let homes = homes_in(row.kind, row.payload).into_iter().filter(|home| home.device == *device);
+            let homes = reader.decode_or_report(&HOMES, &row).into_iter().filter(|home| home.device == *device);
             arrivals.extend(homes.map(|home| (row.seq, home.moves)));
             ControlFlow::Continue(())
         });

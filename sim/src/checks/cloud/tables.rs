@@ -9,7 +9,7 @@ use millpond_core::{
     window::{Pane, decode_panes},
 };
 use millpond_lake::{Filter, Lakes, Row, results::noun};
-use millpond_proto::twins::twins_in;
+use millpond_proto::twins::REPORTS;
 use millpond_store::RecordRef;
 
 use super::Delivered;
@@ -87,9 +87,12 @@ fn results_in(row: &RecordRef<'_>) -> Results {
         RecordKind::Alerts => {
             record::decode::<Vec<Alert>>(row.payload).unwrap_or_default().iter().map(record::encode).collect()
         }
-        kind => {
-            twins_in(kind, row.payload).iter().flat_map(|(_, reported)| reported.leaves()).map(|_| Vec::new()).collect()
-        }
+        kind => REPORTS
+            .of_checked(kind, row.payload)
+            .iter()
+            .flat_map(|(_, reported)| reported.leaves())
+            .map(|_| Vec::new())
+            .collect(),
     };
     (0..).zip(encoded).collect()
 }

@@ -199,6 +199,11 @@ async fn events_that_count_in_another_journal_are_no_part_of_a_series() {
     assert!(node.plane.writer.write(Class::State, vec![record], Vec::new()).await);
     let found = node.services.queries.series(asked(QueryAggregate::Sum, By::None, &[])).await.expect("series").items;
     assert_eq!(found[0].points[0].1, 6.0);
+
+    let undecodable = Append::new(RecordKind::LeftOut, vec![0xc1]);
+    assert!(node.plane.writer.write(Class::State, vec![undecodable], Vec::new()).await);
+    let found = node.services.queries.series(asked(QueryAggregate::Sum, By::None, &[])).await.expect("series");
+    assert!(found.warnings.iter().any(|warning| warning.message.ends_with("events may count twice")));
     node.close().await;
 }
 
