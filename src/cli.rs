@@ -33,7 +33,10 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ("Commands for rules and alerts", &["rules", "alerts", "notify", "replay"]),
     ("Commands for sites and the cloud", &["site", "node", "uplinks", "ledger", "apply", "rollout", "lake"]),
     ("Commands for logins and security", &["token", "hash-password", "certificate", "auth", "audit", "seal", "open"]),
-    ("Commands to maintain and repair", &["doctor", "explain", "budget", "backup", "restore", "journal", "support"]),
+    (
+        "Commands to maintain and repair",
+        &["doctor", "explain", "budget", "backup", "restore", "upgrade", "journal", "support"],
+    ),
     ("Commands to simulate and measure", &["sim", "bench"]),
     ("Other commands", &["completions", "version"]),
 ];
@@ -102,6 +105,7 @@ enum Command {
     #[command(after_help = entries::help::RECEIVER)]
     Receiver(entries::Args),
     Duties(commands::duties::Args),
+    Upgrade(commands::upgrade::Args),
     Sources(commands::sources::Args),
     Sinks(commands::sinks::Args),
     Query(commands::query::Args),
@@ -212,6 +216,7 @@ impl Cli {
             Command::Receiver(args) => entries::run("receiver", args).await,
             Command::Sources(args) => commands::sources::run(args).await,
             Command::Sinks(args) => commands::sinks::run(args).await,
+            Command::Upgrade(args) => commands::upgrade::run(args).await,
             Command::Duties(args) => commands::duties::run(args).await,
             Command::Query(args) => commands::query::run(args).await,
             Command::Sql(args) => commands::sql::run(args).await,

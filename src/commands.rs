@@ -59,6 +59,7 @@ pub mod table_file;
 pub mod tap;
 pub mod topics;
 pub mod twin;
+pub mod upgrade;
 pub mod uplinks;
 pub mod validate;
 pub mod version;

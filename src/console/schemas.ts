@@ -642,6 +642,7 @@ export type Health = {
   ready: boolean;
   reasons: string[];
   status: 'ok' | 'degraded' | 'failing';
+  upgrade?: string;
 }
 export type HolidaySpec = {
   first: string;
@@ -1091,6 +1092,7 @@ export type Overview = {
   reasons: string[];
   status: string;
   unread_topics: number;
+  upgrade?: string;
   version: string;
   warnings?: Warnings;
 }
@@ -1784,6 +1786,15 @@ export type UntimedTopic = {
 export type UntimedTopics = {
   topics: UntimedTopic[];
   warnings?: Warnings;
+}
+export type Upgrade = {
+  confirms_in_ms: number | null;
+  earliest_version: string;
+  highest_level: number;
+  level: number;
+  obstacles: string[];
+  summary: string;
+  waiting: string[];
 }
 export type Uplink = {
   cloud: string;

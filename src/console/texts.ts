@@ -170,6 +170,12 @@ export const t = {
       records === '0' ? 'all delivered' : `${records} records left${duration ? `, ${duration}` : ''}`,
     devices: (devices: string) => `${devices} devices`,
   },
+  upgrade: {
+    title: 'Upgrade',
+    confirm: 'Confirm the upgrade',
+    verb: 'Confirm',
+    help: (version: string) => `Afterwards no node can return to version ${version}. This cannot be undone.`,
+  },
   duties: {
     title: 'Duties',
     kinds: { source: 'Source', sink: 'Sink', firmware: 'Firmware', fetch: 'Other site' } as Record<string, string>,

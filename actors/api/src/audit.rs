@@ -52,7 +52,7 @@ pub struct Author {
     pub kind: String,
     /// The IP address of the client.
     pub address: String,
-    /// `http`, `mqtt`, `signal`, `file` or `cloud`. Empty for a failed login.
+    /// `http`, `mqtt`, `signal`, `file`, `node` or `cloud`. Empty for a failed login.
     pub via: String,
     /// On a cloud node: the tenant whose users may read the record.
     #[serde(skip_serializing_if = "Option::is_none")]

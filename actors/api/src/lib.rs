@@ -35,6 +35,7 @@ pub mod sinks;
 pub mod sources;
 pub mod tenants;
 pub mod twins;
+pub mod upgrade;
 pub mod windows;
 
 use std::sync::Arc;
@@ -61,6 +62,7 @@ pub struct Services {
     pub backups: Arc<dyn backup::BackupApi>,
     pub firmware: Arc<dyn firmware::FirmwareApi>,
     pub duties: Arc<dyn duties::DutyApi>,
+    pub upgrade: Arc<dyn upgrade::UpgradeApi>,
     pub sinks: Arc<dyn sinks::SinkApi>,
     pub sources: Arc<dyn sources::SourceApi>,
     pub plant: Arc<dyn plant::PlantApi>,

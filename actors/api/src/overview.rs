@@ -16,6 +16,9 @@ pub struct Overview {
     pub status: &'static str,
     /// Why the node is not `ok`.
     pub reasons: Vec<String>,
+    /// What waits, while an upgrade is not confirmed. That is no fault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<String>,
     pub name: String,
     pub version: &'static str,
     /// Events that the node has accepted since its start.
@@ -82,6 +85,9 @@ pub struct Health {
     pub status: &'static str,
     pub ready: bool,
     pub reasons: Vec<Reason>,
+    /// What waits, while an upgrade is not confirmed. That is no fault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<String>,
 }
 
 /// It has a topic, so that no reason is without an alert. Clients get only its text.

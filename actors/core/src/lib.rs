@@ -24,6 +24,7 @@ pub mod expr;
 pub mod identity;
 pub mod ids;
 pub mod learned;
+pub mod level;
 pub mod limits;
 pub mod map;
 pub mod noise;

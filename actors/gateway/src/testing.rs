@@ -34,6 +34,7 @@ use millpond_api::{
     sinks::{RefusedItem, Sink, SinkAction, SinkApi},
     sources,
     twins::{Reported, Twin, TwinApi},
+    upgrade::{Upgrade, UpgradeApi},
     windows::{LateEvent, Pane, PaneQuery, WindowApi},
 };
 use millpond_core::{
@@ -72,6 +73,7 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
         backups: none(),
         firmware: none(),
         duties: none(),
+        upgrade: none(),
         sinks: none(),
         sources: none(),
         peers: none(),
@@ -315,7 +317,7 @@ impl JournalApi for Unavailable {
 #[boxed_async]
 impl StatusApi for Unavailable {
     async fn health(&self) -> Health {
-        Health { status: "ok", ready: true, reasons: Vec::new() }
+        Health { status: "ok", ready: true, reasons: Vec::new(), upgrade: None }
     }
 
     fn name(&self) -> String {
@@ -564,6 +566,17 @@ impl SinkApi for Unavailable {
 
     async fn act(&self, _: &str, _: SinkAction) -> Option<Result<String, ApiError>> {
         Some(Err(ApiError::Unavailable))
+    }
+}
+
+#[boxed_async]
+impl UpgradeApi for Unavailable {
+    async fn upgrade(&self) -> Result<Upgrade, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn confirm_upgrade(&self) -> Result<Upgrade, ApiError> {
+        Err(ApiError::Unavailable)
     }
 }
 

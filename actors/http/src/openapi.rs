@@ -181,6 +181,7 @@ fn schemas() -> Map<String, Value> {
                 "status": {"enum": ["ok", "degraded", "failing"]},
                 "ready": {"type": "boolean"},
                 "reasons": {"type": "array", "items": {"type": "string"}},
+                "upgrade": {"type": "string", "description": "What waits, while an upgrade is not confirmed."},
             },
             "required": ["status", "ready", "reasons"],
         },

@@ -157,7 +157,7 @@ impl HealthState {
                 beats.is_held_up || self.has_lost_its_site() || beats.rebuilding.is_some_and(|from| now >= from);
             let ready = planted::is(Bug::AlwaysReady)
                 || !failing && !is_held_up && !matches!(beats.room, Room::Refusing { .. });
-            Health { status, ready, reasons }
+            Health { status, ready, reasons, upgrade: None }
         })
     }
 

@@ -27,7 +27,7 @@ use crate::{
     fault::Fault,
     file::{self, State},
     held::Held,
-    history::{catalog, stored},
+    history::stored,
     index::{Filter, IndexRow},
     layout::{Value, ValueHeader, u32_at, u64_at},
     options::Options,
@@ -193,10 +193,7 @@ impl Cut {
     fn store_rows(&self) -> Result<Vec<u8>, Fault> {
         let mut piece = Vec::new();
         let store = self.txn.open_table(STORE)?;
-        // A backup has no log, so releases that do not know the log's format can restore it.
-        let schema = if catalog::generation(&store)? == 0 { tables::WITHOUT_LOG } else { tables::WITH_SEGMENTS };
-        push(&mut piece, STORE_ROWS, names::SCHEMA.as_bytes(), &schema.to_le_bytes());
-        for name in [names::IDENTITY, names::USAGE, names::FLOORS] {
+        for name in [names::SCHEMA, names::IDENTITY, names::USAGE, names::FLOORS] {
             if let Some(row) = store.get(name)? {
                 push(&mut piece, STORE_ROWS, name.as_bytes(), row.value());
             }

@@ -15,6 +15,7 @@ use crate::{
     commit::Put,
     fault::Fault,
     layout::{u32_at, u64_at},
+    level,
     tables::{PIECES, Table},
     usage::Usage,
 };
@@ -150,6 +151,9 @@ fn replace_in(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<Option<u64>, Fault> {
+    if let Some(level) = level::of_row(table, key, value) {
+        level::raise(txn, level)?;
+    }
     let room = JOURNAL_VALUE_BYTES - ROW_OVERHEAD - key.len();
     let old = match value {
         None => old_row(rows.remove(key)?)?,

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use millpond_core::{
     disk::BlockDevice,
     ids::{Incarnation, Origin, Seq},
+    level::Level,
     record::{Class, DropRange, RecordKind},
 };
 use parking_lot::{Mutex, RwLock};
@@ -23,9 +24,10 @@ use crate::{
     device::{Backend, OpenDevice, Watch, is_full},
     fault::Fault,
     held::Held,
-    history::catalog::{self, Caches},
+    history::catalog::Caches,
     holes,
     layout::Author,
+    level,
     log::{Log, Loggable, NodeLog, Owner, SharedLog},
     options::Options,
     overlay::Overlay,
@@ -33,7 +35,7 @@ use crate::{
     replica::{self, ReplicaCommit},
     salvage,
     state::Unreadable,
-    tables::{SCHEMA_VERSION, STORE, WITH_OWN_LOG, WITH_SEGMENTS, WITHOUT_LOG, names},
+    tables::{SCHEMA_VERSION, STORE, WITH_OWN_LOG, names},
     transaction::{self, Identity},
     usage::Usage,
     verify::guarded,
@@ -302,7 +304,7 @@ impl File {
                 transaction::state_tables(txn)?;
             }
             txn.open_table(STORE)?.insert(names::IDENTITY, identity.encode().as_slice())?;
-            set_version(txn, has_log)
+            set_has_log(txn, has_log)
         };
         let mut result = self.run(0, body);
         if let Err(Fault::Full(_)) = result
@@ -575,16 +577,10 @@ impl File {
     }
 }
 
-/// Gives the file the lowest version that describes it.
-fn set_version(txn: &WriteTransaction, has_log: bool) -> Result<(), Fault> {
-    let mut store = txn.open_table(STORE)?;
-    let schema = match catalog::generation(&store)? {
-        _ if has_log => SCHEMA_VERSION,
-        0 => WITHOUT_LOG,
-        _ => WITH_SEGMENTS,
-    };
-    store.insert(names::SCHEMA, schema.to_le_bytes().as_slice())?;
-    store.insert(names::HAS_LOG, [u8::from(has_log)].as_slice())?;
+/// Also keeps out the releases that would misread what this one writes.
+fn set_has_log(txn: &WriteTransaction, has_log: bool) -> Result<(), Fault> {
+    level::raise(txn, Level::PREVIOUS)?;
+    txn.open_table(STORE)?.insert(names::HAS_LOG, [u8::from(has_log)].as_slice())?;
     Ok(())
 }
 
@@ -624,9 +620,8 @@ impl Drop for File {
         // A start that failed may not have applied all entries. They stay in the log, and the file says so.
         let has_all = |log: &Log| log.entries().iter().all(|entry| entry.number <= self.state.logged);
         if self.log.as_ref().is_some_and(has_all) && matches!(self.health, Health::Good) {
-            // Earlier releases can open the file again.
             // If this fails, the log still has its commits.
-            let _ = self.run_once(0, None, |txn, _, _| set_version(txn, false));
+            let _ = self.run_once(0, None, |txn, _, _| set_has_log(txn, false));
         }
         self.shared.db.write().take();
     }

@@ -42,6 +42,7 @@ pub mod history;
 mod holes;
 mod index;
 mod layout;
+mod level;
 mod log;
 mod options;
 mod overlay;
@@ -68,8 +69,10 @@ pub use export::export;
 pub use file::OpenError;
 pub use held::Held;
 pub use layout::RecordRef;
+pub use level::LEVEL;
 pub use log::{NodeLog, Wear, merge_log, with_log};
 pub use options::{DeadLetterLimits, Options};
+pub use overlay::read_only;
 pub use reader::{ReadError, Reader};
 pub use repair::{RepairError, Repaired, Rescued, repair, rescue};
 pub use replica::{ReplicaCommit, ReplicaCommitted, ReplicaRun, ReplicaStore};
@@ -80,7 +83,7 @@ pub use store::{Opened, Store};
 pub use succession::{FirstNumbers, SuccessionError, retire, succeed};
 pub use tables::{SCHEMA_VERSION, Table};
 pub use usage::{ClassUsage, DeadLetterUsage, Dropped, Usage};
-pub use verify::{Damage, Inspection, Report, inspect, is_damage, verify};
+pub use verify::{Damage, Inspection, Report, inspect, is_damage, peek, verify};
 
 #[cfg(test)]
 mod testing;

@@ -23,6 +23,11 @@ struct State {
     pages: BTreeMap<u64, Box<[u8]>>,
 }
 
+/// The file stays as it is: what is written to the returned device stays in memory.
+pub fn read_only(open: crate::OpenDevice) -> crate::OpenDevice {
+    Box::new(move || Ok(Box::new(Overlay::new(Arc::from(open()?))?)))
+}
+
 impl Overlay {
     pub fn new(base: Arc<dyn BlockDevice>) -> io::Result<Overlay> {
         let len = base.len()?;

@@ -47,6 +47,8 @@ pub enum RowKind {
     JournalInfo,
     /// What peers have reported about the events of a device.
     Learnt,
+    /// The format level.
+    Level,
     /// That a notification has left the outbox.
     Mark,
     MemberAddress,
@@ -105,6 +107,7 @@ impl RowKind {
             RowKind::Firmware => (Table::Firmware, b""),
             RowKind::JournalInfo => (Table::Meta, b"journal info"),
             RowKind::Learnt => (Table::Meta, b"learnt/"),
+            RowKind::Level => (Table::Meta, b"level"),
             RowKind::Mark => (Table::Meta, b"told/"),
             RowKind::MemberAddress => (Table::Meta, b"peer/"),
             RowKind::MemberName => (Table::Meta, b"name/"),

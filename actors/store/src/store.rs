@@ -9,6 +9,7 @@ use crate::{
     device::OpenDevice,
     file::{self, File, FileState, OpenError, OpenedFile, State},
     history::Change,
+    level::LEVEL,
     log::NodeLog,
     options::Options,
     reader::Reader,
@@ -103,7 +104,9 @@ impl Store {
         let write = |txn: &WriteTransaction, state: &mut State, author| {
             transaction::write(txn, &mut state.usage, author, commit, limits)
         };
-        if let Some(committed) = self.file.commit_logged(commit, commit.now_ms, write) {
+        // An earlier program looks at the version before it reads the log.
+        let has_level = commit.puts.iter().any(|put| LEVEL.kind.key_in(put.table, &put.key).is_some());
+        if !has_level && let Some(committed) = self.file.commit_logged(commit, commit.now_ms, write) {
             return Ok(committed);
         }
         let (mut committed, shed) = self.file.commit(

@@ -1,18 +1,13 @@
 //! The tables of the file.
 
-use millpond_core::record::Class;
+use millpond_core::{level::Level, record::Class};
 use redb::TableDefinition;
 
 /// The newest version that this crate reads and writes. Files with a newer version are refused. An additional table
 /// needs no new version: a file without it gets it when it is opened for writing.
-///
-/// A file has this version while commits may be in the log. When it is closed it has [`WITH_SEGMENTS`] or [`WITHOUT_LOG`], so
-/// that earlier releases can open it.
-pub const SCHEMA_VERSION: u32 = 4;
-pub(crate) const WITH_SEGMENTS: u32 = 3;
+pub const SCHEMA_VERSION: u32 = Level::TOP.0;
 /// Commits may be in a log of the earlier format.
 pub(crate) const WITH_OWN_LOG: u32 = 2;
-pub(crate) const WITHOUT_LOG: u32 = 1;
 
 /// State besides the journal: entries by key. Each entry is replaced or deleted as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::IntoStaticStr, strum::VariantArray)]

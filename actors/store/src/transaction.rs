@@ -2,6 +2,7 @@
 
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
+    level::Level,
     limits::{RECORD_BYTES_MAX, STATE_KEY_BYTES_MAX},
     record::{Class, DropRange, Hlc},
 };
@@ -63,7 +64,7 @@ pub(crate) fn found(txn: &WriteTransaction, identity: Identity, state: &State) -
     txn.open_table(tables::BLOOM)?;
     txn.open_table(tables::PIECES)?;
     let mut store = txn.open_table(STORE)?;
-    store.insert(names::SCHEMA, tables::WITHOUT_LOG.to_le_bytes().as_slice())?;
+    store.insert(names::SCHEMA, Level::PREVIOUS.0.to_le_bytes().as_slice())?;
     store.insert(names::IDENTITY, identity.encode().as_slice())?;
     store.insert(names::USAGE, state.usage.encode().as_slice())?;
     if let Some(held) = &state.held {

@@ -16,6 +16,7 @@ use millpond_core::{
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTableMetadata, TableError};
 
 use crate::{
+    Reader, Store,
     device::{OpenDevice, Watch},
     entries,
     fault::Fault,
@@ -26,7 +27,7 @@ use crate::{
     layout::{Value, ValueHeader},
     options::Options,
     overlay::Overlay,
-    packing, salvage,
+    packing, read_only, salvage,
     tables::{self, PIECES, SCHEMA_VERSION, Table},
     usage::{DeadLetterUsage, Usage},
 };
@@ -126,6 +127,15 @@ pub fn inspect(open: &OpenDevice) -> Result<Inspection, file::OpenError> {
     }
     let (origin, incarnation, boots) = (identity.origin, identity.incarnation, identity.boots);
     Ok(Inspection { schema, origin, incarnation, boots, usage: state.usage, entries })
+}
+
+/// Reads a store without changing it. One that another process writes meanwhile can look damaged.
+pub fn peek<T>(open: OpenDevice, read: impl FnOnce(&Reader) -> T) -> Result<T, file::OpenError> {
+    let look = || {
+        let opened = Store::open(read_only(open), Options::default(), Origin::default());
+        Ok(opened.map(|(store, _)| read(&store.reader())))
+    };
+    guarded(look).map_err(file::open_error)?
 }
 
 impl fmt::Display for Inspection {

@@ -19,6 +19,7 @@ mod logins;
 mod merged;
 mod parsed;
 mod reload;
+mod trial;
 mod versions;
 
 use std::{
@@ -48,6 +49,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::change::Site;
 pub(crate) use self::merged::{Merged, live};
+pub use self::trial::entries_without_effect;
 use crate::{
     ReadConfig,
     address::SiteAddress,

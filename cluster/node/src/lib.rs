@@ -27,6 +27,7 @@ mod status;
 mod testing;
 mod undecodable;
 mod unheard;
+mod upgrade;
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
@@ -56,7 +57,7 @@ use millpond_gateway::{
     mqtt,
 };
 use millpond_http as http;
-use millpond_proto::{definitions, replication::JournalId, shared::sealing::Keyring};
+use millpond_proto::{definitions, shared::sealing::Keyring};
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::Registry;
 use rustls::crypto::CryptoProvider;
@@ -71,7 +72,7 @@ use self::{
     standing::{Found, Standing},
     status::{Examination, Status},
 };
-pub use self::{listeners::Addresses, status::Examiner};
+pub use self::{configuration::entries_without_effect, listeners::Addresses, status::Examiner};
 use crate::{backup::Backups, broker_store::BrokerStore, config::Config};
 
 /// What a node is for.
@@ -247,12 +248,10 @@ impl Node {
         }
         // A node that cannot start must not act either.
         journal.site().begin(true, false);
-        if let Ok(Standing { merged: Merged { config: merged, .. }, identity, known, .. }) = &standing {
-            let me = JournalId { origin: journal.opened.origin, incarnation: journal.opened.incarnation };
-            let has_peers = mesh::has_peers(&merged.site, identity, known, me);
+        if let Ok(Standing { has_peers, .. }) = standing {
             journal.site().begin(has_peers, matches!(options.role, Role::Cloud { .. }));
             let store = Arc::new(BrokerStore::of(env, &journal, has_peers));
-            if let Err(error) = broker.open(env, me.origin, store, &config.mqtt).await {
+            if let Err(error) = broker.open(env, journal.opened.origin, store, &config.mqtt).await {
                 standing = Err(OpenError::Other(format!("{error}; run `millpond journal verify`")));
             }
         }
@@ -288,7 +287,7 @@ impl Parts {
         plane: &DataPlaneHandle,
         file: Config,
         options: Options,
-        Standing { identity, known, is_saved, is_restored, merged, carried, .. }: Standing,
+        Standing { identity, known, is_saved, is_restored, merged, carried, level, .. }: Standing,
         broker: Arc<Broker>,
         mut users: Vec<UserSettings>,
     ) -> Result<(Arc<Services>, Addresses), OpenError> {
@@ -347,6 +346,10 @@ impl Parts {
         self.address = Some(releasing.clone().drop_guard());
         let tasks = CancellationToken::new();
         self.tasks = Some(tasks.clone().drop_guard());
+        let upgrades = Arc::new(upgrade::Upgrades::new(plane, site.clone(), level));
+        site.serve(upgrade::handlers().with(upgrades.clone()));
+        let comparing = tasks.clone().run_until_cancelled_owned(upgrades.clone().watch(audit.clone()));
+        env.spawn(async { _ = comparing.await });
         let configuration = Arc::new(Configuration {
             address: SiteAddress::new(plane, site.clone(), releasing),
             opcua: Arc::new(opcua::Certificates::new(plane, site.clone(), audit.clone(), tasks.clone())),
@@ -399,6 +402,7 @@ impl Parts {
             backups: backups.clone(),
             floor: floor.clone(),
             unheard,
+            upgrades: upgrades.clone(),
             undecodable,
             trail,
             configuration: configuration.clone(),
@@ -432,6 +436,7 @@ impl Parts {
             backups: Arc::new(backups.api()),
             definitions: site.clone(),
             duties: site.clone(),
+            upgrade: upgrades,
             sinks: sinks.clone(),
             sources: sources.clone(),
             peers: site.clone(),

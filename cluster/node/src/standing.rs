@@ -6,9 +6,9 @@ use millpond_cluster::{
     mesh::{self, MeshError, Stored},
     settings::SiteSettings,
 };
-use millpond_core::ids::Incarnation;
+use millpond_core::{ids::Incarnation, level};
 use millpond_env::{Disk, Env};
-use millpond_proto::definitions::Texts;
+use millpond_proto::{definitions::Texts, replication::JournalId};
 use millpond_store::is_blank;
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::{
     carried::{self, Carried},
     config::Config,
     configuration::{Merged, live},
+    upgrade,
 };
 
 pub struct Standing {
@@ -30,6 +31,8 @@ pub struct Standing {
     /// The definitions of the site.
     pub definitions: Texts,
     pub carried: Carried,
+    pub has_peers: bool,
+    pub level: level::Saved,
 }
 
 impl Standing {
@@ -69,6 +72,9 @@ impl Standing {
         journal.site().tenants.set_file(&config.cloud.sites);
         journal.site().tenants.set_entries(&stored.entries);
         let merged = Merged::for_node(config, live(&stored.entries), None);
+        let me = JournalId { origin: opened.origin, incarnation: opened.incarnation };
+        let has_peers = mesh::has_peers(&merged.config.site, &identity, &known, me);
+        let level = upgrade::find(journal, identity.authority(), has_peers).await.map_err(MeshError::Journal)?;
         Ok(Standing {
             identity,
             is_saved,
@@ -77,6 +83,8 @@ impl Standing {
             merged,
             definitions: stored.definitions,
             carried: Carried::load(env).await,
+            has_peers,
+            level,
         })
     }
 }

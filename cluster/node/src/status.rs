@@ -60,6 +60,7 @@ pub struct Status {
     pub floor: Arc<crate::plant::Floor>,
     pub unheard: Arc<crate::unheard::Unheard>,
     pub undecodable: crate::undecodable::Undecodable,
+    pub upgrades: Arc<crate::upgrade::Upgrades>,
     pub configuration: Arc<Configuration>,
     pub renewal: Arc<Renewal>,
     pub examination: Option<Examination>,
@@ -94,7 +95,7 @@ impl Status {
 #[boxed_async]
 impl StatusApi for Status {
     async fn health(&self) -> Health {
-        let health = self.plane.health().await;
+        let health = Health { upgrade: self.upgrades.notice(), ..self.plane.health().await };
         let entries = self.configuration.problems.lock().clone().into_iter();
         let entries = entries.map(|problem| format!("an entry of the configuration is not in effect: {problem}"));
         health
@@ -102,6 +103,7 @@ impl StatusApi for Status {
             .degraded_by(Topic::Backup, self.backups.problem())
             .degraded_by(Topic::Audit, self.trail.problem())
             .degraded_by(Topic::Configuration, entries)
+            .degraded_by(Topic::Site, self.upgrades.problems())
             .degraded_by(Topic::Site, self.configuration.address.problems())
             .degraded_by(Topic::Configuration, self.configuration.opcua.problem())
             .degraded_by(Topic::Certificate, self.renewal.problems())

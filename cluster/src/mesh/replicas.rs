@@ -522,7 +522,8 @@ pub fn checkpoint_rows(reader: &Reader) -> Result<Vec<(u8, Bytes, Bytes)>, ReadE
     for table in CHECKPOINT.into_iter().filter(|table| *table != Table::Alerts) {
         reader.range(table, b"", |key, value| {
             // Peers have the shared rows already.
-            if !is_shared(table, key) && INFO.kind.key_in(table, key).is_none() {
+            let is_about_file = [INFO.kind, RowKind::Level].iter().any(|kind| kind.key_in(table, key).is_some());
+            if !is_shared(table, key) && !is_about_file {
                 rows.push((table as u8, Bytes::copy_from_slice(key), value));
             }
             std::ops::ControlFlow::Continue(())

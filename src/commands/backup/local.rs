@@ -5,7 +5,7 @@ use std::path::Path;
 use millpond_actors::{STORE_FILE, stopped_journal};
 use millpond_env::Env;
 use millpond_node::backup::{self, BackupError, Last, Source};
-use millpond_store::{OpenDevice, OpenError, Options, Reader, Store};
+use millpond_store::{OpenDevice, OpenError, Options, Reader, Store, read_only};
 
 use super::{backup_told, folder, with_bar};
 use crate::{
@@ -38,8 +38,11 @@ impl Stopped {
             let open = |path: String| {
                 let (disk, name) = (disk.clone(), path.clone());
                 // After a crash, the newest commits are only in the log.
-                let device: OpenDevice =
-                    if path == STORE_FILE { stopped_journal(&disk) } else { Box::new(move || disk.open(&name)) };
+                let device: OpenDevice = if path == STORE_FILE {
+                    stopped_journal(&disk)
+                } else {
+                    read_only(Box::new(move || disk.open(&name)))
+                };
                 Ok((path, Store::open(device, Options::default(), Default::default())?.0))
             };
             paths.into_iter().map(open).collect()

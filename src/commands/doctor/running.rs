@@ -32,6 +32,9 @@ Err(error) => {
     };
     health(&overview, report);
     version(&overview, report);
+    if let Some(waiting) = overview["upgrade"].as_str() {
+        report.note("upgrade", format!("{waiting} See `millpond upgrade --help`."));
+    }
     super::files::dead_letters(overview["dead_letters"].as_u64().unwrap_or(0), report);
     if overview["unread_topics"].as_u64() > Some(0) {
         topics(remote, report).await;

@@ -41,6 +41,7 @@ const PHRASES: Record<string, string> = {
   'POST devices/*/stops': 'explain a stop of %',
   'PATCH devices/*/twin/desired': 'change the desired state of %',
   'PATCH devices/*/twin/reported': 'change the reported state of %',
+  'POST site/upgrade/confirm': 'confirm the upgrade',
   'POST journal/seal': 'seal the journal',
   'POST notifications/*/test': 'test the receiver %',
   'POST plant/reports/*/test': 'test the report %',

@@ -13,6 +13,7 @@ export const TOPICS = {
   mutes: 'guides/notifications#mutes',
   export: 'guides/export',
   replace: 'guides/replace',
+  upgrade: 'operations/upgrade#confirm-the-upgrade',
   zone: 'guides/plant#the-time-zone',
   address: 'guides/address',
   nodes: 'guides/site#in-the-console',

@@ -16,6 +16,7 @@ import { Pinned } from '../parts/pinned';
 import { Refused, refusedDevices, useRefusals } from '../parts/refused';
 import { RemoveNode } from '../parts/remove-node';
 import { Sites } from '../parts/sites';
+import { Upgrade } from '../parts/upgrade';
 import { href } from '../router';
 import type * as Api from '../schemas';
 import { session } from '../session';
@@ -45,6 +46,7 @@ export function Overview() {
       <>
         <Refused refusals={refusals} />
         <FirstEvent />
+        {state.upgrade && <Upgrade />}
         <Nodes data={site} onChange={reload} />
       </>
     );
@@ -59,6 +61,7 @@ export function Overview() {
         <OpenAlerts />
         <Nodes data={site} onChange={reload} />
       </div>
+      {state.upgrade && <Upgrade />}
       {state.duties.length > 0 && <Duties duties={state.duties} />}
       {session.value?.node.is_cloud && <Sites />}
       {state.dead_letters + state.unread_topics > 0 && (

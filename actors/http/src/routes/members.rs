@@ -43,6 +43,20 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         endpoint(
             "get",
+            "/v1/site/upgrade",
+            Viewer,
+            "Returns the format level of the site or cloud, and what an upgrade waits for.",
+            |call| async move { Ok(call.node().upgrade.upgrade().await?) },
+        ),
+        endpoint(
+            "post",
+            "/v1/site/upgrade/confirm",
+            Admin,
+            "Confirms the upgrade of all nodes. They cannot return to the previous version afterwards.",
+            |call| async move { Ok(call.node().upgrade.confirm_upgrade().await?) },
+        ),
+        endpoint(
+            "get",
             "/v1/site/ledger",
             Viewer,
             "Lists which records of each node this node has, and which are missing.",

@@ -42,6 +42,7 @@ pub(super) fn routes() -> Vec<Route> {
             Ok(Overview {
                 status: health.status,
                 reasons: health.reasons.into_iter().map(|reason| reason.text).collect(),
+                upgrade: health.upgrade,
                 name: node.status.name(),
                 version: env!("CARGO_PKG_VERSION"),
                 events: activity.events,

@@ -360,7 +360,7 @@ impl JournalApi for MemoryBackend {
 impl StatusApi for MemoryBackend {
     async fn health(&self) -> Health {
         let ready = !self.seen().not_ready;
-        Health { status: if ready { "ok" } else { "failing" }, ready, reasons: vec![] }
+        Health { status: if ready { "ok" } else { "failing" }, ready, reasons: vec![], upgrade: None }
     }
 
     fn name(&self) -> String {

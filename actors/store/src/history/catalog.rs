@@ -27,7 +27,7 @@ use crate::{
     held::Held,
     index::{Facts, IndexRow},
     layout::ValueHeader,
-    tables::{INDEX, SEGMENTS, STORE, Table, WITH_SEGMENTS, names},
+    tables::{INDEX, SEGMENTS, STORE, Table, names},
 };
 
 /// So many readers can follow different segments without decoding them again and again.
@@ -120,13 +120,11 @@ pub struct Reach {
     pub first: Seq,
 }
 
-/// Makes readers list the segments and rollups again, and keeps releases out that do not know them.
+/// Makes readers list the segments and rollups again.
 pub(super) fn changed(txn: &WriteTransaction) -> Result<(), Fault> {
     let mut store = txn.open_table(STORE)?;
     let next = generation(&store)?.wrapping_add(1);
     store.insert(names::GENERATION, next.to_le_bytes().as_slice())?;
-    let schema = store.get(names::SCHEMA)?.and_then(|row| row.value().try_into().ok()).map_or(0, u32::from_le_bytes);
-    store.insert(names::SCHEMA, schema.max(WITH_SEGMENTS).to_le_bytes().as_slice())?;
     Ok(())
 }
 

@@ -23,12 +23,12 @@ pub fn with_log(open: OpenDevice, open_log: OpenDevice) -> OpenDevice {
         let base: Arc<dyn BlockDevice> = Arc::from(base);
         let is_open = matches!(open_overlay(&base), Ok((_, Some(found))) if found.has_log);
         if !is_open {
-            return Ok(Box::new(Shared(base)));
+            return Ok(Box::new(Overlay::new(base)?));
         }
         let merged: Arc<dyn BlockDevice> = Arc::new(Overlay::new(base.clone())?);
         let log: Arc<dyn BlockDevice> = Arc::new(Overlay::new(Arc::from(open_log()?))?);
         // A damaged file is returned as it is, so that its damage can be found.
-        Ok(Box::new(Shared(if apply(&merged, &log).is_ok() { merged } else { base })))
+        Ok(Box::new(Shared(if apply(&merged, &log).is_ok() { merged } else { Arc::new(Overlay::new(base)?) })))
     })
 }
 

@@ -94,14 +94,13 @@ fn a_full_log_and_a_large_commit_lose_nothing() {
 }
 
 #[test]
-fn an_earlier_release_reads_a_closed_store_and_its_commits_are_not_replaced() {
+fn a_closed_store_keeps_its_version_and_needs_no_log() {
     let file = Disk::default();
     let log = file.beside();
     let mut store = open_both(&file, &log);
     (1..=5).for_each(|tag| drop(store.commit(&reading(tag)).expect("a commit")));
     drop(store);
-    assert_eq!(crate::inspect(&file.opener()).expect("a summary").schema, 1);
-    // Without its log, a store works like one of an earlier release.
+    assert_eq!(crate::inspect(&file.opener()).expect("a summary").schema, 4);
     let (mut store, _) = open(&file);
     store.commit(&reading(6)).expect("a commit");
     drop(store);

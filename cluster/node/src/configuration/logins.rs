@@ -59,7 +59,7 @@ impl Configuration {
     }
 }
 
-fn withdrawn_users(users: &[UserSettings], entries: &Entries) -> BTreeSet<String> {
+pub fn withdrawn_users(users: &[UserSettings], entries: &Entries) -> BTreeSet<String> {
     let withdrawals =
         entries.range((WITHDRAWN.to_owned(), String::new())..).take_while(|((kind, _), _)| kind == WITHDRAWN);
     let named = BTreeSet::from_iter(withdrawals.filter_map(|((_, name), _)| Some(name.split_once('/')?.0)));

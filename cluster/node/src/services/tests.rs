@@ -284,7 +284,13 @@ fn every_call_has_its_released_bytes() {
     golden.check(crate::configuration::FILES);
     golden.check(crate::status::HEALTH);
     golden.check(crate::status::DIAGNOSE);
-    let all = [super::handlers().names(), crate::configuration::handlers().names(), crate::status::handlers().names()];
+    golden.check(crate::upgrade::COMPARE);
+    let all = [
+        super::handlers().names(),
+        crate::upgrade::handlers().names(),
+        crate::configuration::handlers().names(),
+        crate::status::handlers().names(),
+    ];
     let all = all.concat();
     assert_eq!(golden.problems(&all), [""; 0]);
 }

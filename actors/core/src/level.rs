@@ -1,0 +1,127 @@
+//! The format level of a site or a cloud: which release reads all that its nodes store and send.
+//!
+//! A program works at the level that it finds, so the release of that level can take over again. Whatever that release
+//! would misread needs the next level, and is listed in [`LEVELS`]. Code that only serves the level before is in modules
+//! named `earlier`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::time::Span;
+
+/// An upgrade confirms itself when each member has run it for so long.
+pub const TRIAL: Span = Span::from_secs(7 * 86_400);
+
+/// It is also the version of a store and of its backups, with which earlier programs refuse them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Level(pub u32);
+
+pub struct Described {
+    pub level: Level,
+    /// The first release that works at it.
+    pub release: &'static str,
+    /// The conversions and features that wait for it, for people.
+    pub brings: &'static [&'static str],
+}
+
+/// The levels at which this program works.
+pub const LEVELS: [Described; 2] = [
+    Described {
+        level: Level(4),
+        release: "0.4",
+        brings: &["corrections", "stored shifts", "one broker for a site", "one log for a node", "archive format 2"],
+    },
+    Described { level: Level(5), release: "0.5", brings: &[] },
+];
+
+impl Level {
+    /// Older data is converted to it at the first start.
+    pub const PREVIOUS: Level = LEVELS[0].level;
+    pub const TOP: Level = LEVELS[1].level;
+
+    /// `None` for a level that this program does not know.
+    pub fn release(self) -> Option<&'static str> {
+        LEVELS.iter().find(|described| described.level == self).map(|described| described.release)
+    }
+
+    /// What this program does only at higher levels.
+    pub fn lacks(self) -> impl Iterator<Item = &'static str> {
+        LEVELS.iter().filter(move |described| described.level > self).flat_map(|described| described.brings).copied()
+    }
+}
+
+/// What a node stores about its level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Saved {
+    pub level: Level,
+    /// The fingerprint of the site whose level it is.
+    site: [u8; 32],
+    /// The highest level of the program that wrote this.
+    highest: Level,
+    /// How often the journal had been opened by then.
+    boots: u32,
+    /// How long that program has run here without another one in between, by the monotonic clock.
+    pub tried: Span,
+}
+
+/// What a starting node knows.
+#[derive(Clone, Copy, Debug)]
+pub struct Start {
+    pub site: [u8; 32],
+    /// 1 for a new journal.
+    pub boots: u32,
+    pub has_peers: bool,
+}
+
+impl Saved {
+    pub fn at_start(before: Option<Saved>, Start { site, boots, has_peers }: Start) -> Saved {
+        let is_new = before.is_none() && boots == 1;
+        let level = match before {
+            // A node that joins a site does not bring its own level along.
+            Some(before) if before.site == site || !has_peers => before.level.max(Level::PREVIOUS),
+            None if is_new && !has_peers => Level::TOP,
+            _ => Level::PREVIOUS,
+        };
+        let tried = match before {
+            Some(before) if before.level == Level::TOP => TRIAL,
+            Some(before) if before.highest == Level::TOP && boots <= before.boots.saturating_add(1) => before.tried,
+            // A new node has no program to return to.
+            None if is_new => TRIAL,
+            _ => Span::ZERO,
+        };
+        Saved { level, site, highest: Level::TOP, boots, tried }
+    }
+
+    /// Whether a later start needs this in place of what it has found.
+    pub fn adds_to(&self, before: Option<Saved>) -> bool {
+        before.is_none_or(|before| before.level < Level::TOP || before.site != self.site)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW: Start = Start { site: [1; 32], boots: 1, has_peers: false };
+
+    #[test]
+    fn only_a_new_site_begins_at_the_top() {
+        assert_eq!(Saved::at_start(None, NEW).level, Level::TOP);
+        assert_eq!(Saved::at_start(None, Start { boots: 2, ..NEW }).level, Level::PREVIOUS);
+        assert_eq!(Saved::at_start(None, Start { has_peers: true, ..NEW }).level, Level::PREVIOUS);
+    }
+
+    #[test]
+    fn a_node_keeps_its_level_unless_it_joins_another_site() {
+        let alone = Some(Saved::at_start(None, NEW));
+        let level = |site, has_peers| Saved::at_start(alone, Start { site: [site; 32], boots: 2, has_peers }).level;
+        assert_eq!([level(1, true), level(2, false), level(2, true)], [Level::TOP, Level::TOP, Level::PREVIOUS]);
+    }
+
+    #[test]
+    fn the_trial_outlasts_a_restart_and_begins_again_after_another_program() {
+        let day = Span::from_secs(86_400);
+        let before = Some(Saved { tried: day, ..Saved::at_start(None, Start { boots: 5, ..NEW }) });
+        assert_eq!(Saved::at_start(before, Start { boots: 6, ..NEW }).tried, day);
+        assert_eq!(Saved::at_start(before, Start { boots: 7, ..NEW }).tried, Span::ZERO);
+    }
+}
