@@ -45,6 +45,17 @@ pub fn validate(file: &Path, sets: &[String]) -> Result<Loaded, Problems> {
     load_with(Some(file), sets, stored::schemas)
 }
 
+/// Like [`validate`], and tries the entries of the site too. That reads the journal.
+///
+/// # Errors
+/// As [`load`].
+pub fn validate_with_entries(file: &Path, sets: &[String]) -> Result<Loaded, Problems> {
+    load_with(Some(file), sets, |config, tree, problems| {
+        stored::schemas(config, tree, problems);
+        stored::entries(config, problems);
+    })
+}
+
 /// Further checks of a configuration.
 type Checks = fn(&Config, &Tree, &mut Vec<Problem>);
 

@@ -21,7 +21,7 @@ use millpond_env::{Entropy, Env, Trace};
 use rand::{TryRng, rngs::SysRng};
 use tokio::runtime::Handle;
 
-pub use self::{medium::medium, tasks::runtime};
+pub use self::{files::Directory, medium::medium, tasks::runtime};
 
 /// Creates the `Env` of nodes and of commands.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ impl World {
         Env {
             clock: Arc::new(clock::SystemClock::start()),
             net: Arc::new(net::Tcp),
-            disk: Arc::new(files::Directory::new(data_dir)),
+            disk: Arc::new(Directory::new(data_dir)),
             entropy: Arc::new(SystemEntropy),
             spawner: Arc::new(tasks::Executors { foreground: runtime.clone() }),
             blocking: Arc::new(blocking::Threads::new(runtime)),

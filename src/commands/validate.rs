@@ -11,6 +11,9 @@ use crate::{
 /// Check configuration files and show all their problems at once
 ///
 /// The command starts and changes nothing. It prints problems to stderr, with their place and a hint. The exit code is 78 if there is an error.
+///
+/// It also tries the entries that the site has stored in `node.data`, and warns of each source, sink, receiver and login that would stop. Run it with
+/// the new program before an upgrade, while the node is running.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond validate edge.toml
@@ -22,17 +25,21 @@ pub struct Args {
     /// Override a key as `edge --set` would
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
+    /// Exit with 78 after a warning too
+    #[arg(long)]
+    strict: bool,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let mut failed = false;
     for file in &args.files {
-        let (problems, valid) = match config::validate(file, &args.set) {
+        let (problems, valid) = match config::validate_with_entries(file, &args.set) {
             Ok(loaded) => (loaded.warnings, true),
             Err(problems) => (problems, false),
         };
         if !problems.list.is_empty() {
             eprintln!("{}\n", problems.render(styled()));
+            failed |= args.strict;
         }
         if valid {
             out(format!("{}: valid\n", file.display()))?;

@@ -28,6 +28,11 @@ impl Directory {
         Directory { root: root.to_owned() }
     }
 
+    /// Opens a file only for reading, even if a node is using it.
+    pub fn open_unlocked(&self, path: &str) -> io::Result<Box<dyn BlockDevice>> {
+        Ok(Box::new(OpenFile { file: File::open(self.path(path)?)? }))
+    }
+
     fn path(&self, path: &str) -> io::Result<PathBuf> {
         let path = Path::new(path);
         if path.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
@@ -117,7 +122,7 @@ impl Disk for Directory {
             allocation::write_in_place(&file);
             sync_dir(parent(&path))?;
         }
-        Ok(Box::new(LockedFile { file }))
+        Ok(Box::new(OpenFile { file }))
     }
 
     fn read(&self, path: &str) -> io::Result<Option<Vec<u8>>> {
@@ -190,11 +195,11 @@ impl Disk for Directory {
 
 /// An open file that no other process can open until this is dropped. The kernel's lock also ends with the process.
 #[derive(Debug)]
-struct LockedFile {
+struct OpenFile {
     file: File,
 }
 
-impl BlockDevice for LockedFile {
+impl BlockDevice for OpenFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }

@@ -51,6 +51,7 @@ pub const PAGES: &[(&str, &str)] = &[
     ("MP0309", include_str!("../../../docs/errors/MP0309.md")),
     ("MP0310", include_str!("../../../docs/errors/MP0310.md")),
     ("MP0311", include_str!("../../../docs/errors/MP0311.md")),
+    ("MP0312", include_str!("../../../docs/errors/MP0312.md")),
     ("MP0401", include_str!("../../../docs/errors/MP0401.md")),
     ("MP0402", include_str!("../../../docs/errors/MP0402.md")),
     ("MP0403", include_str!("../../../docs/errors/MP0403.md")),
