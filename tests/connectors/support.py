@@ -1,6 +1,7 @@
 """Nodes and servers as processes on 127.0.0.1, which a test can kill and start again."""
 
 import contextlib
+import http.server
 import json
 import os
 import pathlib
@@ -9,6 +10,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import unittest
 import urllib.error
@@ -93,6 +95,22 @@ class Case(unittest.TestCase):
     def script(self, name: str, port: int | None, *arguments: Any) -> "Process":
         return Process(self, [sys.executable, "-u", ROOT / "tests/connectors" / name, *arguments], port)
 
+    def sink_target(self) -> tuple[str, list[int]]:
+        """The target for a sink, and the metric `n` of each event that it has got."""
+        numbers: list[int] = []
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                lines = self.rfile.read(int(self.headers["content-length"])).splitlines()
+                numbers.extend(json.loads(line)["item"]["metrics"].get("n") for line in lines)
+                self.send_response_only(204)
+                self.end_headers()
+
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        threading.Thread(target=server.serve_forever).start()
+        self.addCleanup(server.shutdown)
+        return f"http://127.0.0.1:{server.server_port}", numbers
+
     def certificate(self) -> tuple[pathlib.Path, pathlib.Path]:
         """One that signs itself, and its key."""
         certificate, key = self.folder / "tls.crt", self.folder / "tls.key"
@@ -142,20 +160,20 @@ class Node(Process):
         logs: bool = False,
         sets: dict[str, Any] | None = None,
         env: dict[str, str] | None = None,
+        program: str = MILLPOND,
     ) -> None:
         """With `logs`, the node writes its most detailed log to a file."""
         port, self.mqtt, self.data = free_port(), free_port(), case.folder / name
         self.url, self.config = f"http://127.0.0.1:{port}", case.write(f"{name}.toml", config)
         if in_site:
-            run(MILLPOND, "site", "init", name, "--node", name, "--data", self.data)
+            run(program, "site", "init", name, "--node", name, "--data", self.data)
         if joins:
-            run(
-                MILLPOND, "node", "join", run(MILLPOND, "node", "invite", "--data", joins.data).strip(), "--name", name, "--data", self.data
-            )
+            invitation = run(program, "node", "invite", "--data", joins.data).strip()
+            run(program, "node", "join", invitation, "--name", name, "--data", self.data)
         self.site = f"127.0.0.1:{free_port()}"
         keys = {"node.name": name, "node.data": self.data, "site.listen": self.site, "log.level": "trace" if logs else "warn"}
         keys |= {"http.listen": f"127.0.0.1:{port}", "mqtt.listen": f"127.0.0.1:{self.mqtt}", "mqtt.anonymous": "true"} | (sets or {})
-        command = [MILLPOND, role, "--config", self.config, *(f"--set={key}={value}" for key, value in keys.items())]
+        command = [program, role, "--config", self.config, *(f"--set={key}={value}" for key, value in keys.items())]
         self.starts = 0
         stderr = case.enterContext((case.folder / f"{name}.stderr").open("w")) if logs else None
         super().__init__(case, command, port, stderr=stderr, env=os.environ | (env or {}))

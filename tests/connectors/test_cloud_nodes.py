@@ -3,31 +3,12 @@
 Needs Python with tests/requirements.txt.
 """
 
-import http.server
-import json
-import threading
-
 from support import MILLPOND, START, Case, Node, run, until
 
 WINDOW = '[[windows]]\nname = "ten"\nsize = "10s"\nby = "site"\nidle_after = "1s"\nlateness = "2h"\naggregates = ["count"]\n'
 
 
 class CloudNodes(Case):
-    def webhook(self) -> tuple[str, list[int]]:
-        numbers: list[int] = []
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def do_POST(self) -> None:
-                lines = self.rfile.read(int(self.headers["content-length"])).splitlines()
-                numbers.extend(json.loads(line)["item"]["metrics"]["n"] for line in lines)
-                self.send_response_only(204)
-                self.end_headers()
-
-        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
-        threading.Thread(target=server.serve_forever).start()
-        self.addCleanup(server.shutdown)
-        return f"http://127.0.0.1:{server.server_port}", numbers
-
     def site(self, name: str, clouds: list[Node], *options: str) -> Node:
         site = Node(self, WINDOW, name, in_site=True)
         site.deliver_to(clouds[0], *(f"--uplink={cloud.site}" for cloud in clouds), *options)
@@ -42,7 +23,7 @@ class CloudNodes(Case):
             names = [of["holder"] for of in clouds[0].call("/v1/site/duties")["duties"] if of["name"] == "out"]
             return [cloud for cloud in clouds if cloud.data.name in names and any(cloud.data.rglob("out.lanes"))]
 
-        url, numbers = self.webhook()
+        url, numbers = self.sink_target()
         config = WINDOW + f'[[cloud.sinks]]\nname = "out"\nkind = "webhook"\ntarget = "{url}"\nclasses = ["raw"]\nstart = "now"\n'
         clouds = [Node(self, config, "first", role="cloud")]
         clouds += [Node(self, config, name, role="cloud", joins=clouds[0]) for name in ("second", "third")]
