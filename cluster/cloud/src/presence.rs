@@ -1,6 +1,6 @@
 //! When each site was last heard by any node of the cloud, and what it has said about itself. It has no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_api::instructions::SiteReport;
 use millpond_core::{
@@ -16,6 +16,8 @@ const SILENCE: Span = Span::from_secs(45);
 const GRACE: Span = Span::from_secs(120);
 /// A node of a site that is silent for so long no longer speaks for it.
 const SPEAKER_SILENCE: Span = Span::from_secs(15);
+/// One that is silent for longer than it takes to reconnect counts as down, unless its site reports it as up.
+const NODE_SILENCE: Span = Span::from_secs(45);
 
 /// With the time of the cloud at which it arrived, in ms since 1970.
 pub type Reports = BTreeMap<String, (i64, SiteReport)>;
@@ -25,6 +27,7 @@ pub struct Presence {
     /// When, and through which peer.
     heard: BTreeMap<String, (Mono, Option<Origin>)>,
     heard_by_peers: BTreeMap<String, Mono>,
+    heard_nodes: BTreeMap<Origin, Mono>,
     speakers: BTreeMap<String, (Origin, Mono)>,
     started: Mono,
     /// The peers that respond.
@@ -44,6 +47,7 @@ impl Presence {
             reports,
             heard: BTreeMap::new(),
             heard_by_peers: BTreeMap::new(),
+            heard_nodes: BTreeMap::new(),
             speakers: BTreeMap::new(),
             started,
             peers: Vec::new(),
@@ -52,11 +56,26 @@ impl Presence {
 
     pub fn hear(&mut self, site: &str, node: Origin, now: Mono) {
         self.heard.insert(site.to_owned(), (now, None));
+        self.heard_nodes.insert(node, now);
         self.speakers.get_mut(site).filter(|(speaker, _)| *speaker == node).into_iter().for_each(|(_, at)| *at = now);
     }
 
     pub fn heard_at(&self, site: &str) -> Option<Mono> {
         self.heard.get(site).map(|(at, _)| *at)
+    }
+
+    /// Since when each of these nodes of a site was heard, unless it is down. Peers do not say which nodes they hear.
+    pub fn all_heard_at(&self, site: &str, nodes: impl Iterator<Item = Origin>, now: Mono) -> Option<Mono> {
+        let is_recent = |at: Mono| now.since(at) < NODE_SILENCE;
+        if self.heard_by_peers.get(site).is_some_and(|at| is_recent(*at)) {
+            return self.heard_at(site);
+        }
+        let mut times =
+            Vec::from_iter(BTreeSet::from_iter(nodes).iter().map(|node| self.heard_nodes.get(node).copied()));
+        times.sort_by(|one, other| other.cmp(one));
+        let recent = times.iter().filter(|at| is_recent(at.unwrap_or(self.started))).count();
+        let up = self.reports.get(site).map_or(0, |(_, report)| report.nodes.len());
+        times.into_iter().take(recent.max(up)).fold(self.heard_at(site), Option::min)
     }
 
     pub fn patience(&self, site: &str, least: Span) -> Span {

@@ -30,6 +30,12 @@ fn a_cloud_reopens_a_replica_after_its_disk_has_failed() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn a_total_warns_while_one_node_of_a_site_cannot_reach_the_cloud() {
+    check(include_str!("../../regressions/node_without_uplink.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn the_actor_of_a_site_continues_where_it_has_failed() {
     let bugs = [Bug::CoverageOfFirstOpening, Bug::PublishAgainAfterRestart];
     check(include_str!("../../regressions/site_actor_restarts.toml"), &bugs);

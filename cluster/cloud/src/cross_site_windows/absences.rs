@@ -126,7 +126,8 @@ impl Absences {
             let is_recent = |at: Option<Mono>| at.is_some_and(|at| now.since(at) < patience);
             let new = || Site { lag: Lag { current_at: heard_at, ..Lag::default() }, absent: None };
             let site = self.sites.entry(name.clone()).or_insert_with(new);
-            site.lag.look(now, heard_at, &positions);
+            let nodes = positions.iter().map(|(journal_id, _)| journal_id.origin);
+            site.lag.look(now, cloud.presence.lock().all_heard_at(&name, nodes, now), &positions);
             if is_recent(site.lag.current_at) {
                 site.absent.take_if(|_| !cloud.windows.late.has_site(&name));
             } else if site.absent.is_none() {
@@ -228,6 +229,18 @@ mod tests {
     fn a_site_that_returns_is_current_only_when_its_backlog_is_applied() {
         let looks = [(1, 1, 5, 5), (2, 1, 5, 5), (900, 900, 5, 5), (901, 901, 80, 20), (902, 902, 81, 80)];
         assert_eq!([3, 4, 5].map(|count| current_at(&looks[..count])), [Some(1), Some(1), Some(900)]);
+    }
+
+    #[test]
+    fn one_node_does_not_speak_for_another_that_has_yet_to_reconnect() {
+        let at = |second| Mono(0).after(Span::from_secs(second));
+        let [north, west] = [1, 2].map(|byte| millpond_core::ids::Origin([byte; 16]));
+        let mut presence = crate::presence::Presence::new(Default::default(), at(0));
+        let heard = [(north, 2), (west, 10), (north, 30), (north, 60)].map(|(node, second)| {
+            presence.hear("mill", node, at(second));
+            presence.all_heard_at("mill", [north, west].into_iter(), at(second))
+        });
+        assert_eq!(heard, [None, Some(at(2)), Some(at(10)), Some(at(60))]);
     }
 
     #[test]
