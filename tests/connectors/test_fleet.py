@@ -75,7 +75,8 @@ class Fleet(Case):
         self.start_cloud()
         old = self.site("mill", "rollouts,registry,desired")
         self.cloud.cli("apply", "-f", self.write("hot.toml", HOT), "--watch=1s", "--yes")
-        until("the rule", lambda: old.call("/v1/site/definitions/rules/hot"))
+        # A site has a definition a moment before it is in effect.
+        until("the rule", lambda: self.cloud.call("/v1/cloud/rollouts")["rollouts"][0]["step"] == "done")
         old.call("/v1/telemetry", {"device": "press", "temperature": 95})
         until("the alert", lambda: ("hot", "press", "firing") in self.cloud.alerts())
         self.cloud.call(PRESS, {"line": "east"}, "PUT")

@@ -8,7 +8,6 @@ import shutil
 import threading
 from typing import Any
 
-import duckdb
 import pyarrow.dataset
 from engines import SPARK_ENV, SPARK_JOB, sql, windows_in
 from pyiceberg.catalog.rest import RestCatalog
@@ -95,7 +94,7 @@ class Iceberg(Case):
         assert table.scan().to_arrow().sort_by("device")["metric_units"].to_pylist() == units
         assert sql(f"SELECT list(metric_units ORDER BY device) FROM iceberg_scan('{self.table}')") == (units,)
 
-    def test_a_name_with_two_spellings_finds_no_column(self) -> None:
+    def test_a_second_spelling_gets_a_column_of_its_own(self) -> None:
         self.start()
         mill = self.site("mill")
         mill.call("/v1/telemetry", {"device": "plug", "ts": START, "Level": 1})
@@ -103,9 +102,8 @@ class Iceberg(Case):
         mill.call("/v1/telemetry", {"device": "press", "ts": START, "level": 2})
         until("both events", lambda: self.load().scan().to_arrow().num_rows == 2)
         upper, lower = (field.name for field in self.load().schema().fields[-2:])
-        assert upper.startswith("Level_") and lower.startswith("level_")
+        assert upper == "Level" and lower.startswith("level_")
         assert sql(f"SELECT sum({upper}), sum({lower}) FROM iceberg_scan('{self.table}')") == (1, 2)
-        self.assertRaises(duckdb.BinderException, sql, f"SELECT level FROM iceberg_scan('{self.table}')")
 
     def test_a_token_comes_from_its_own_address_with_its_scope(self) -> None:
         requests: list[tuple[str, str | None, bytes]] = []

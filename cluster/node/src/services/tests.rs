@@ -195,7 +195,9 @@ async fn answers_have_the_form_that_programs_know() {
     let alert = serde_json::to_value(&alerts[0]).expect("JSON");
     let id = alert["id"].as_str().expect("an id");
     let of = async |asked: AlertQuery| backend.alerts.alerts(AlertQuery { limit: 9, ..asked }).await.expect("alerts");
-    assert_eq!(of(AlertQuery { id: Some(id.into()), ..AlertQuery::default() }).await, alerts);
+    // Its value may have risen meanwhile.
+    let by_id = of(AlertQuery { id: Some(id.into()), ..AlertQuery::default() }).await;
+    assert_eq!(Vec::from_iter(by_id.iter().map(|alert| &alert.id)), [&alerts[0].id]);
     assert_eq!(of(AlertQuery { id: Some("other".into()), ..AlertQuery::default() }).await, []);
     for key in ["press-1", "oven"] {
         let found = of(AlertQuery { key: Some(key.into()), ..AlertQuery::default() }).await;
