@@ -83,8 +83,9 @@ impl Broker {
         for (stamp, fact) in &stored.facts {
             tables.add(*stamp, fact);
         }
-        let may_have_forgotten = stored.is_restored || stored.vector.heads().any(|head| head.log.node != log.node);
         let began_empty = stored.vector.is_empty();
+        // Nothing tells a node that its disk was set back to a snapshot.
+        let may_have_forgotten = stored.is_restored || !began_empty;
         Broker {
             settings,
             time,

@@ -76,7 +76,6 @@ impl World {
     fn replace_disk(&mut self, node: usize, disk: Disk, until: Ms) {
         self.stop_until(node, until);
         self.nodes[node].disk = disk;
-        self.nodes[node].has_other_disk = true;
         self.model.disk_lost(self.now, node);
     }
 

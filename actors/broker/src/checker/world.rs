@@ -51,8 +51,6 @@ pub struct Node {
     pub life: u64,
     pub disk: Disk,
     pub backup: Disk,
-    /// Its disk was replaced since its last start.
-    pub has_other_disk: bool,
     pub skew_ms: i64,
     pub slow_until: Ms,
     pub full_until: Ms,
@@ -68,7 +66,6 @@ pub struct Disk {
     pub vector: Vector,
     floor: Vector,
     lineage: Option<u32>,
-    is_restored: bool,
 }
 
 #[derive(Clone, Default)]
@@ -229,18 +226,13 @@ impl World {
         if self.plan.is_skewed {
             self.nodes[node].skew_ms = super::plan::pick(&mut self.rng, &[0, 0, 900, -900, 86_400_000, -EPOCH_MS]);
         }
-        // A node that starts with peers need not know that it was restored.
-        let has_peers = (0..self.plan.nodes).any(|peer| peer != node && !self.nodes[peer].is_removed);
-        if std::mem::take(&mut self.nodes[node].has_other_disk) {
-            self.nodes[node].disk.is_restored = !has_peers;
-        }
-        let Disk { facts, vector, floor, lineage, is_restored } = self.nodes[node].disk.clone();
+        let Disk { facts, vector, floor, lineage } = self.nodes[node].disk.clone();
         let without_body = |(stamp, (fact, _))| match fact {
             Fact::Published(published, _) => (stamp, Fact::Published(published, None)),
             other => (stamp, other),
         };
         let stored =
-            Stored { facts: facts.into_iter().map(without_body).collect(), vector, floor, lineage, is_restored };
+            Stored { facts: facts.into_iter().map(without_body).collect(), vector, floor, lineage, is_restored: false };
         // Without the mesh, nothing would notice a disk that is restored while the clock is wrong.
         let true_time = Timestamp::from_millis(EPOCH_MS + 1000 * self.now as i64);
         let lineage = lineage.unwrap_or_else(|| self.rng.random());
