@@ -6,7 +6,7 @@
 //!
 //! Invariants
 //! 1. There is at most one link per peer. Messages of an earlier link are ignored.
-//! 2. A peer's messages are ignored until its `Hello` has arrived.
+//! 2. A peer's messages wait until its `Hello` has arrived. They can overtake that, because it has another lane.
 //! 3. Revoked nodes are not dialed. A node without a common version is not dialed for [`UNLIKE`]: after an update, it
 //!    dials this node.
 //! 4. A link on which nothing has arrived for [`SILENT`] is closed. Gossip does not find that out while other nodes

@@ -296,6 +296,8 @@ pub struct MeshCore<R> {
     has_met: bool,
     roster: Roster,
     links: Links,
+    /// The messages that have overtaken the `Hello` of their link.
+    early: BTreeMap<Origin, Vec<Message>>,
     membership: Membership<R>,
     replication: Replication,
     documents: Documents,
@@ -347,6 +349,7 @@ impl<R: RngExt> MeshCore<R> {
             copies: BTreeMap::from([(me.origin, if continues_alone { 0 } else { settings.copies })]),
             described: now,
             has_compared: false,
+            early: BTreeMap::new(),
             has_outdated_replicas: settings.is_restored,
             started: now,
             has_met: false,

@@ -17,6 +17,9 @@ use crate::{
     wire::{self, Hello, Message},
 };
 
+/// More than a peer sends when it is greeted. It repeats what follows that.
+const EARLY_MAX: usize = 32;
+
 impl<R: RngExt> MeshCore<R> {
     pub(super) fn opened(
         &mut self,
@@ -27,6 +30,7 @@ impl<R: RngExt> MeshCore<R> {
         effects: &mut Vec<Effect>,
     ) {
         self.links.heard(time.now, peer);
+        self.early.remove(&peer);
         if self.links.opened(peer, link, addr).is_some_and(|before| before.hello.is_some()) {
             self.peer_down(time, peer, effects);
         }
@@ -53,7 +57,9 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     pub(super) fn closed(&mut self, time: Time, peer: Origin, link: LinkId, effects: &mut Vec<Effect>) {
-        if self.links.closed(peer, link).is_some_and(|peer| peer.hello.is_some()) {
+        let Some(closed) = self.links.closed(peer, link) else { return };
+        self.early.remove(&peer);
+        if closed.hello.is_some() {
             self.peer_down(time, peer, effects);
         }
     }
@@ -95,9 +101,18 @@ impl<R: RngExt> MeshCore<R> {
         let has_hello = peer.hello.is_some();
         self.links.heard(time.now, from);
         if let Message::Hello(hello) = message {
-            return self.hello(time, from, hello, effects);
+            self.hello(time, from, hello, effects);
+            for early in self.early.remove(&from).unwrap_or_default() {
+                self.message(time, from, link, early, effects);
+            }
+            return;
         }
         if !has_hello {
+            let early = self.early.entry(from).or_default();
+            // Records are large, and a replica fetches those that it lacks.
+            if early.len() < EARLY_MAX && !matches!(message, Message::Run(_) | Message::Checkpoint(_)) {
+                early.push(message);
+            }
             return;
         }
         match message {

@@ -298,3 +298,23 @@ fn a_node_that_is_cut_off_is_found() {
     assert!(site.check().is_err());
     assert_eq!(site.settle(), Ok(()));
 }
+
+#[test]
+fn a_message_that_overtakes_the_hello_of_its_link_waits_for_it() {
+    let mut site = Site::new(1, 2);
+    site.run(4_000);
+    let peer = site.core(0).links().peer(node(1)).cloned().expect("a link");
+    let link = LinkId(peer.link.0 + 1);
+    site.input(0, Input::Opened { peer: node(1), link, addr: peer.addr });
+    let addr = ([10, 0, 9, 9], 7800).into();
+    let mut receive = |message| {
+        let handled = site.edit(0, |core, time, _| {
+            core.handle(time, Input::Message { from: node(1), link, message }, &mut Vec::new());
+            Ok(())
+        });
+        assert_eq!(handled, Ok(()));
+        site.core(0).links().address_of(node(9))
+    };
+    assert_eq!(receive(Message::Peers(vec![(node(9), addr)])), None);
+    assert_eq!(receive(Message::Hello(peer.hello.expect("a hello"))), Some(addr));
+}
