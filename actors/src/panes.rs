@@ -4,3 +4,4 @@ pub mod cross_site_windows;
 pub(crate) mod partial_panes;
 pub(crate) mod site_panes;
 pub mod site_windows;
+pub mod skipped;

@@ -34,6 +34,7 @@ mod definitions;
 mod devices;
 mod documents;
 mod duties;
+mod edit_copies;
 mod effects;
 mod entries;
 mod failover;

@@ -17,10 +17,17 @@ pub struct RehearsalOptions {
     pub certificate_life: Span,
     /// The versions of the protocol that the node supports.
     pub dialect: Dialect,
+    /// The node's first start is that after an upgrade: it works at the previous format level until that is raised.
+    pub is_upgraded: bool,
 }
 
 impl Default for RehearsalOptions {
     fn default() -> RehearsalOptions {
-        RehearsalOptions { document_operations: OPS_MAX, certificate_life: VALID, dialect: Dialect::Own }
+        RehearsalOptions {
+            document_operations: OPS_MAX,
+            certificate_life: VALID,
+            dialect: Dialect::Own,
+            is_upgraded: false,
+        }
     }
 }

@@ -1,7 +1,10 @@
 //! [Calls](crate::calls) to all other nodes of the site, about what only they have.
 
 use bytes::Bytes;
-use millpond_core::{ids::Origin, time::Span};
+use millpond_core::{
+    ids::Origin,
+    time::{Mono, Span},
+};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError,
@@ -14,6 +17,10 @@ use crate::calls::{Answer, Call, CallError, Handler};
 pub trait PeerApi: Send + Sync {
     /// This node.
     fn me(&self) -> Peer;
+
+    /// Waits until what was edited here since a time has the copies that `site.ack` asks for, as far as peers are up.
+    /// Returns `false` when it has waited in vain.
+    async fn copy_edits(&self, since: Mono) -> bool;
 
     /// Sends a request to all other members at once, and returns a response or an error for each.
     ///

@@ -597,6 +597,10 @@ impl PeerApi for Unavailable {
         Peer { origin: Origin([0; 16]), name: "edge".into() }
     }
 
+    async fn copy_edits(&self, _: millpond_env::Mono) -> bool {
+        true
+    }
+
     async fn send_to_all(&self, _: &'static str, _: Bytes, _: Span) -> Result<Vec<Responded>, ApiError> {
         Ok(Vec::new())
     }

@@ -1,4 +1,4 @@
-//! Writes a record to the audit trail for each request that may change something.
+//! Writes a record to the audit trail for each request that may change something, and responds when peers have the change.
 //!
 //! Every route with another method than GET is recorded, unless it declares that it
 //! [changes nothing](Route::changes_nothing). By default the object comes from the path, and the value afterwards is the
@@ -41,6 +41,7 @@ use crate::{
 /// How long a change waits for the value of its object.
 const READ_TIMEOUT: Span = Span::from_secs(1);
 const NOT_STORED: &str = "the audit trail could not store the record of this change";
+const NOT_COPIED: &str = "this change is in effect, but too few other nodes have confirmed a copy of it yet";
 /// Beginnings of paths that are not part of an object's name. Definitions have two paths.
 const PREFIXES: [&str; 5] = ["/v1/site/definitions/", "/v1/site/texts/", "/v1/cloud/", "/v1/", "/"];
 
@@ -155,6 +156,8 @@ pub(super) async fn changes(State(route): State<Arc<Audited>>, request: Request,
         Err(problem) => return problem.into_response(),
     };
     let (env, is_login) = (route.server.env.clone(), route.path == "/v1/session");
+    let peers = route.server.node.peers.clone();
+    let began = env.now();
     let request = Request::from_parts(head, Body::from(sent.clone()));
     let change = async move { route.change(&*route.server.node.audit, request, sent, next).await };
     let mut response = if is_login {
@@ -165,6 +168,9 @@ pub(super) async fn changes(State(route): State<Arc<Audited>>, request: Request,
         env.spawn(async move { drop(respond.send(change.await)) });
         response.await.unwrap_or_else(|_| Problem::new(Code::Failed).into_response())
     };
+    if !is_login && response.status().is_success() && !peers.copy_edits(began).await {
+        response.headers_mut().append(WARNING_HEADER, HeaderValue::from_static(NOT_COPIED));
+    }
     response.extensions_mut().insert(IsRecorded);
     response
 }

@@ -433,22 +433,20 @@ pub async fn recover(
                 .and_then(|recovered| recovery::redefine(recovered, &before, &settings, &reader, &trips)),
         };
         let outcome = args.env.unblock(recover).await;
-        let (seq, devices) = match outcome {
+        let (seq, parts) = match outcome {
             Some(Ok(recovered)) => return Ok(recovered),
-            Some(Err(RecoveryError::Poison { seq, devices })) => (seq, devices),
+            Some(Err(RecoveryError::Poison { seq, parts })) => (seq, parts),
             Some(Err(error)) => return Err(error.into()),
             None => return Err("recovery panicked".into()),
         };
+        let devices = Vec::from_iter(parts.iter().map(|part| &part.device).filter(|device| !device.is_empty()));
         tracing::error!(
             seq = seq.0,
             ?devices,
             "a record makes the data plane fail; excluding it and quarantining its devices (MP0113)"
         );
-        let mut puts: Vec<Put> = devices.iter().map(|device| recovery::poison_put(seq, device)).collect();
+        let mut puts: Vec<Put> = parts.iter().map(|part| recovery::poison_put(seq, part)).collect();
         puts.extend(devices.iter().map(|device| quarantine_put(device, "its data made windows fail")));
-        if devices.is_empty() {
-            puts.push(recovery::poison_put(seq, ""));
-        }
         let work = Work { puts, ..Work::default() };
         match journal {
             Some(journal) => {

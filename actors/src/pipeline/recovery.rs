@@ -38,6 +38,7 @@ use crate::{
     device,
     ingest::{handover, ingress::shard_of},
     journal::saved::{CheckpointRow, Saved, part_key},
+    panes::skipped::Skipped,
     settings::Settings,
 };
 
@@ -71,17 +72,16 @@ pub enum RecoveryError {
     Settings(Vec<SpecProblem>),
     #[error("the journal cannot be read")]
     Store(#[from] ReadError),
-    /// The record with this number makes a shard or a window panic. Excluding the data of these devices may help; an
-    /// empty list stands for the whole record.
+    /// The record with this number makes a shard or a window panic. Excluding the data of these devices may help.
     #[error("record {} makes the data plane fail", .seq.0)]
-    Poison { seq: Seq, devices: Vec<String> },
+    Poison { seq: Seq, parts: Vec<Skipped> },
 }
 
 /// The row that excludes a device's part of a record from windows and rules. With an empty device it excludes the whole
 /// record.
-pub fn poison_put(seq: Seq, device: &str) -> Put {
-    let key = [&seq.0.to_be_bytes(), device.as_bytes()].concat();
-    RowKind::Poison.put(&key, bytes::Bytes::new())
+pub fn poison_put(seq: Seq, part: &Skipped) -> Put {
+    let key = [&seq.0.to_be_bytes(), part.device.as_bytes()].concat();
+    RowKind::Poison.put(&key, millpond_core::record::encode(part).into())
 }
 
 /// The devices of a batch that make a shard fail. Each is tested alone on a new shard. The result may be empty, because
@@ -346,12 +346,16 @@ fn replay(
         };
         let outcome = catch_unwind(AssertUnwindSafe(|| apply(recovered, (row.seq, &batch), left_out, received)));
         if outcome.is_err() {
-            let devices = culprits(settings, trips, &batch, |core, alone| {
+            let mut devices = culprits(settings, trips, &batch, |core, alone| {
                 let mut devices = Vec::new();
                 core.observe(received, alone, &mut devices);
                 core.apply(alone, &devices, received, &mut core.outputs());
             });
-            poisoned = Some(RecoveryError::Poison { seq: row.seq, devices });
+            if devices.is_empty() {
+                devices.push(String::new());
+            }
+            let parts = devices.into_iter().map(|device| Skipped::of(device, &batch)).collect();
+            poisoned = Some(RecoveryError::Poison { seq: row.seq, parts });
             return ControlFlow::Break(());
         }
         recovered.records += 1;

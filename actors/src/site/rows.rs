@@ -196,11 +196,15 @@ impl SharedRows {
     /// happened within `patience`.
     pub async fn spread(&self, needed: usize, patience: Span) -> bool {
         let version = self.table().version();
-        let enough = self.until(|table| table.peers_with(version) >= needed);
+        let enough = self.until_peers_have(version, needed);
         let is_confirmed = self.env.timeout(patience, enough).await.is_ok();
         let all = self.until(|table| table.peers_with(version) == table.linked_peers());
         let _ = self.env.timeout(COURTESY, all).await;
         is_confirmed
+    }
+
+    pub async fn until_peers_have(&self, version: u64, needed: usize) {
+        self.until(|table| table.peers_with(version) >= needed).await;
     }
 
     async fn until(&self, holds: impl Fn(&Table) -> bool) {

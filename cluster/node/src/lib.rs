@@ -236,8 +236,15 @@ impl Node {
         let mut journal = OpenJournal::open(env.clone(), settings, tracer, registry).await?;
         // Incompatible changes of schemas are not in effect.
         let file = Config { schemas: journal.settings().now().schemas.clone(), ..config.clone() };
-        let mut standing =
-            Standing::find(env, config, &journal, found.map(|(identity, _)| identity), is_restored).await;
+        let mut standing = Standing::find(
+            env,
+            config,
+            &journal,
+            found.map(|(identity, _)| identity),
+            is_restored,
+            options.rehearsal.is_upgraded,
+        )
+        .await;
         if let Ok(Standing { merged: Merged { config, .. }, definitions, carried, .. }) = &standing {
             // The recovery needs the computed metrics, and its alerts must reach the site's receivers.
             journal.settings().configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());

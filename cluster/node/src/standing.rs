@@ -6,7 +6,7 @@ use millpond_cluster::{
     mesh::{self, MeshError, Stored},
     settings::SiteSettings,
 };
-use millpond_core::{ids::Incarnation, level};
+use millpond_core::{ids::Incarnation, level, level::Start};
 use millpond_env::{Disk, Env};
 use millpond_proto::{definitions::Texts, replication::JournalId};
 use millpond_store::is_blank;
@@ -43,6 +43,7 @@ impl Standing {
         journal: &OpenJournal,
         enrolled: Option<NodeIdentity>,
         is_restored: bool,
+        is_upgraded: bool,
     ) -> Result<Standing, OpenError> {
         let (inside, reader, opened) = (env.clone(), journal.reader.clone(), journal.opened);
         let incarnation = Incarnation(opened.incarnation.founding().into());
@@ -74,7 +75,11 @@ impl Standing {
         let merged = Merged::for_node(config, live(&stored.entries), None);
         let me = JournalId { origin: opened.origin, incarnation: opened.incarnation };
         let has_peers = mesh::has_peers(&merged.config.site, &identity, &known, me);
-        let level = upgrade::find(journal, identity.authority(), has_peers).await.map_err(MeshError::Journal)?;
+        // An earlier program has started once.
+        let boots = if is_upgraded { opened.boots + 1 } else { opened.boots };
+        let level = upgrade::find(journal, Start { site: identity.authority(), boots, has_peers })
+            .await
+            .map_err(MeshError::Journal)?;
         Ok(Standing {
             identity,
             is_saved,

@@ -43,9 +43,9 @@ pub fn handlers() -> Handlers<Arc<Upgrades>> {
 }
 
 /// The level of a starting node.
-pub async fn find(journal: &OpenJournal, site: [u8; 32], has_peers: bool) -> Result<Saved, ReadError> {
+pub async fn find(journal: &OpenJournal, start: Start) -> Result<Saved, ReadError> {
     let before = LEVEL.get(&journal.reader, b"")?;
-    let mut saved = Saved::at_start(before, Start { site, boots: journal.opened.boots, has_peers });
+    let mut saved = Saved::at_start(before, start);
     // A node with a full disk must start all the same.
     if saved.adds_to(before) && !journal.writer.write(Class::State, Vec::new(), vec![LEVEL.put(b"", &saved)]).await {
         saved.level = saved.level.min(before.map_or(Level::PREVIOUS, |before| before.level));

@@ -52,6 +52,7 @@
 mod doc;
 mod edit;
 mod exchange;
+mod mark;
 mod message;
 mod name;
 mod peer;
@@ -75,6 +76,7 @@ use self::{doc::Doc, doc::Rows, name::read_part_key, peer::Peer, value::Stamped}
 
 pub use self::{
     edit::{NAME_BYTES_MAX, Refused, VALUE_BYTES_MAX},
+    mark::Mark,
     name::{DEVICE_SHARDS, Kind, Slot},
     read::{Conflict, Head, Version},
 };

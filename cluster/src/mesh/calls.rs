@@ -9,7 +9,11 @@ use millpond_api::{
     calls::{Answer, Call, CallError, Handler, Handlers, Responding},
     peers::{Answers, Peer, PeerApi, Responded},
 };
-use millpond_core::{ids::Origin, record::Class, time::Span};
+use millpond_core::{
+    ids::Origin,
+    record::Class,
+    time::{Mono, Span},
+};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_proto::wire::{self, Reply, Request};
@@ -22,7 +26,7 @@ use parking_lot::Mutex;
 use super::{
     Mesh, MeshApi,
     actor::Context,
-    aggregates, authority, broker, commands, devices, outlook, panes,
+    aggregates, authority, broker, commands, devices, edit_copies, outlook, panes,
     peer_requests::{concurrently, next_reply, respond},
     promises, query_plan, resends, reservations, rows, survey,
 };
@@ -38,6 +42,7 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
         .and(broker::handlers())
         .and(commands::handlers())
         .and(devices::handlers())
+        .and(edit_copies::handlers())
         .and(outlook::handlers())
         .and(panes::handlers())
         .and(promises::handlers())
@@ -257,6 +262,10 @@ impl MeshApi {
 impl PeerApi for MeshApi {
     fn me(&self) -> Peer {
         self.me.clone()
+    }
+
+    async fn copy_edits(&self, since: Mono) -> bool {
+        self.until_edits_have_copies(since).await
     }
 
     async fn send_to_all(&self, what: &'static str, body: Bytes, timeout: Span) -> Result<Vec<Responded>, ApiError> {

@@ -31,8 +31,8 @@ use super::{
 
 /// By [`CommandId`].
 pub(super) const COMMANDS: Rows<Entry> = Rows::new(RowKind::Command);
-/// How long a command, or a response to one, waits for the peers that `site.ack` requires.
-const COPIES_TIMEOUT: Span = Span::from_secs(4);
+/// How long a command, a response to one, or an edit waits for the peers that `site.ack` requires.
+pub(super) const COPIES_TIMEOUT: Span = Span::from_secs(4);
 
 /// How long a device waits for what peers know about its commands.
 const CHECK_TIMEOUT: Span = Span::from_secs(1);

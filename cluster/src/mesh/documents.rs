@@ -1,10 +1,12 @@
 //! Edits of the site's documents: responds to them when they are on disk, and shows their conflicts.
 
+use std::collections::BTreeMap;
+
 use millpond_api::definitions::{self, Choice, Resolved};
 use millpond_core::time::Span;
 use millpond_env::{Mono, StdRng};
 use millpond_proto::{
-    documents::{Conflict, Kind, Version},
+    documents::{Conflict, Documents, Kind, Mark, Slot, Version},
     mesh::{EditError, Effect, MeshCore, Time},
 };
 use millpond_query::ApiError;
@@ -14,9 +16,19 @@ use super::{actor::Mesh, journal_writer::Reply};
 /// An edit that is not on disk by then is reported as failed, although it may still take effect.
 const TIMEOUT: Span = Span::from_secs(10);
 
-/// Edits that are not on disk yet.
 #[derive(Default)]
-pub(super) struct PendingEdits(Vec<Pending>);
+pub(super) struct PendingEdits {
+    unsaved: Vec<Pending>,
+    /// When each document was last edited at this node.
+    edited_at: BTreeMap<Slot, Mono>,
+}
+
+impl PendingEdits {
+    pub fn marks_since(&self, since: Mono, documents: &Documents) -> Vec<Mark> {
+        let edited = self.edited_at.iter().filter(|(_, at)| **at >= since);
+        edited.filter_map(|(slot, _)| documents.mark(*slot)).collect()
+    }
+}
 
 struct Pending {
     of: Vec<(Kind, String)>,
@@ -56,15 +68,17 @@ impl Mesh {
         answer: T,
         reply: Reply<T>,
     ) {
-        let until = self.context.env.now().after(TIMEOUT);
+        let now = self.context.env.now();
+        self.edits.edited_at.extend(of.iter().map(|(kind, name)| (Slot::of(*kind, name), now)));
+        let until = now.after(TIMEOUT);
         let answer = Box::new(|saved: Result<(), ApiError>| drop(reply.send(saved.map(|()| answer))));
-        self.edits.0.push(Pending { of, until, answer });
+        self.edits.unsaved.push(Pending { of, until, answer });
         self.answer_edits();
     }
 
     pub(super) fn answer_edits(&mut self) {
         let (now, documents) = (self.context.env.now(), self.core.documents());
-        for pending in std::mem::take(&mut self.edits.0) {
+        for pending in std::mem::take(&mut self.edits.unsaved) {
             let is_saved = pending.of.iter().all(|(kind, name)| documents.is_settled(*kind, name));
             let is_applied =
                 self.core.definitions().is_settled() || pending.of.iter().all(|(kind, _)| kind.definition().is_none());
@@ -73,7 +87,7 @@ impl Mesh {
             } else if pending.until <= now {
                 (pending.answer)(Err(ApiError::Unavailable));
             } else {
-                self.edits.0.push(pending);
+                self.edits.unsaved.push(pending);
             }
         }
     }

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use millpond_actors::panes::site_windows::{self, Selected};
+use millpond_actors::panes::{
+    site_windows::{self, Selected},
+    skipped::{self, Skipped},
+};
 use millpond_api::{
     calls::{Call, Handlers},
     windows::PaneQuery,
@@ -26,6 +29,7 @@ use super::{
     actor::Mesh,
     api::MeshApi,
     calls,
+    peer_requests::concurrently,
     query_plan::{CATCH_UP, TIMEOUT},
     survey::noun,
 };
@@ -33,6 +37,8 @@ use crate::transport::Link;
 
 /// A peer lists the panes of a window, if it has and can read all results.
 pub(super) const PANES: Call<Elsewhere, Vec<Pane>> = Call::message_pack("panes").within(TIMEOUT);
+/// The events that the windows of a peer skip.
+pub(super) const SKIPPED: Call<(), Vec<Skipped>> = Call::json("skipped").within(CATCH_UP);
 /// Older panes of peers, which a node gets when it catches up, go to no rule and no subscriber.
 const MERGED_AGE_MAX: Span = Span::from_secs(300);
 const POLL: Span = Span::from_millis(10);
@@ -45,7 +51,8 @@ pub(super) struct Elsewhere {
 }
 
 pub(super) fn handlers() -> Handlers<MeshApi> {
-    Handlers::<MeshApi>::default().on(PANES, async |api, _, Elsewhere { asked, needed }| {
+    let handlers = Handlers::<MeshApi>::default().on(SKIPPED, async |api, _, ()| api.node.read(skipped::read).await);
+    handlers.on(PANES, async |api, _, Elsewhere { asked, needed }| {
         let spec = api.node.settings.now().windows.iter().find(|spec| spec.name == asked.window).cloned();
         let select = move |mesh: &Mesh| {
             let spec = spec.filter(|_| mesh.core.lagging_behind(Track::Results, &needed).is_empty())?;
@@ -72,10 +79,14 @@ impl MeshApi {
             let start = asked.start.unwrap_or(Timestamp::MIN);
             let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, start).await?;
             let question = asked.clone();
+            let by = spec.by;
+            let of_peers = concurrently(&self.env, peers.clone(), |link| calls::ask(&self.env, &link, SKIPPED, &()));
             let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
             if let Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_))) = here {
                 return Err(refusal);
             }
+            let of_peers = Vec::from_iter(of_peers.await.into_iter().flatten().flatten());
+            warnings.add(skipped::warnings(&of_peers, by, &asked, here.as_ref().map_or(&[], |here| &here.panes)));
             if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
                 let request = Elsewhere { asked, needed };
                 for link in peers {

@@ -85,7 +85,9 @@ impl api::TwinApi for MeshApi {
 
     async fn report_state(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Reported, ApiError> {
         let (login, device) = (login.clone(), device.to_owned());
-        self.call(move |mesh, reply| mesh.report_state(&login, device, &patch, reply)).await
+        let reported = self.call(move |mesh, reply| mesh.report_state(&login, device, &patch, reply)).await?;
+        self.until_edits_have_copies(self.env.now()).await;
+        Ok(reported)
     }
 }
 

@@ -1,6 +1,9 @@
 //! The panes of the site, and late events.
 
-use millpond_actors::{journal::read::newest_items, panes::site_windows};
+use millpond_actors::{
+    journal::read::newest_items,
+    panes::{site_windows, skipped},
+};
 use millpond_api::{
     self as api,
     windows::{PaneQuery, WindowApi},
@@ -8,7 +11,7 @@ use millpond_api::{
 use millpond_core::{content, problem::did_you_mean, window::WindowSpec};
 use millpond_macros::boxed_async;
 use millpond_query::{
-    ApiError,
+    ApiError, DEFAULT_TENANT,
     warnings::{Listed, Missing},
 };
 
@@ -32,6 +35,9 @@ impl WindowApi for Combined {
         }
         let Listed { items, mut warnings } = listed;
         warnings.add(self.undecodable.warnings(Missing::Panes, asked.tenant.as_deref()));
+        if asked.tenant.as_deref().is_none_or(|tenant| tenant == DEFAULT_TENANT) {
+            warnings.add(skipped::warnings(&self.plane.read(skipped::read).await?, spec.by, &asked, &items));
+        }
         meter.add(items.iter().map(api::windows::Pane::memory_bytes).sum())?;
         Ok(Listed {
             items: items.into_iter().map(|pane| self.plane.site.lacks.shown(&spec, &pane)).collect(),

@@ -15,11 +15,13 @@ fn every_call_has_its_released_bytes() {
     golden.check(commands::STATUS);
     golden.check(commands::OUTCOMES);
     golden.check(devices::DEVICES);
+    golden.check(edit_copies::HAS_EDITS);
     golden.check(other_sites::OTHER_SITE);
     golden.check(outlook::GLIMPSE);
     golden.check(outlook::FLEETS);
     golden.check(outlook::OPEN_PANES);
     golden.check(panes::PANES);
+    golden.check(panes::SKIPPED);
     golden.check(promises::PROMISE);
     golden.check(query_plan::QUERY);
     golden.check(query_plan::METRICS);

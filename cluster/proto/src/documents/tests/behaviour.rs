@@ -4,7 +4,7 @@ use millpond_core::time::Mono;
 use serde_json::json;
 
 use super::site::{MS, Site, origin};
-use crate::documents::{Documents, Effect, Input, Kind, OPS_MAX, Refused};
+use crate::documents::{Documents, Effect, Input, Kind, OPS_MAX, Refused, Slot};
 
 #[test]
 fn a_change_reaches_three_nodes_well_below_400_ms() {
@@ -258,4 +258,34 @@ fn many_small_changes_in_many_documents_stay_within_their_budget() {
     }
     assert!(docs.size().documents > 40 && docs.counts().epochs_begun > 50);
     assert_eq!(docs.desired("press-7"), json!({"speed": 49}));
+}
+
+#[test]
+fn a_peer_confirms_a_mark_when_it_has_the_edit_also_in_a_later_epoch() {
+    let mut site = Site::new(1, 2);
+    site.limit_operations(8);
+    site.cut(0, 1);
+    site.edit(0, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "hot", "first"));
+    site.run(1_000);
+    let mark = site.docs(0).mark(Slot::of(Kind::Rules, "hot")).expect("a document");
+    assert!(!site.docs(1).has_on_disk(&mark));
+    site.heal();
+    site.run(5_000);
+    assert!(site.docs(1).has_on_disk(&mark));
+
+    for number in 0..20 {
+        site.edit(0, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "hot", &number.to_string()));
+        site.run(1_000);
+    }
+    assert!(!site.docs(1).has_on_disk(&mark));
+    assert!(site.docs(1).has_on_disk(&site.docs(0).renewed(mark)));
+}
+
+#[test]
+fn a_change_that_is_being_saved_is_not_on_disk() {
+    let mut documents = Documents::new(origin(0), 1, []);
+    documents.put_text(Mono(7), 0, Kind::Rules, "hot", "first").expect("an edit");
+    documents.handle(Mono(7), Input::Tick, &mut Vec::new());
+    let mark = documents.mark(Slot::of(Kind::Rules, "hot")).expect("a document");
+    assert!(!documents.has_on_disk(&mark));
 }

@@ -1,0 +1,95 @@
+//! The stored events that windows skip, because they make the data plane fail. A response with their panes says so.
+
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use millpond_api::windows::PaneQuery;
+use millpond_core::{
+    batch::Batch,
+    record,
+    time::Timestamp,
+    window::{GroupBy, Pane},
+};
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning},
+};
+use millpond_store::{Reader, RowKind};
+use serde::{Deserialize, Serialize};
+
+use crate::journal::read::unreadable;
+
+/// A response names so many devices.
+const NAMED_MAX: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Skipped {
+    /// Empty for all devices of a record.
+    pub device: String,
+    pub first: Timestamp,
+    pub last: Timestamp,
+}
+
+impl Skipped {
+    pub fn of(device: String, batch: &Batch) -> Skipped {
+        let runs = batch.runs().iter().filter(|run| device.is_empty() || batch.device(run) == device);
+        let times = runs.flat_map(|run| run.rows()).map(|row| batch.times[row]);
+        let first = times.clone().min().unwrap_or_default();
+        let last = times.max().unwrap_or_default();
+        Skipped { device, first, last }
+    }
+}
+
+/// One for each device. The marks of version 0.4 and earlier have no times, and are not among them.
+///
+/// # Errors
+/// When the store cannot be read.
+pub fn read(reader: &Reader) -> Result<Vec<Skipped>, ApiError> {
+    let mut by_device: BTreeMap<String, Skipped> = BTreeMap::new();
+    let read = RowKind::Poison.range(reader, b"", |_, value| {
+        if let Ok(skipped) = record::decode::<Skipped>(&value) {
+            let known = by_device.entry(skipped.device.clone()).or_insert_with(|| skipped.clone());
+            known.first = known.first.min(skipped.first);
+            known.last = known.last.max(skipped.last);
+        }
+        ControlFlow::Continue(())
+    });
+    read.map_err(unreadable)?;
+    Ok(by_device.into_values().collect())
+}
+
+pub fn warnings(all: &[Skipped], by: GroupBy, asked: &PaneQuery, listed: &[Pane]) -> Vec<Warning> {
+    let start = asked.start.or(listed.iter().map(|pane| pane.start).min());
+    let device = asked.key.as_ref().filter(|_| by == GroupBy::Device);
+    let touches = |skipped: &&Skipped| {
+        device.is_none_or(|device| skipped.device.is_empty() || skipped.device == *device)
+            && start.is_none_or(|start| start <= skipped.last)
+            && asked.end.is_none_or(|end| skipped.first < end)
+    };
+    let warning = |Skipped { device, first, last }: &Skipped| {
+        let device = if device.is_empty() { "some devices" } else { device };
+        let message =
+            format!("panes may lack events of {device} from {first} to {last}, which made windows fail (MP0113)");
+        Warning::new(String::new(), Missing::Panes, message)
+    };
+    all.iter().filter(touches).take(NAMED_MAX).map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_warns_only_of_the_keys_and_times_that_it_covers() {
+        let all = [Skipped { device: "oven".into(), first: Timestamp(10), last: Timestamp(20) }];
+        let warns = |by, key: &str, start, end| {
+            let start = Some(Timestamp(start));
+            let asked = PaneQuery { key: Some(key.into()), start, end: Some(Timestamp(end)), ..PaneQuery::default() };
+            !warnings(&all, by, &asked, &[]).is_empty()
+        };
+        assert!(warns(GroupBy::Device, "oven", 20, 30));
+        assert!(warns(GroupBy::Site, "site", 0, 11));
+        assert!(!warns(GroupBy::Device, "press", 0, 30));
+        assert!(!warns(GroupBy::Device, "oven", 21, 30));
+        assert!(!warns(GroupBy::Device, "oven", 0, 10));
+    }
+}
