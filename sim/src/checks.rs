@@ -24,6 +24,8 @@
 //! | `ledger_closes` | the ranges that replicas cover; the original journals |
 //! | `nobody_impersonates` | records in replicas; records in the journals of their claimed origins |
 //! | `twin_never_lost` | acknowledged changes of twins, devices and rules; the tables of a site's nodes |
+//! | `one_answer` | what the machines of plants have published; the responses at every place, and each other |
+//! | `level_holds` | confirmations of an upgrade; the format levels that nodes report |
 //! | `keeps_to_terms` | replicas of another site's records; its journals and its sharing policy |
 //!
 //! | `causal_order` | the results that a cloud node published; its replicas |
@@ -59,6 +61,7 @@ mod messages_arrive;
 mod model;
 mod nothing_lost;
 mod nothing_twice;
+mod one_answer;
 mod outages;
 mod panes;
 mod panes_agree;
@@ -144,6 +147,9 @@ pub fn check(evidence: &Evidence) -> (Verdicts, JournalCounts) {
     if scenario.checks(Promise::KeepsToTerms) {
         found.of_other_sites = keeps_to_terms::check(evidence, &mut verdicts);
     }
+    if scenario.checks(Promise::OneAnswer) {
+        one_answer::check(evidence, &mut verdicts);
+    }
     if let Some(recovery) = evidence.recovery.as_ref().filter(|_| scenario.checks(Promise::Recovers)) {
         let mut said = Findings::new(Promise::Recovers, "");
         said.compared(recovery.compared);
@@ -216,6 +222,8 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 | Promise::ShiftsAgree
                 | Promise::WithdrawalWins
                 | Promise::SitesFollow
+                | Promise::OneAnswer
+                | Promise::LevelHolds
                 | Promise::LikeOneNode
                 | Promise::LedgerCloses
                 | Promise::NobodyImpersonates

@@ -1,5 +1,8 @@
 //! The limits of the product that a checker may accept in place of a promise.
 //!
+//! Something is a limit if the node that acts can reach nothing that knows better, and could only avoid it by stopping
+//! work. A limit may repeat or delay. It never loses or miscounts in silence.
+//!
 //! An excuse covers one item, such as a reading or a pane. It names the fault that touched the item, and a sentence of
 //! the manual. The report counts each use.
 
@@ -40,6 +43,7 @@ pub enum Excuse {
     SessionOnBothSides,
     LastMoments,
     PublisherMoved,
+    RestoredAlone,
 }
 
 /// Where the manual states a limit.
@@ -75,7 +79,9 @@ impl Excuse {
         let mqtt = |words| Limit { page: "reference/mqtt.md", words };
         match self {
             Excuse::NotCopiedYet => site("events that a node has acknowledged without a peer"),
-            Excuse::EditNotShared => site("edits, acknowledgements of alerts and mutes that no peer had yet"),
+            Excuse::EditNotShared => {
+                site("edits, acknowledgements of alerts and mutes that it took while it was alone")
+            }
             Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
             Excuse::ReplicaAtCapacity => site("history that exceeded the capacity of its replica"),
             Excuse::LastCopyDamaged => {
@@ -97,6 +103,9 @@ impl Excuse {
                 mqtt("A client whose session is only on nodes that are out of reach gets a new one")
             }
             Excuse::SessionOnBothSides => mqtt("a client that leaves an unreachable node can see QoS 2 repeated"),
+            Excuse::RestoredAlone => mqtt(
+                "A node without peers that is restored repeats the messages of QoS 2 that it has finished since its backup",
+            ),
             Excuse::LastMoments => mqtt("the last moments before the loss of a node can be missing, or come twice"),
             Excuse::PublisherMoved => {
                 mqtt("a client that leaves an unreachable node can see QoS 2 repeated and the order changed")

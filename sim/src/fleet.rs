@@ -15,7 +15,7 @@ mod dirt;
 mod kind;
 mod machine;
 mod mischief;
-mod noise;
+pub(crate) mod noise;
 mod spec;
 mod write;
 

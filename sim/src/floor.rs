@@ -14,6 +14,7 @@ mod line;
 mod mqtt_client;
 mod office;
 mod operator;
+pub mod plant;
 mod presence;
 mod probe;
 mod profile;
@@ -23,6 +24,7 @@ mod rollout;
 mod steering;
 mod subscriber;
 mod supply;
+mod upgrader;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -75,6 +77,8 @@ struct Shared {
     witness: Witness,
     fleets: BTreeMap<String, Arc<Controls>>,
     failing_receivers: BTreeSet<String>,
+    /// By the name of a node: its clone, and until when a machine uses that.
+    clones: BTreeMap<String, (NodeAddresses, Instant)>,
     /// Devices have stopped measuring, and operators have stopped making changes.
     quiet: bool,
     /// Nodes are shutting down, so clients send no more requests.
@@ -133,11 +137,16 @@ impl Floor {
                 self.start_fleet(env, fleet, &to, seed);
             }
         }
+        plant::start(env, self, scenario, addresses, seed);
         for operator in &scenario.operators {
             let to = operator.nodes.iter().filter_map(|node| addresses.get(node)).cloned().collect();
             env.spawn(operator::operate(env.clone(), self.clone(), operator.clone(), to));
             if operator.corrects {
                 corrector::start(env, self, operator, operator::Clients::of(env, scenario, operator, addresses));
+            }
+            if operator.confirms {
+                let nodes = operator::Clients::of(env, scenario, operator, addresses).nodes;
+                env.spawn(upgrader::run(env.clone(), self.clone(), operator.clone(), nodes));
             }
             if operator.withdraws {
                 env.spawn(keeper::run(
@@ -172,9 +181,9 @@ impl Floor {
             let nodes = Vec::from_iter(spec.nodes.iter().filter_map(|node| rollout::client(env, addresses.get(node)?)));
             firmware::start(env, self, number, spec, &nodes);
         }
-        for (node, source) in
-            addresses.iter().flat_map(|(node, of)| of.config.sources.http.iter().map(move |source| (node, source)))
-        {
+        let sources =
+            addresses.iter().flat_map(|(node, of)| of.config.sources.http.iter().map(move |source| (node, source)));
+        for (node, source) in sources.filter(|(_, source)| !source.url.starts_with(plant::POLLED_URL)) {
             self.with_witness(|witness| {
                 if let Some(device) = witness.polled.get(&source.url) {
                     witness.polls.entry(*device).or_default();
@@ -292,6 +301,18 @@ impl Floor {
     /// Starts an operator who removes a node from its site after a pause, at any of these peers.
     pub fn remove(&self, env: &Env, node: &str, after: Span, peers: Vec<NodeAddresses>) {
         env.spawn(operator::remove(env.clone(), self.clone(), node.to_owned(), after, peers));
+    }
+
+    pub fn use_clone(&self, node: &str, clone: NodeAddresses, until: Instant) {
+        self.shared.lock().clones.insert(node.to_owned(), (clone, until));
+    }
+
+    pub fn leave_clones(&self) {
+        self.shared.lock().clones.clear();
+    }
+
+    fn clone_of(&self, node: &str, now: Instant) -> Option<NodeAddresses> {
+        self.shared.lock().clones.get(node).filter(|(_, until)| now < *until).map(|(clone, _)| clone.clone())
     }
 
     /// Operators who steer make their last changes now.

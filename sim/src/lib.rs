@@ -8,11 +8,13 @@
 //! ```
 
 pub mod checks;
+pub mod company;
 pub mod evidence;
 pub mod excuse;
 pub mod fleet;
 pub mod floor;
 pub mod follow;
+pub mod known;
 pub mod outage;
 pub mod promise;
 pub mod rehearsal;

@@ -56,6 +56,8 @@ pub enum Promise {
     ShiftsAgree,
     WithdrawalWins,
     SitesFollow,
+    OneAnswer,
+    LevelHolds,
 }
 
 impl Promise {
@@ -222,6 +224,15 @@ impl Promise {
             Promise::HistoryHasCopies => {
                 "in the end every event that a site keeps is on `replicas` + 1 nodes, or health says that a replica is full, \
                  and only then; after a loss, each response that lacks an acknowledged reading has `warnings`"
+            }
+            Promise::OneAnswer => {
+                "in the end, each node, each site that fetches and the cloud list the readings of a `[[plant]]` as they were \
+                 acknowledged; sums, increases, PromQL, windows, reports, exports and newest values agree with that list, \
+                 and so do the sums of a `[[reader]]`; or the response warns. A warning does not account for too much"
+            }
+            Promise::LevelHolds => {
+                "an `upgraded` site keeps its format level until an operator confirms the upgrade; then all its nodes \
+                 reach the new level, and none falls back while it has its disk"
             }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \

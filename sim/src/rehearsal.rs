@@ -5,6 +5,7 @@
 //! behavior is a function of plan, seed and list of faults.
 
 mod agenda;
+mod clones;
 mod damage;
 mod inject;
 mod recovery;
@@ -27,7 +28,7 @@ use millpond_store::{OpenDevice, Options as StoreOptions, ReplicaStore, Store, w
 use self::agenda::{Agenda, Todo};
 use crate::{
     evidence::{Evidence, JournalId, LakeEvidence, NodeEvidence, OtherSiteReplica, Recovery, ReplicaEvidence, Sample},
-    floor::{Floor, NodeAddresses},
+    floor::{Floor, NodeAddresses, plant},
     report::{self, Report},
     scenario::{Fault, Injection, NodeSpec, Scenario, TrustSpec, timeline},
     site::{Node, Phase},
@@ -131,9 +132,11 @@ impl Rehearsal {
                 clock_ppm: spec.clock.drift_ppm,
                 ..host(&spec.name, at as u8 + 1, Some(disk))
             });
-            let config = with_simulated_connectors(config.clone(), &scenario.receivers);
+            let mut config = with_simulated_connectors(config.clone(), &scenario.receivers);
+            plant::configure(&mut config, spec, scenario, options.seed);
             let mut node = Node::new(spec.name.clone(), id, config, spec.cores, spec.restart, TOKEN);
             node.options.dialect = spec.wire;
+            node.options.is_upgraded = spec.upgraded;
             if let Some(operations) = spec.document_operations {
                 node.options.document_operations = operations;
             }
@@ -263,7 +266,7 @@ impl Rehearsal {
     }
 
     pub fn nodes(&self) -> &[Node] {
-        &self.nodes
+        &self.nodes[..self.plan.scenario.nodes.len()]
     }
 
     pub fn floor(&self) -> &Floor {

@@ -3,6 +3,7 @@
 mod fault;
 mod firmware;
 mod operator;
+mod plant;
 mod presence;
 mod range;
 mod reader;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 pub use fault::{Fault, Scheduled, Way, When};
 pub use firmware::FirmwareSpec;
 pub use operator::{OperatorSpec, What};
+pub use plant::PlantSpec;
 pub use presence::PresenceSpec;
 pub use range::Range;
 pub use reader::ReaderSpec;
@@ -66,6 +68,8 @@ pub struct Scenario {
     pub nodes: Vec<NodeSpec>,
     #[serde(rename = "fleet", default)]
     pub fleets: Vec<FleetSpec>,
+    #[serde(rename = "plant", default, skip_serializing_if = "Vec::is_empty")]
+    pub plants: Vec<PlantSpec>,
     #[serde(rename = "operator", default, skip_serializing_if = "Vec::is_empty")]
     pub operators: Vec<OperatorSpec>,
     #[serde(rename = "reader", default, skip_serializing_if = "Vec::is_empty")]
@@ -127,6 +131,9 @@ pub struct NodeSpec {
     /// authority outside the simulation.
     #[serde(default)]
     pub founder: bool,
+    /// The node has just been upgraded, and works at the previous format level. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub upgraded: bool,
     /// Validity of the node's first certificate and, on the founder, of those that it issues. Default: a year.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_life: Option<Span>,
@@ -446,6 +453,11 @@ impl Scenario {
                 );
             }
         }
+        for (at, plant) in self.plants.iter().enumerate() {
+            if let Some((key, message)) = plant.problem(self) {
+                return wrong(format!("plant[{at}].{key}"), message);
+            }
+        }
         for (at, subscriber) in self.subscribers.iter().enumerate() {
             if !known(&subscriber.node) {
                 return wrong(format!("subscriber[{at}].node"), format!("there is no node `{}`", subscriber.node));
@@ -479,7 +491,11 @@ impl Scenario {
             if let Some(node) = operator.nodes.iter().find(|name| !of_site(name)) {
                 return wrong(place + ".nodes", format!("there is no node `{node}` that belongs to a site"));
             }
-            let has_job = operator.corrects || operator.withdraws || operator.steers || operator.machine.is_some();
+            let has_job = operator.corrects
+                || operator.withdraws
+                || operator.steers
+                || operator.confirms
+                || operator.machine.is_some();
             let is_idle = operator.changes.is_empty() && !has_job;
             if operator.nodes.is_empty() || is_idle || operator.devices * operator.keys == 0 {
                 return wrong(place, "it has no node, or nothing to change".to_owned());
@@ -509,9 +525,7 @@ impl Scenario {
             if let Some(node) = fault.fault.node().filter(|node| !known(node)) {
                 return wrong(format!("fault[{at}].node"), format!("there is no node `{node}`"));
             }
-            if let Fault::Blackout { site, .. } = &fault.fault
-                && !self.nodes.iter().any(|node| node.site.as_ref() == Some(site))
-            {
+            if let Some(site) = fault.fault.site().filter(|site| self.nodes_of(site).next().is_none()) {
                 return wrong(format!("fault[{at}].site"), format!("there is no site `{site}`"));
             }
             if let Some(fleet) = fault.fault.fleet().filter(|name| !self.fleets.iter().any(|fleet| fleet.name == *name))
@@ -589,8 +603,12 @@ impl Scenario {
         self.nodes.iter().any(|node| node.cloud && node.trusts.iter().any(|trust| trust.uplink))
     }
 
+    pub fn nodes_of(&self, site: &str) -> impl Iterator<Item = &NodeSpec> {
+        self.nodes.iter().filter(move |node| node.site.as_deref() == Some(site))
+    }
+
     /// The cloud node of a site, which accepts deliveries from other sites.
     pub fn cloud_of(&self, site: &str) -> impl Iterator<Item = &NodeSpec> {
-        self.nodes.iter().filter(move |node| node.cloud && node.site.as_deref() == Some(site))
+        self.nodes_of(site).filter(|node| node.cloud)
     }
 }

@@ -134,6 +134,14 @@ impl Node {
         }
     }
 
+    /// The same program and files on another host.
+    pub fn cloned(&self, name: String, host: HostId) -> Node {
+        let mut clone = Node::new(name, host, self.config.clone(), self.cores, self.restart, "");
+        clone.config = self.config.clone();
+        clone.options = self.options;
+        clone
+    }
+
     pub fn addresses(&self, token: &str) -> NodeAddresses {
         NodeAddresses {
             host: self.name.clone(),

@@ -1,10 +1,14 @@
 //! The scenario `swarm`, which draws a whole plant from its seed: nodes, settings, workloads and faults.
 //!
+//! A seed draws one site under all faults, a [`company`] under the mishaps of its IT, or the [`outposts`] of a cloud.
+//!
 //! Each seed takes only some of the workloads and faults, each with a rate of its own. That finds more than runs in
 //! which everything happens a little (Groce et al., *Swarm Testing*, 2012).
 
 mod clouds;
+mod company;
 mod faults;
+mod outposts;
 mod workloads;
 
 use millpond_actors::settings::Ack;
@@ -60,26 +64,20 @@ struct Plant<'a> {
 
 /// The scenario of a seed, as a file.
 pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
-    let mut rng = StdRng::from_seed(seed_of(seed, NAME));
-    let nodes = [1, 2, 2, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..10)];
-    let clouds = [0, 0, 0, 1, 2][rng.random_range(0..5)];
-    let mut plant = Plant {
-        duration_s: rng.random_range(40..=100),
-        rng,
-        of_copies: StdRng::from_seed(seed_of(seed, "copies")),
-        of_corrections: StdRng::from_seed(seed_of(seed, "corrections")),
-        of_shifts: StdRng::from_seed(seed_of(seed, "shifts")),
-        of_withdrawals: StdRng::from_seed(seed_of(seed, "withdrawals")),
-        of_office: StdRng::from_seed(seed_of(seed, "office")),
-        has_office: false,
-        given,
-        nodes: NODES[..nodes].to_vec(),
-        clouds: CLOUD_NODES[..clouds].to_vec(),
-        config: Table::new(),
-        receivers: Vec::new(),
-        fleets: Vec::new(),
-        lists: Table::new(),
+    let mut plant = Plant::new(seed, given);
+    let keys = match StdRng::from_seed(seed_of(seed, "kind")).random_range(0..100) {
+        0..25 if given.is_none() => plant.draw_company(),
+        25..40 if given.is_none() => plant.draw_outposts(),
+        _ => return draw_site(seed, given),
     };
+    let mut head = plant.draw_head();
+    head.extend(keys);
+    plant.text(&head)
+}
+
+/// What a seed gives if it draws one site.
+pub fn draw_site(seed: u64, given: Option<Given<'_>>) -> String {
+    let mut plant = Plant::new(seed, given);
     if given.is_none() {
         plant.draw_settings();
         plant.draw_definitions();
@@ -89,10 +87,37 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
     plant.draw_nodes();
     plant.draw_clients();
     plant.draw_faults();
-    plant.text()
+    let mut head = plant.draw_head();
+    plant.draw_leap(&mut head);
+    plant.draw_clouds();
+    plant.draw_upkeep();
+    plant.text(&head)
 }
 
-impl Plant<'_> {
+impl<'a> Plant<'a> {
+    fn new(seed: u64, given: Option<Given<'a>>) -> Plant<'a> {
+        let mut rng = StdRng::from_seed(seed_of(seed, NAME));
+        let nodes = [1, 2, 2, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..10)];
+        let clouds = [0, 0, 0, 1, 2][rng.random_range(0..5)];
+        Plant {
+            duration_s: rng.random_range(40..=100),
+            rng,
+            of_copies: StdRng::from_seed(seed_of(seed, "copies")),
+            of_corrections: StdRng::from_seed(seed_of(seed, "corrections")),
+            of_shifts: StdRng::from_seed(seed_of(seed, "shifts")),
+            of_withdrawals: StdRng::from_seed(seed_of(seed, "withdrawals")),
+            of_office: StdRng::from_seed(seed_of(seed, "office")),
+            has_office: false,
+            given,
+            nodes: NODES[..nodes].to_vec(),
+            clouds: CLOUD_NODES[..clouds].to_vec(),
+            config: Table::new(),
+            receivers: Vec::new(),
+            fleets: Vec::new(),
+            lists: Table::new(),
+        }
+    }
+
     fn chance(&mut self, probability: f64) -> bool {
         self.rng.random_bool(probability)
     }
@@ -110,6 +135,10 @@ impl Plant<'_> {
         if let Value::Array(entries) = self.lists.entry(list).or_insert(Value::Array(Vec::new())) {
             entries.push(entry.into());
         }
+    }
+
+    fn entries(&mut self, list: &'static str) -> impl Iterator<Item = &mut Table> {
+        self.lists.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_table_mut)
     }
 
     /// Limits are small, so that a short run reaches them.
@@ -194,9 +223,33 @@ impl Plant<'_> {
         }
     }
 
-    fn text(mut self) -> String {
+    /// The site may have just been upgraded, and may get new addresses.
+    fn draw_upkeep(&mut self) {
+        if self.chance(0.2) {
+            for node in self.entries("node").filter(|node| node["site"].as_str() == Some(SITE)) {
+                node.insert("upgraded".into(), true.into());
+            }
+            self.add_upgrader(SITE, &self.nodes.clone());
+        }
+        if self.chance(0.06) {
+            self.once("new_addresses", toml! { site = SITE });
+        }
+    }
+
+    fn add_upgrader(&mut self, site: &str, nodes: &[&str]) {
+        let operator = toml! {
+            name = (format!("upgrader-of-{site}"))
+            nodes = (nodes.to_vec())
+            changes = []
+            confirms = true
+            every = (range(2000, 10_000))
+        };
+        self.add("operator", operator);
+    }
+
+    fn draw_head(&mut self) -> Table {
         let yields = self.pick(&[0.0, 0.05, 0.3]);
-        let mut head = toml! {
+        toml! {
             name = NAME
             about = ABOUT
             duration = (format!("{}s", self.duration_s))
@@ -204,12 +257,17 @@ impl Plant<'_> {
             watch = "5s"
             yields = yields
             receivers = (self.receivers.clone())
-        };
+        }
+    }
+
+    fn draw_leap(&mut self, head: &mut Table) {
         let leaps = self.chance(if self.config.contains_key("retention") { 0.3 } else { 0.08 });
         if leaps || self.has_office && self.of_office.random_bool(0.2) {
             head.insert("leap".into(), self.pick(&["14d", "45d", "80d"]).into());
         }
-        self.draw_clouds();
+    }
+
+    fn text(&self, head: &Table) -> String {
         let mut text = head.to_string();
         for (list, entries) in &self.lists {
             for entry in entries.as_array().into_iter().flatten().filter_map(Value::as_table) {
@@ -238,7 +296,8 @@ mod tests {
         let mut sizes = BTreeSet::new();
         for seed in 0..300 {
             assert_eq!(draw(seed, None), draw(seed, None));
-            let nodes = plan(&draw(seed, None)).scenario.nodes;
+            plan(&draw(seed, None));
+            let nodes = plan(&draw_site(seed, None)).scenario.nodes;
             sizes.insert(
                 [SITE, CLOUD].map(|site| nodes.iter().filter(|node| node.site.as_deref() == Some(site)).count()),
             );

@@ -1,6 +1,8 @@
 //! The observations of the simulated clients: sent and acknowledged readings, received notifications, and responses to
 //! health checks. This half of the evidence is recorded without access to the internals of any node.
 
+pub mod plant;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, Hasher},
@@ -83,6 +85,21 @@ pub struct Witness {
     pub installed: BTreeMap<(usize, usize), Vec<String>>,
     /// By the name of an operator who steers.
     pub offices: BTreeMap<String, Office>,
+    pub plants: plant::Plants,
+    /// In order of time.
+    pub levels: Vec<LevelLook>,
+}
+
+/// A node was asked for its format level, or to confirm the upgrade.
+#[derive(Clone, Debug)]
+pub struct LevelLook {
+    pub node: String,
+    pub at: Instant,
+    pub confirms: bool,
+    /// The site had settled.
+    pub is_last: bool,
+    /// `None`: it has refused, or not responded.
+    pub level: Option<u64>,
 }
 
 /// What an operator has asked of a site through its cloud.

@@ -1,5 +1,6 @@
 //! `millpond sim`: a site and its devices in simulated time, under faults, and whether the promises hold.
 
+mod company;
 mod html;
 mod inspect;
 mod list;
@@ -47,6 +48,7 @@ enum What {
     Replay(replay::Args),
     Shrink(shrink::Args),
     Report(report::Args),
+    Company(company::Args),
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -57,5 +59,6 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         What::Replay(args) => replay::run(args).await,
         What::Shrink(args) => shrink::run(args).await,
         What::Report(args) => report::run(args).await,
+        What::Company(args) => company::run(&args),
     }
 }

@@ -2,6 +2,7 @@
 //! gateway with its own topics, and a LoRaWAN sensor behind ChirpStack. The machines of the [plant](super::plant) send with them.
 
 use millpond_core::time::{Span, Timestamp};
+use millpond_sim::company::Second;
 
 use super::{
     mesh::{REMOTE, SITES},
@@ -44,9 +45,6 @@ pub struct Device {
     payload: fn(usize, Second) -> String,
 }
 
-/// A second, by its number since 1970.
-pub type Second = i64;
-
 impl Foreign {
     pub fn new(site: usize, start: Timestamp) -> Foreign {
         let prefix = if site == REMOTE { format!("{}-", SITES[site]) } else { String::new() };
@@ -55,7 +53,7 @@ impl Foreign {
             name: machine.name.clone(),
             topic: format!("devices/{}/telemetry", machine.name),
             metric: "oil",
-            payload: |number, second| MACHINES[number].reading(second).to_string(),
+            payload: |number, second| MACHINES[number].message(second, MACHINES[number].shown_tags(second)).payload,
         });
         let others = [
             Device {

@@ -1,10 +1,12 @@
 """Compares a report of a year by week with one of a week: their CPU, and the memory of the node.
 
-Machines in lines of ten work three shifts. They have sent a reading each hour for a year, and each ten seconds in the last two days.
+The machines are those of `millpond sim company`, and the report must have their true pieces.
+They have sent a reading each hour for a year, and each ten seconds in the last two days.
 """
 
 import argparse
 import contextlib
+import datetime
 import http.client
 import json
 import pathlib
@@ -13,6 +15,8 @@ import statistics
 import subprocess
 import tempfile
 import time
+import tomllib
+import zoneinfo
 from collections.abc import Iterator
 from typing import Any
 
@@ -22,8 +26,6 @@ http = { listen = "127.0.0.1:0", anonymous = true }
 node.data = "data"
 memory.queries_bytes_max = 67_108_864
 """
-SHIFTS = {"early": "06:00-14:00", "late": "14:00-22:00", "night": "22:00-06:00"}
-STATES = ["running"] * 7 + ["idle", "running", "fault", "setup"]
 
 
 class Node:
@@ -71,22 +73,19 @@ def running(program: pathlib.Path, folder: str) -> Iterator[Node]:
             process.terminate()
 
 
-def plant(machines: int) -> str:
-    text = "".join(f'[[plant.shifts]]\nname = "{name}"\nhours = "{hours}"\n' for name, hours in SHIFTS.items())
-    text += "".join(f'[[plant.places]]\nname = "line-{line}"\n' for line in range(machines // 10 + 1))
-    keys = 'state = "state"\npieces = "parts"\nscrap = "scrap"\ncycle = "5s"\n'
-    return text + "".join(f'[[plant.machines]]\nname = "m{at}"\nplace = "line-{at // 10}"\n{keys}' for at in range(machines))
+def send(node: Node, company: list[str], end: int, days: int, every: str) -> None:
+    command = [*company, "events", "--tags=shown", f"--end={end // SECOND}", f"--last={days}d", f"--every={every}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        assert process.stdout
+        while lines := process.stdout.readlines(800_000):
+            node.ask("/v1/telemetry", [json.loads(line) for line in lines])
 
 
-def send(node: Node, machines: int, times: range) -> None:
-    for first in range(0, len(times), 100):
-        events = [
-            {"device": f"m{at}", "ts": ts, "state": STATES[(ts // HOUR + at) % len(STATES)], "parts": parts, "scrap": parts // 50}
-            for at in range(machines)
-            for ts in times[first : first + 100]
-            for parts in [ts // (10 * SECOND) % 10**8]
-        ]
-        node.ask("/v1/telemetry", events)
+def check_pieces(node: Node, company: list[str], end: int, days: int) -> None:
+    figures = json.loads(subprocess.check_output([*company, "figures", f"--end={end // SECOND}", f"--last={days}d"]))
+    report = node.ask(f"/v1/plant/report?by=week&start={end - days * DAY}&end={end}")
+    reported = {row["name"]: row["pieces"] for row in report["rows"] if row["name"] in figures}
+    assert reported == {name: of["pieces"] for name, of in figures.items()}, (reported, figures)
 
 
 def main() -> None:
@@ -97,20 +96,25 @@ def main() -> None:
     parser.add_argument("--turns", type=int, default=7)
     arguments = parser.parse_args()
     program = arguments.program.resolve()
-    now = int(time.time()) * SECOND
-    over = now // DAY * DAY - DAY + 6 * HOUR
+    company = [str(program), "sim", "company", f"--machines={arguments.machines}", "--weekends"]
+    config = subprocess.check_output([*company, "config"], text=True)
+    plant = tomllib.loads(config)
+    now = int(time.time()) * SECOND // HOUR * HOUR
+    yesterday = datetime.datetime.now(zoneinfo.ZoneInfo(plant["ingest"]["time_zone"])) - datetime.timedelta(days=1)
+    over = int(yesterday.replace(hour=6, minute=0, second=0).timestamp()) * SECOND
     ends = {"until now": now, "until yesterday": over}
     with tempfile.TemporaryDirectory() as folder:
-        pathlib.Path(folder, "edge.toml").write_text(NODE + plant(arguments.machines))
+        pathlib.Path(folder, "edge.toml").write_text(NODE + config)
         with running(program, folder) as node:
-            send(node, arguments.machines, range(now - (arguments.days + 3) * DAY, now - 2 * DAY, HOUR))
-            send(node, arguments.machines, range(now - 2 * DAY, now, 10 * SECOND))
+            send(node, company, now - 2 * DAY, arguments.days + 1, "1h")
+            send(node, company, now, 2, "10s")
             node.ask("/v1/journal/seal", {})
             began = time.monotonic()
-            for at in range(arguments.machines):
-                while not node.ask(f"/v1/plant/report?place=m{at}&start={over - DAY}&end={over}")["is_stored"]:
+            for machine in plant["plant"]["machines"]:
+                while not node.ask(f"/v1/plant/report?place={machine['name']}&start={over - DAY}&end={over}")["is_stored"]:
                     time.sleep(1)
             print(f"the shifts were stored {time.monotonic() - began:.0f} s after the last event")
+            check_pieces(node, company, over, arguments.days)
         with running(program, folder) as node:
             for name, end in ends.items():
                 year, week = (f"/v1/plant/report?by=week&start={end - days * DAY}&end={end}" for days in (arguments.days, 7))

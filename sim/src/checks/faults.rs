@@ -121,18 +121,36 @@ pub fn ack_of(evidence: &Evidence, node: &str) -> Ack {
     mate.and_then(|mate| mate.config.site.ack).unwrap_or_default()
 }
 
-/// Whether a node may have acknowledged something without its peers shortly before a `fault`. With `auto` that takes
-/// another one.
+/// Whether a node may have acknowledged something without its peers shortly before a `fault`.
 pub fn acknowledges_alone(evidence: &Evidence, node: &str, acked: Instant, fault: &Injection) -> bool {
-    let is_missed = |other: &Injection| {
-        let (begin, end) = period(other);
-        let is_over = end.after(LINKS_NS) < acked && !matches!(other.fault, Fault::Destroy { .. });
-        other != fault && begin <= acked && !is_over && is_in_site(evidence, node, &other.fault)
-    };
     match ack_of(evidence, node) {
         Ack::Local => true,
         Ack::Site => false,
-        Ack::Auto => evidence.injections.iter().any(is_missed),
+        Ack::Auto => was_alone(evidence, node, acked, fault),
+    }
+}
+
+/// Whether faults other than `except` have kept each peer from taking a copy at some time.
+fn was_alone(evidence: &Evidence, node: &str, time: Instant, except: &Injection) -> bool {
+    let is_in_effect = |other: &&Injection| {
+        let (begin, end) = period(other);
+        let is_over = end.after(LINKS_NS) < time && !matches!(other.fault, Fault::Destroy { .. });
+        *other != except && begin <= time && !is_over
+    };
+    let in_effect = Vec::from_iter(evidence.injections.iter().filter(is_in_effect));
+    let mut peers =
+        evidence.scenario.nodes.iter().filter(|spec| spec.name != node && evidence.are_mates(&spec.name, node));
+    peers.all(|peer| in_effect.iter().any(|other| hinders_copy(&other.fault, node, &peer.name)))
+}
+
+fn hinders_copy(fault: &Fault, node: &str, peer: &str) -> bool {
+    match fault {
+        Fault::Partition { .. } => parts(fault, node, peer),
+        Fault::Link { node: hit, .. } | Fault::Pause { node: hit, .. } | Fault::Panic { node: hit, .. } => {
+            hit == node || hit == peer
+        }
+        Fault::ClockStep { .. } | Fault::ClockSetRight { .. } | Fault::ClockDrift { .. } => false,
+        _ => fault.node() == Some(peer),
     }
 }
 
@@ -193,10 +211,10 @@ pub fn without_room(evidence: &Evidence, node: &str, acked: Instant) -> Option<E
     is_deleted.then(|| Excuse::ReplicaAtCapacity.by(loss.fault.name()))
 }
 
-/// The same for an edit, which a node acknowledges without its peers.
+/// The same for an edit. It waits for copies too, but a node that is alone takes it even with `ack = "site"`.
 pub fn edit_lost_with_disk(evidence: &Evidence, node: &str, acked: Instant) -> Option<Excused> {
     let (loss, is_uncopied) = loss_of(evidence, node, acked)?;
-    if is_uncopied {
+    if is_uncopied && (ack_of(evidence, node) == Ack::Local || was_alone(evidence, node, acked, loss)) {
         return Some(Excuse::EditNotShared.by(loss.fault.name()));
     }
     too_many_disks_lost(evidence, node, acked)

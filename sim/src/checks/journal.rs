@@ -225,7 +225,7 @@ impl Journal {
     fn read_tables(&mut self, reader: &Reader) -> Result<(), String> {
         let poison = reader.range(Table::Meta, POISON_PREFIX, |key, _| {
             let Some(rest) = key.strip_prefix(POISON_PREFIX) else { return ControlFlow::Break(()) };
-            self.poisoned.extend(rest.try_into().map(u64::from_be_bytes));
+            self.poisoned.extend(rest.first_chunk().copied().map(u64::from_be_bytes));
             ControlFlow::Continue(())
         });
         poison.map_err(said)?;

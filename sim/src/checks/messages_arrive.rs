@@ -12,9 +12,11 @@
 //!
 //! A publisher that changes its node while any node is down may overtake the messages that it has left behind.
 //!
+//! A subscriber that gets its messages only after the gap has no such excuse, because the nodes know all by then.
+//!
 //! None of this excuses a repetition or another order in a site that [knows all](knows_all) that it has acknowledged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_actors::settings::Ack;
 
@@ -183,14 +185,14 @@ impl<'a> Group<'a> {
             }
         }
         let partitions = group.gaps.clone();
-        for (_, injection) in &down {
+        for (node, injection) in &down {
             let outage = Gap::of(injection, Excuse::PublisherMoved);
             let meets = |other: &Gap| other.overlaps(outage.from, outage.to);
             let others = down.iter().filter(|(_, other)| meets(&Gap::of(other, Excuse::PublisherMoved)));
             let nodes: BTreeSet<_> = others.map(|(node, _)| node).collect();
             if nodes.len() > faults::replicas(evidence, &spec.node) || partitions.iter().any(meets) {
                 group.gaps.push(Gap::of(injection, Excuse::SessionOutOfReach));
-            } else if faults::acknowledges_alone(evidence, &spec.node, Instant(injection.at_ns), injection) {
+            } else if faults::acknowledges_alone(evidence, node, Instant(injection.at_ns), injection) {
                 group.gaps.push(Gap::of(injection, Excuse::LastMoments));
             }
             group.outages.push(outage);
@@ -235,22 +237,42 @@ impl<'a> Group<'a> {
             let was_unacknowledged = login.is_some_and(|login| chat.messages[message].acked > login.at);
             self.spec.subscription == Subscription::Clean && is_from_before(message, time) && was_unacknowledged
         };
-        let mut arrived = BTreeSet::new();
+        // When each message has arrived first.
+        let mut arrived: BTreeMap<usize, Instant> = BTreeMap::new();
         for (time, message) in &subscriber.received {
-            let in_gap =
-                || mixed.iter().find(|gap| gap.overlaps(chat.messages[*message].sent, *time)).map(|gap| gap.excused);
+            // A node has to act without knowing better when it sends the first of the two.
+            let in_gap = |first: Instant| {
+                let is_open = |gap: &Gap| first <= gap.to && gap.overlaps(chat.messages[*message].sent, *time);
+                mixed.iter().find(|gap| is_open(gap)).map(|gap| gap.excused)
+            };
             let example = || self.example(*message, format!("{message} at {} at {}", self.name(number), at(*time)));
-            if !arrived.insert(*message) {
+            if let Some(first) = arrived.get(message).copied() {
                 if self.spec.qos == 2 && !is_resent_to_new_session(*message, *time) {
-                    found.twice.add_unless(in_gap().filter(|_| may_be_excused), example);
+                    let excused = in_gap(first).filter(|_| may_be_excused);
+                    found.twice.add_unless(excused.or_else(|| self.restored_alone(first, *time)), example);
                 }
-            } else if arrived.last() != Some(message) && !is_shared && !is_from_before(*message, *time) {
-                let moved: Option<Vec<&Gap>> =
-                    arrived.range(message + 1..).map(|later| publisher_moved(*message, *later)).collect();
-                let excused = moved.map(|outages| outages[0].excused).or_else(in_gap);
+                continue;
+            }
+            arrived.insert(*message, *time);
+            let later = arrived.range(message + 1..);
+            let Some(first) = later.clone().map(|(_, time)| *time).min() else { continue };
+            if !is_shared && !is_from_before(*message, *time) {
+                let moved: Option<Vec<&Gap>> = later.map(|(later, _)| publisher_moved(*message, *later)).collect();
+                let moved = moved.map(|outages| outages[0]).filter(|outage| first <= outage.to);
+                let excused = moved.map(|outage| outage.excused).or_else(|| in_gap(first));
                 found.overtaken.add_unless(excused.filter(|_| may_be_excused), example);
             }
         }
+    }
+
+    /// The excuse for a repetition by a node without peers, whose backup is older than the end of the first delivery.
+    fn restored_alone(&self, first: Instant, again: Instant) -> Option<Excused> {
+        let node = &self.spec.node;
+        let has_forgotten = |loss: &&Injection| {
+            loss.at_ns <= again.0 && (faults::takes(loss, first) || faults::takes(loss, first.after(DELIVERED_NS)))
+        };
+        let loss = faults::disk_losses(self.evidence, node).into_iter().find(has_forgotten)?;
+        (faults::replicas(self.evidence, node) == 0).then(|| Excuse::RestoredAlone.by(loss.fault.name()))
     }
 
     fn all_arrive(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
@@ -353,7 +375,7 @@ impl<'a> Group<'a> {
         };
         let last_moments = || {
             let loss = faults::disk_losses(evidence, node).into_iter().find(is_last_moment)?;
-            faults::acknowledges_alone(evidence, node, message.acked, loss)
+            faults::acknowledges_alone(evidence, loss.fault.node()?, message.acked, loss)
                 .then(|| Excuse::LastMoments.by(loss.fault.name()))
         };
         too_many.or_else(session_lost).or_else(last_moments)

@@ -12,10 +12,12 @@ mod copies;
 mod corrections;
 mod doubts;
 mod ledger;
+mod levels;
 mod like_one_node;
 mod lost;
 mod panes;
 mod shifts;
+mod sums;
 mod survivors;
 mod twice;
 mod twins;
@@ -96,6 +98,8 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             Promise::CorrectionsHold => corrections::check(&site, &mut said),
             Promise::ShiftsAgree => shifts::check(&site, &mut said),
             Promise::WithdrawalWins => withdrawals::check(&site, &mut said),
+            Promise::OneAnswer => sums::check(&site, &mut said),
+            Promise::LevelHolds => levels::check(&site, &mut said),
             Promise::Converges => converges::check(&site, &mut said),
             Promise::LedgerCloses => ledger::closes(&site, &mut said),
             Promise::NobodyImpersonates => ledger::nobody_impersonates(&site, &mut said),

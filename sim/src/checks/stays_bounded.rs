@@ -66,6 +66,8 @@ fn connections(node: &NodeEvidence, evidence: &Evidence) -> u64 {
     let devices = fleets.map(|fleet| if fleet.connections > 0 { fleet.connections } else { fleet.devices });
     let chats = evidence.scenario.subscribers.iter().filter(|spec| spec.nodes().any(|name| *name == node.name));
     let machines = evidence.scenario.presences.iter().filter(|spec| spec.nodes.contains(&node.name));
+    let plants = evidence.scenario.plants.iter().filter(|spec| evidence.site_of(node) == Some(&spec.site));
+    let devices = devices.chain(plants.map(|spec| spec.machines as u32));
     devices.chain(chats.map(|spec| spec.count + 1)).chain(machines.map(|spec| spec.count)).map(u64::from).sum()
 }
 

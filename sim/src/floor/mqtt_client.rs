@@ -1,6 +1,6 @@
 //! An MQTT 3.1.1 client with QoS 1 and 2, whose state outlives its connections. The program's own client has no QoS 2.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Buf, BytesMut};
 use millpond_client::mqtt::codec::{
@@ -25,6 +25,13 @@ pub(super) enum Heard {
     Received(usize),
 }
 
+#[derive(Clone)]
+pub(super) struct Content {
+    pub topic: String,
+    pub payload: String,
+    pub is_retained: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Client {
     id: String,
@@ -38,6 +45,7 @@ pub(super) struct Client {
     outgoing: BytesMut,
     /// Its messages in flight, oldest first, each with whether its PUBREC has come.
     in_flight: VecDeque<(usize, bool)>,
+    contents: BTreeMap<usize, Content>,
     /// The packet identifiers of received messages whose PUBREL has not come.
     unreleased: BTreeSet<u16>,
 }
@@ -122,7 +130,15 @@ impl Client {
         !self.in_flight.is_empty()
     }
 
+    /// The number is the payload.
     pub fn publish(&mut self, number: usize) {
+        let content =
+            Content { topic: self.topic.clone(), payload: number.to_string(), is_retained: self.will.is_some() };
+        self.publish_content(number, content);
+    }
+
+    pub fn publish_content(&mut self, number: usize, content: Content) {
+        self.contents.insert(number, content);
         self.in_flight.push_back((number, false));
         self.send_message(number, false);
     }
@@ -165,7 +181,11 @@ impl Client {
             }
             Packet::PubAck(Ack { id, .. }) | Packet::PubComp(Ack { id, .. }) => {
                 let at = self.in_flight.iter().position(|sent| packet_id(sent.0) == id)?;
-                self.in_flight.remove(at).map(|(number, _)| Heard::Acknowledged(number))
+                let (number, _) = self.in_flight.remove(at)?;
+                if self.in_flight.iter().all(|(other, _)| *other != number) {
+                    self.contents.remove(&number);
+                }
+                Some(Heard::Acknowledged(number))
             }
             Packet::PingResp => Some(Heard::Pong),
             _ => None,
@@ -173,14 +193,15 @@ impl Client {
     }
 
     fn send_message(&mut self, number: usize, dup: bool) {
+        let Some(Content { topic, payload, is_retained }) = self.contents.get(&number).cloned() else { return };
         self.send(&Packet::Publish(Publish {
             dup,
             qos: self.qos,
-            retain: self.will.is_some(),
-            topic: self.topic.as_str().into(),
+            retain: is_retained,
+            topic: topic.as_str().into(),
             id: Some(packet_id(number)),
             properties: Properties::default(),
-            payload: number.to_string().into(),
+            payload: payload.into(),
         }));
     }
 

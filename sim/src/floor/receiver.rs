@@ -29,8 +29,8 @@ pub(super) async fn receive(env: Env, floor: Floor, name: String) {
     }
 }
 
-struct Request {
-    path: String,
+pub(super) struct Request {
+    pub path: String,
     /// The `Idempotency-Key`.
     key: String,
     /// Whether a sink has sent it.
@@ -129,7 +129,7 @@ fn take_load(witness: &mut Witness, url: String, body: &[u8]) -> &'static str {
 }
 
 /// `None` when the connection has closed, or the request is malformed.
-async fn request(stream: &mut Box<dyn Stream>, buffer: &mut Vec<u8>) -> Option<Request> {
+pub(super) async fn request(stream: &mut Box<dyn Stream>, buffer: &mut Vec<u8>) -> Option<Request> {
     loop {
         if let Some(end) = buffer.windows(4).position(|bytes| bytes == b"\r\n\r\n") {
             let head = String::from_utf8_lossy(&buffer[..end]).into_owned();

@@ -1,10 +1,10 @@
 //! Starts and ends faults.
 
 use millpond_actors::journal::repair::{self, Repair};
-use millpond_core::time::Span;
+use millpond_core::{schema::Pattern, time::Span};
 use std::net::SocketAddr;
 
-use super::{Rehearsal, SITE_PORT, TOKEN, Todo, address, calm, damage};
+use super::{Rehearsal, SITE_PORT, TOKEN, Todo, calm, damage};
 use crate::{
     scenario::{Fault, Way},
     site::Phase,
@@ -68,8 +68,11 @@ impl Rehearsal {
             }
             Fault::Join { .. } => at.into_iter().for_each(|at| self.join(at)),
             Fault::Pause { .. } => self.world.pause(host),
-            // The timeline has replaced it by power losses.
-            Fault::Blackout { .. } => {}
+            // The timeline has replaced these by faults of nodes.
+            Fault::Blackout { .. } | Fault::Restore { .. } | Fault::NewAddresses { .. } => {}
+            Fault::NewAddress { .. } => self.world.network().move_to_next_subnet(host),
+            Fault::Clone { lasts, .. } => at.into_iter().for_each(|at| self.start_clone(at, lasts.0)),
+            Fault::DeleteFiles { files, .. } => self.with_disk(host, |disk| disk.delete(&Pattern::new(&files))),
             Fault::Damage { share, down, .. } => {
                 if let Some(at) = at.filter(|at| self.nodes[*at].phase() == Phase::Up) {
                     self.downtime.insert(at, down.0);
@@ -210,6 +213,7 @@ impl Rehearsal {
                 self.note_clock(host);
             }
             Fault::Pause { .. } => self.resume(host),
+            Fault::Clone { .. } => self.end_clones(),
             Fault::SlowDisk { .. } => self.reset_disk_speed(host),
             Fault::FullDisk { .. } => self.with_disk(host, |disk| disk.set_fill(0)),
             Fault::LyingDisk { .. } => self.with_disk(host, |disk| disk.set_lies(false)),
@@ -242,7 +246,8 @@ impl Rehearsal {
     fn admit(&mut self, at: usize) {
         let specs = &self.plan.scenario.nodes;
         let first = specs.iter().position(|spec| spec.site == specs[at].site && spec.name != specs[at].name);
-        self.nodes[at].admitted_by = first.map(|first| SocketAddr::new(address(first as u8 + 1), SITE_PORT));
+        self.nodes[at].admitted_by =
+            first.map(|first| SocketAddr::new(self.world.network().address(self.nodes[first].host), SITE_PORT));
     }
 
     /// An operator removes a destroyed node from its site.
@@ -294,6 +299,7 @@ impl Rehearsal {
     pub(super) fn heal(&mut self) {
         self.world.core().note(self.floor_host, "heal", &[]);
         self.world.network().heal_all();
+        self.end_clones();
         for host in self.nodes.iter().map(|node| node.host).collect::<Vec<_>>() {
             for other in self.others(host) {
                 self.world.network().set_both(host, other, calm());
@@ -366,7 +372,7 @@ impl Rehearsal {
     }
 
     fn reset_disk_speed(&self, host: HostId) {
-        let Some(at) = self.nodes.iter().position(|node| node.host == host) else { return };
+        let Some(at) = self.nodes().iter().position(|node| node.host == host) else { return };
         let settings = &self.plan.scenario.nodes[at].disk;
         self.with_disk(host, |disk| {
             disk.set_sync_time((settings.sync.0, settings.sync.1));

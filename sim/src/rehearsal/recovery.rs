@@ -158,6 +158,12 @@ impl Rehearsal {
 
     fn check_devices(&self, witness: &Witness, recovery: &mut Recovery) {
         let is_left = |name: &String| self.nodes.iter().any(|node| node.name == *name && !node.is_destroyed);
+        for ((site, machine), published) in &witness.plants.published {
+            if self.plan.scenario.nodes_of(site).any(|node| is_left(&node.name)) {
+                let waiting = published.iter().filter(|message| message.acked.is_none()).count();
+                recovery.expect(waiting == 0, || format!("a device lacks acknowledgements: {waiting} of {machine}"));
+            }
+        }
         for fleet in &self.plan.scenario.fleets {
             if !(is_left(&fleet.node) || fleet.via == Via::Mqtt && fleet.others.iter().any(is_left)) {
                 continue;

@@ -78,6 +78,25 @@ pub enum Fault {
         #[serde(default = "some_seconds")]
         down: Range,
     },
+    /// All nodes of a site are set back to snapshots of one moment, which is `before` ago.
+    Restore {
+        site: String,
+        before: Range,
+        #[serde(default = "some_seconds")]
+        down: Range,
+    },
+    /// A blackout after which each node has a new address.
+    NewAddresses {
+        site: String,
+        #[serde(default = "some_seconds")]
+        down: Range,
+    },
+    /// The node's host gets another address, to which its name then resolves.
+    NewAddress { node: String },
+    /// A spare box runs with a copy of the node's disk, and gets the first machine of its plant.
+    Clone { node: String, lasts: Range },
+    /// A job deletes the files of the data directory that match a pattern. Those that are open stay so.
+    DeleteFiles { node: String, files: String },
     /// The process shuts down cleanly. Before its next start, one bit flips in this fraction of the values stored in
     /// its journal and its replicas.
     Damage {
@@ -205,6 +224,9 @@ impl Fault {
             | Fault::Wipe { node, .. }
             | Fault::Destroy { node, .. }
             | Fault::Join { node }
+            | Fault::NewAddress { node }
+            | Fault::Clone { node, .. }
+            | Fault::DeleteFiles { node, .. }
             | Fault::Pause { node, .. }
             | Fault::Damage { node, .. }
             | Fault::Partition { node, .. }
@@ -223,9 +245,18 @@ impl Fault {
             | Fault::Panic { node, .. }
             | Fault::Poison { node, .. } => Some(node),
             Fault::Blackout { .. }
+            | Fault::Restore { .. }
+            | Fault::NewAddresses { .. }
             | Fault::Silence { .. }
             | Fault::ReconnectStorm { .. }
             | Fault::FailingReceiver { .. } => None,
+        }
+    }
+
+    pub fn site(&self) -> Option<&str> {
+        match self {
+            Fault::Blackout { site, .. } | Fault::Restore { site, .. } | Fault::NewAddresses { site, .. } => Some(site),
+            _ => None,
         }
     }
 
@@ -263,6 +294,7 @@ impl Fault {
             | Fault::Wipe { down, .. } => Some(down),
             Fault::Partition { lasts, .. }
             | Fault::Pause { lasts, .. }
+            | Fault::Clone { lasts, .. }
             | Fault::Link { lasts, .. }
             | Fault::ClockDrift { lasts, .. }
             | Fault::SlowDisk { lasts, .. }

@@ -31,6 +31,9 @@ pub struct OperatorSpec {
     /// rolls out rules. Before a `leap`, the site loses its cloud until after it. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub steers: bool,
+    /// It also reads the format level, and confirms the upgrade. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirms: bool,
     /// With `steers`: so many rollouts for other sites follow its first one. Default: 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_rollouts: Option<u32>,

@@ -43,12 +43,23 @@ pub fn timeline(scenario: &Scenario, rng: &mut StdRng) -> Vec<Injection> {
     all
 }
 
-/// A blackout is a power loss at each node, so checkers and `shrink` treat these one by one.
+/// A fault of a site is one at each of its nodes, so checkers and `shrink` treat these one by one.
 fn injections(at_ns: u64, fault: &Fault, scenario: &Scenario, rng: &mut StdRng) -> Vec<Injection> {
-    let Fault::Blackout { site, down } = fault else { return vec![injection(at_ns, fault, rng)] };
-    let nodes = scenario.nodes.iter().filter(|node| node.site.as_ref() == Some(site));
-    let losses = nodes.map(|node| Fault::PowerLoss { node: node.name.clone(), mid_commit: false, down: *down });
-    losses.map(|loss| injection(at_ns, &loss, rng)).collect()
+    let nodes = fault.site().into_iter().flat_map(|site| scenario.nodes_of(site)).map(|node| node.name.clone());
+    let power_loss =
+        |node: &String, down: &Range| Fault::PowerLoss { node: node.clone(), mid_commit: false, down: *down };
+    let faults: Vec<Fault> = match fault {
+        Fault::Blackout { down, .. } => nodes.map(|node| power_loss(&node, down)).collect(),
+        Fault::NewAddresses { down, .. } => {
+            nodes.flat_map(|node| [power_loss(&node, down), Fault::NewAddress { node }]).collect()
+        }
+        Fault::Restore { before, down, .. } => {
+            let before = Some(Range::exactly(before.draw(rng)));
+            nodes.map(|node| Fault::Wipe { node, down: *down, before }).collect()
+        }
+        _ => vec![fault.clone()],
+    };
+    faults.iter().map(|fault| injection(at_ns, fault, rng)).collect()
 }
 
 fn injection(at_ns: u64, fault: &Fault, rng: &mut StdRng) -> Injection {

@@ -24,6 +24,13 @@ pub struct TrustSpec {
     pub budget: Option<BudgetSpec>,
 }
 
+impl TrustSpec {
+    /// Whether the other site may have the events and panes of all devices.
+    pub fn shares_all(&self) -> bool {
+        self.devices == all_devices() && self.classes.contains(&Class::Raw) && self.classes.contains(&Class::Pane)
+    }
+}
+
 fn all_devices() -> Vec<String> {
     vec!["*".to_owned()]
 }

@@ -28,8 +28,7 @@ impl Plant<'_> {
     }
 
     fn nodes_of_cloud(&mut self) -> impl Iterator<Item = &mut Table> {
-        let nodes = self.lists.get_mut("node").and_then(Value::as_array_mut).into_iter().flatten();
-        nodes.filter_map(Value::as_table_mut).filter(|node| node["site"].as_str() == Some(CLOUD))
+        self.entries("node").filter(|node| node["site"].as_str() == Some(CLOUD))
     }
 
     /// Nodes that share it race with their commits and merges.

@@ -47,7 +47,7 @@ impl Plant<'_> {
         }
     }
 
-    fn draw_repeated(&mut self, kind: &str) {
+    pub(super) fn draw_repeated(&mut self, kind: &str) {
         let Some(mut fault) = self.draw_keys(kind) else { return };
         let pause_ms = self.pick(&[20_000, 40_000, 70_000]);
         fault.insert("kind".into(), kind.into());
@@ -133,7 +133,7 @@ impl Plant<'_> {
         }
     }
 
-    fn once(&mut self, kind: &str, mut fault: Table) {
+    pub(super) fn once(&mut self, kind: &str, mut fault: Table) {
         fault.insert("kind".into(), kind.into());
         fault.insert("at".into(), self.moment().into());
         self.add("fault", fault);

@@ -1,12 +1,18 @@
 //! Queries during faults are complete, fail, or name what they lack.
 
-use millpond_core::planted::Bug;
+use millpond_client::node::HttpClient;
+use millpond_core::{planted::Bug, time::Span};
 
 use super::{
-    run,
+    plan, run,
     site::{hunt, site},
 };
-use crate::{promise::Promise, scenario, witness::Queried};
+use crate::{
+    promise::Promise,
+    rehearsal::{Options, Rehearsal},
+    scenario,
+    witness::Queried,
+};
 
 const ONLY_QUERIES: &str = r#"promises = ["no_silent_gaps"]"#;
 
@@ -68,4 +74,43 @@ fn a_query_that_omits_the_replicas_of_a_dead_node_is_found() {
 #[ignore = "slow: it hunts a planted bug"]
 fn a_response_that_hides_its_gaps_is_found() {
     hunt(Bug::HideGaps, Promise::NoSilentGaps, scenario::shipped("queries_in_faults").expect("it is shipped").text);
+}
+
+const POISONED: &str = r#"
+name = "poisoned"
+about = "A recovery skips stored events of a device whose pane is published."
+duration = "30s"
+settle = "10s"
+promises = ["panes_agree"]
+node = [
+    { name = "north", site = "mill", config.windows = [{ name = "ten", size = "10s", lateness = "1h" }] },
+    { name = "south", site = "mill", config.windows = [{ name = "ten", size = "10s", lateness = "1h" }] },
+]
+fleet = [{ node = "north", devices = 3 }]
+fault = [
+    { at = "14s", kind = "poison", node = "north", device = "press-0001", place = "windows" },
+    { at = "15s", kind = "kill", node = "north", down = "1s" },
+]
+"#;
+
+#[test]
+fn each_node_warns_of_the_events_that_the_windows_of_one_skip() {
+    let mut rehearsal = Rehearsal::new(plan(POISONED), Options::default());
+    let (tell, warnings) = std::sync::mpsc::channel();
+    rehearsal.start_client(|env, nodes| {
+        let inside = env.clone();
+        env.spawn(async move {
+            inside.sleep(Span::from_secs(32)).await;
+            for node in nodes {
+                let address = format!("{}:{}", node.host, node.http);
+                let client = HttpClient::new(inside.clone(), &address, Some(&node.token)).expect("a client");
+                for key in ["press-0001", "press-0002"] {
+                    let panes = client.get(&format!("/v1/windows/ten?key={key}")).await.expect("panes");
+                    tell.send(panes["warnings"].to_string().contains("MP0113")).expect("the test waits");
+                }
+            }
+        });
+    });
+    rehearsal.run();
+    assert_eq!(Vec::from_iter(warnings.try_iter()), [true, false, true, false]);
 }

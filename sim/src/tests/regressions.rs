@@ -3,6 +3,7 @@
 use millpond_core::planted::{Bug, plant};
 
 use super::run;
+use crate::{excuse::Excuse, promise::Promise};
 
 const SEEDS: [u64; 3] = [1, 2, 3];
 /// Any change gives a seed another course, so a bug is searched with more of them.
@@ -139,5 +140,34 @@ fn devices_that_move_and_full_disks_keep_their_promises() {
         include_str!("../../regressions/sent_and_gone.toml"),
     ] {
         check(scenario, &[]);
+    }
+}
+
+/// A third of the seeds have the order that lost the news.
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_node_hears_of_a_removal_that_overtakes_the_greeting() {
+    for seed in 1..=SEARCHED {
+        let report = run(include_str!("../../regressions/removed_while_away.toml"), seed).report;
+        assert!(report.kept(), "seed {seed}: {:#?}", report.broken);
+    }
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn an_edit_is_at_a_peer_when_it_is_acknowledged() {
+    check(include_str!("../../regressions/edit_before_loss.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_node_that_can_reach_nothing_that_knows_better_may_repeat() {
+    for (scenario, promise, excuse) in [
+        (include_str!("../../regressions/repeated_while_apart.toml"), Promise::NothingTwice, Excuse::ResentWhileApart),
+        (include_str!("../../regressions/restored_broker.toml"), Promise::MessagesArrive, Excuse::RestoredAlone),
+    ] {
+        let reports = SEEDS.map(|seed| run(scenario, seed).report);
+        reports.iter().for_each(|report| assert!(report.kept(), "{:#?}", report.broken));
+        assert!(reports.iter().any(|report| report.trials[&promise].excused.contains_key(&excuse)));
     }
 }

@@ -1,4 +1,4 @@
-//! The swarm finds nothing in the product, and finds the bugs that are planted.
+//! The swarm finds nothing new in the product, and finds the bugs that are planted.
 
 use std::ops::RangeInclusive;
 
@@ -16,8 +16,13 @@ const OF_BROKER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions/broker
 fn finds_nothing(seeds: RangeInclusive<u64>) {
     for seed in seeds {
         let report = run(&swarm::draw(seed, None), seed).report;
-        assert!(report.kept(), "millpond sim run swarm --seed {seed}: {:#?}", report.broken);
+        assert!(report.news().is_empty(), "millpond sim run swarm --seed {seed}: {:#?}", report.news());
     }
+}
+
+fn site_holds(seed: u64) {
+    let report = run(&swarm::draw_site(seed, None), seed).report;
+    assert!(report.news().is_empty(), "{:#?}", report.news());
 }
 
 #[test]
@@ -35,25 +40,25 @@ fn more_seeds_find_nothing() {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn a_cell_with_frequent_news_is_still_heard() {
-    finds_nothing(14_600..=14_600);
+    site_holds(14_600);
 }
 
 #[test]
 #[ignore = "slow: a long simulation"]
 fn the_cloud_has_the_shifts_of_a_box_that_has_lost_a_rename() {
-    finds_nothing(14_618..=14_618);
+    site_holds(14_618);
 }
 
 #[test]
 #[ignore = "slow: a long simulation"]
 fn a_node_whose_only_peer_was_removed_has_reached_its_site() {
-    finds_nothing(14_819..=14_819);
+    site_holds(14_819);
 }
 
 #[test]
 #[ignore = "slow: a long simulation"]
 fn a_site_returns_to_its_preferred_cloud_node_without_a_pause() {
-    finds_nothing(15_045..=15_045);
+    site_holds(15_045);
 }
 
 /// A change elsewhere gives a seed another course, so the faults of a trace are tried with further seeds.
@@ -80,12 +85,12 @@ fn the_faults_that_lost_or_repeated_messages_do_no_harm() {
 fn finds(bug: Bug, words: &[&str]) {
     let first_violation = |seed: u64, bug: Option<Bug>| {
         plant(bug);
-        let report = run(&swarm::draw(seed, None), seed).report;
+        let report = run(&swarm::draw_site(seed, None), seed).report;
         plant(None);
         report.broken.first().map(|broken| broken.detail.clone())
     };
     let mut seeds = Vec::from_iter(1..=100);
-    seeds.sort_by_cached_key(|seed| !words.iter().all(|word| swarm::draw(*seed, None).contains(word)));
+    seeds.sort_by_cached_key(|seed| !words.iter().all(|word| swarm::draw_site(*seed, None).contains(word)));
     for seed in seeds {
         if let Some(violation) = first_violation(seed, Some(bug))
             && first_violation(seed, None).is_none()

@@ -42,7 +42,7 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use millpond_core::time::Span;
+use millpond_core::{schema::Pattern, time::Span};
 use millpond_env::{BlockDevice, DiskSpace};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -218,6 +218,11 @@ impl Disk {
     pub fn wipe(&self) {
         self.lock().wipe();
         self.note("disk wiped", [0; 4]);
+    }
+
+    /// Another program deletes files.
+    pub fn delete(&self, paths: &Pattern) {
+        self.lock().delete(|path| paths.matches(path));
     }
 
     /// All files as a reader sees them now.

@@ -87,6 +87,16 @@ impl Network {
         state.machines.push(Machine::new(name, address));
     }
 
+    pub fn address(&self, host: HostId) -> IpAddr {
+        self.shared.state.lock().machine(host).address
+    }
+
+    pub fn move_to_next_subnet(&self, host: HostId) {
+        if let IpAddr::V4(address) = &mut self.shared.state.lock().machine(host).address {
+            *address = (address.to_bits() + 256).into();
+        }
+    }
+
     /// A host is on again: all its ports are free.
     pub(crate) fn attach(&self, place: Place) {
         self.shared.state.lock().machines[place.host.0 as usize].attach(place.boot);

@@ -1,7 +1,7 @@
 //! `millpond sim search`: many seeds over scenarios.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     process::ExitCode,
     sync::{
@@ -64,6 +64,9 @@ pub struct Args {
     /// Continue after a broken promise
     #[arg(long)]
     keep_going: bool,
+    /// Only count the known faults of this version, and do not take their runs as broken
+    #[arg(long)]
+    skip_known: bool,
     /// Configuration of nodes, as in `sim run`
     #[arg(long, value_name = "[NODE=]FILE")]
     config: Vec<String>,
@@ -110,6 +113,8 @@ struct Totals {
     trials: BTreeMap<Promise, Trial>,
     /// The runs in which each promise was kept.
     kept: BTreeMap<Promise, u64>,
+    /// The seeds that have shown each known fault.
+    known: BTreeMap<&'static str, BTreeSet<u64>>,
 }
 
 /// All runs of one scenario.
@@ -135,6 +140,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         (0..work.names.len()).map(|at| work.plan(at, work.args.seeds.0)).collect::<Result<_, _>>()?;
     let totals = look_for(&env, &work).await?;
     out(totals.promises())?;
+    out(totals.known_faults())?;
     out(table_of(&plans, &totals.sums))?;
     out(format!("runs={} broken={}\n", totals.runs(), totals.broken()))?;
     Ok(if totals.broken() == 0 { exit::OK } else { exit::FAILED })
@@ -163,7 +169,7 @@ async fn look_for(env: &Env, work: &Arc<Work>) -> anyhow::Result<Totals> {
                 return Err(error.context(UserError::new(format!("scenario {name} with seed {seed} did not finish"))));
             }
         };
-        let is_broken = !ran.report.kept();
+        let is_broken = work.is_broken(&ran);
         totals.add(at, &ran, is_broken);
         if is_broken {
             let file = format!("millpond-sim-{}-{seed}.toml", stage::file_name(&ran.report.scenario));
@@ -177,6 +183,10 @@ async fn look_for(env: &Env, work: &Arc<Work>) -> anyhow::Result<Totals> {
 }
 
 impl Work {
+    fn is_broken(&self, ran: &Ran) -> bool {
+        if self.args.skip_known { !ran.report.news().is_empty() } else { !ran.report.kept() }
+    }
+
     fn total(&self) -> u64 {
         let Seeds(first, last) = self.args.seeds;
         (last - first + 1).saturating_mul(self.names.len() as u64)
@@ -197,7 +207,7 @@ impl Work {
             let at = (number % self.names.len() as u64) as usize;
             let seed = self.args.seeds.0 + number / self.names.len() as u64;
             let ran = self.run_once(at, seed);
-            if !self.args.keep_going && matches!(&ran, Ok(Some((_, ran))) if !ran.report.kept()) {
+            if !self.args.keep_going && matches!(&ran, Ok(Some((_, ran))) if self.is_broken(ran)) {
                 self.enough.store(true, Ordering::Relaxed);
             }
             if done.send((at, seed, ran)).is_err() {
@@ -224,6 +234,9 @@ impl Totals {
         sum.cpu_ns += ran.cpu.0.max(0) as u64;
         sum.faults += ran.injections.len() as u64;
         sum.power_losses += report.nodes.iter().map(|node| node.disk.power_losses).sum::<u64>();
+        for known in report.broken.iter().filter_map(|broken| report.known(broken)) {
+            self.known.entry(&known.name).or_default().insert(report.seed);
+        }
         for (promise, trial) in &report.trials {
             self.trials.entry(*promise).or_default().add(trial);
             *self.kept.entry(*promise).or_default() += u64::from(report.holds(*promise) == Some(true));
@@ -236,6 +249,13 @@ impl Totals {
 
     fn broken(&self) -> u64 {
         self.sums.iter().map(|sum| sum.broken).sum()
+    }
+
+    fn known_faults(&self) -> String {
+        let row = |(name, seeds): (&&str, &BTreeSet<u64>)| json!({ "name": name, "runs": seeds.len(), "seed": seeds.first() });
+        let rows = Vec::from_iter(self.known.iter().map(row));
+        let columns = [Column("KNOWN FAULT", "name"), Column("RUNS", "runs"), Column("FIRST SEED", "seed")];
+        if rows.is_empty() { String::new() } else { table::render(&columns, &rows) + "\n" }
     }
 
     /// How often each promise was tried, and each excuse was used.

@@ -78,10 +78,11 @@ fn beside(trace: &Path) -> PathBuf {
     trace.with_file_name(format!("{stem}-small.toml"))
 }
 
-/// The violation that a smaller run must have too. A broken promise comes before unmet expectations.
+/// The violation that a smaller run must have too. A new one comes before a known one, and a broken promise before
+/// unmet expectations.
 fn failing(report: &Report, words: Option<&str>) -> Option<Broken> {
     let wanted = report.broken.iter().filter(|broken| words.is_none_or(|words| broken.detail.contains(words)));
-    wanted.min_by_key(|broken| broken.promise.is_none()).cloned()
+    wanted.min_by_key(|broken| (report.known(broken).is_some(), broken.promise.is_none())).cloned()
 }
 
 /// The scenario without one of its clients, for each of them, the last first.
@@ -95,6 +96,7 @@ fn without_each_client(scenario: &Scenario) -> Vec<Box<dyn Fn(&mut Scenario)>> {
         each(scenario.operators.len(), |scenario| &mut scenario.operators),
         each(scenario.presences.len(), |scenario| &mut scenario.presences),
         each(scenario.subscribers.len(), |scenario| &mut scenario.subscribers),
+        each(scenario.plants.len(), |scenario| &mut scenario.plants),
         each(scenario.fleets.len(), |scenario| &mut scenario.fleets),
     ];
     all.into_iter().flatten().collect()

@@ -49,12 +49,6 @@ impl Doubts {
         self.find(spec, pane, |_| true)
     }
 
-    /// The excuse for a device that has a reading which a lost disk had too.
-    pub fn about_device(&self, device: &str) -> Option<Excused> {
-        let doubt = self.0.iter().find(|doubt| doubt.device == device)?;
-        Some(Excuse::LostBeforeComparison.by(doubt.fault))
-    }
-
     fn find(&self, spec: &WindowSpec, (key, start, end): &Name, counts: impl Fn(&Doubt) -> bool) -> Option<Excused> {
         let is_in_pane = |doubt: &Doubt| {
             *start <= doubt.to.0 && doubt.from.0 < *end && (spec.by != GroupBy::Device || doubt.device == *key)

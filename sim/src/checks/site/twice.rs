@@ -1,14 +1,10 @@
 //! A reading occurs once in all journals of a site.
 //!
-//! One exception is counted but allowed. A node had the reading on disk but had not acknowledged it when it failed or
-//! was cut off. The device resent it to another node, which could reach no peer that knew of it. When the first node
-//! returns, there are two records. So a second record is excused if
-//!
-//! 1. the device had no acknowledgement when the record was written, or when it abandoned its connection to the second
-//!    node while that was cut off, so that the reading in flight arrived afterwards, and
-//! 2. every node that had the first record by then (its writer, and the holders of earlier replicas) was down or cut
-//!    off at some time during the second node's request, or the second node was cut off or had just started. A poor disk
-//!    or link counts only if the second node has reported that it [got no response](super::unanswered).
+//! One exception is counted but allowed: a device repeats a reading at a node that can reach no peer which knows of it.
+//! So a second record is excused if every node that had the first one by then (its writer, and the holders of earlier
+//! replicas) was down or cut off at some time during the second node's request, or if the second node was cut off or had
+//! just started. A poor disk or link counts only if the second node has reported that it
+//! [got no response](super::unanswered).
 //!
 //! A source that several nodes have is another: two of them may poll it in one time slot.
 //!
@@ -17,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Doubts, Site, book::Reading, short, unanswered::unanswered};
+use super::{Site, book::Reading, short, unanswered::unanswered};
 use crate::{
     checks::{
         faults,
@@ -28,15 +24,12 @@ use crate::{
     excuse::Excuse,
     follow::Subject,
     scenario::Fault,
-    witness::Sent,
     world::core::Instant,
 };
 
 /// The time for which a node queries its peers about a device, plus a margin.
 const ASKS_NS: u64 = 7_000_000_000;
 const CLOCKS_NS: u64 = 1_000_000_000;
-/// By this time before the end, the nodes have compared their events.
-const SETTLED_BEFORE_END_NS: u64 = 30_000_000_000;
 
 /// Returns the number of excused duplicates.
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
@@ -53,7 +46,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
                 excused += 1;
                 continue;
             }
-            let apart = were_apart(site, &outages, *reading, other, (journal_id, *record));
+            let apart = were_apart(site, &outages, other, (journal_id, *record));
             excused += u64::from(apart.is_some());
             twice.add_unless(apart.map(|fault| Excuse::ResentWhileApart.by(fault)), || {
                 let device = &site.evidence.witness.devices[reading.0 as usize];
@@ -99,7 +92,6 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             _ => counted.add(example),
         }
     }
-    aggregates(site, said);
     said.compared(first.len() as u64);
     said.tell(&twice, "readings are stored by two nodes, and the second one could have known");
     said.tell(&counted, "readings are stored by two nodes and count at both");
@@ -107,40 +99,10 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     excused
 }
 
-/// In the end, an aggregate counts as many values as a list has.
-fn aggregates(site: &Site<'_>, said: &mut Findings) {
-    let evidence = site.evidence;
-    let settled = Instant(evidence.stopped().0.saturating_sub(SETTLED_BEFORE_END_NS));
-    let doubts = Doubts::of(site);
-    let mut different = Tally::default();
-    // Retention may delete events between the two queries.
-    let is_kept = site.deleted_until() < true_time(Instant(0));
-    for query in
-        evidence.witness.queries.iter().filter(|query| is_kept && query.asked > settled && site.has(&query.node))
-    {
-        let device = &evidence.witness.devices[query.device as usize];
-        let Some(counts) = query.counts.filter(|_| query.claims_all() && device.readings.iter().all(Sent::is_acked))
-        else {
-            continue;
-        };
-        said.compared(1);
-        if counts.listed != counts.aggregated {
-            different
-                .add_unless(doubts.about_device(&device.name).filter(|_| counts.aggregated > counts.listed), || {
-                    format!("{} of {} at {}, which lists {}", counts.aggregated, device.name, query.node, counts.listed)
-                });
-        } else if let Some(increase) = counts.increase.filter(|increase| increase.listed != increase.aggregated) {
-            different.add(|| format!("{increase:?} of {} at {}", device.name, query.node));
-        }
-    }
-    said.tell(&different, "aggregates count other values than a list has");
-}
-
 /// The fault that kept the node of the later record from learning of the earlier one.
 fn were_apart(
     site: &Site<'_>,
     outages: &BTreeMap<&str, Outages>,
-    (device, seq): Reading,
     one: (JournalId, u64),
     other: (JournalId, u64),
 ) -> Option<&'static str> {
@@ -159,12 +121,6 @@ fn were_apart(
         }
     };
     let asks = of_writer(second.0);
-    let witness = &site.evidence.witness;
-    let sent = witness.devices[device as usize].readings.get(seq as usize - 1);
-    if sent.is_none_or(|sent| sent.acked.0.saturating_add(CLOCKS_NS) < again) {
-        let stranded = witness.stranded.get(&(device, seq))?;
-        return asks.filter(|_| site.member_of(second.0).is_none_or(|member| stranded.contains(&member.node.name)));
-    }
     let is_silent = |name: &str| unanswered(site, &site.member_of(second.0)?.node.name, name, asked);
     let mut holders = site.members.iter().filter(|member| {
         let row = member.copies.get(&first.0).and_then(|copy| copy.book.records.get(&first.1));

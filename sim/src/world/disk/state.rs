@@ -406,6 +406,13 @@ impl State {
         Ok(())
     }
 
+    pub fn delete(&mut self, is_hit: impl Fn(&str) -> bool) {
+        for path in Vec::from_iter(self.names.keys().filter(|path| is_hit(path)).cloned()) {
+            let removed = self.names.remove(&path);
+            self.unlink(removed);
+        }
+    }
+
     /// Names of files and directories in a directory, which is "" or ends with `/`.
     pub fn list(&self, dir: &str) -> Vec<String> {
         let below = self.names.range(dir.to_owned()..).map_while(|(name, _)| name.strip_prefix(dir));

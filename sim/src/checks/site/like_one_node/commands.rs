@@ -2,8 +2,10 @@
 //! surviving nodes know that answer.
 //!
 //! A node that reaches fewer than half of the site may be unable to learn of an answer. So may all others, if the node
-//! that got the answer was cut off or failed at that moment. A node that has lost its disk since then knows only what
-//! its peers tell it.
+//! that got the answer was cut off or failed at that moment. A node that has lost its disk since then, or for which
+//! the answer did not wait, knows only what its peers tell it.
+
+use millpond_actors::settings::Ack;
 
 use super::{isolated, minority, reached};
 use crate::{
@@ -34,7 +36,8 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
             let has_forgotten = faults::loses_disk(site.evidence, node, (command.answered, *time));
             let elsewhere = answered_at.filter(|at| *at != node || has_forgotten);
             let untold = elsewhere.and_then(|at| isolated(site, at, command.answered));
-            let is_alone = has_forgotten && reached(site, node, *time) == 1;
+            let was_uncopied = elsewhere.is_some() && faults::ack_of(site.evidence, node) == Ack::Local;
+            let is_alone = (has_forgotten || was_uncopied) && reached(site, node, *time) == 1;
             let unasked = is_alone.then(|| faults::last_of_site(site.evidence, node, *time));
             let excused =
                 untold.or(unasked).or(minority(site, node, *time)).map(|fault| Excuse::CommandAgain.by(fault));

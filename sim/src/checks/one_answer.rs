@@ -1,0 +1,89 @@
+//! A quantity is the same at every place and by every way of asking, or the answer says what it lacks.
+//!
+//! The [`lists`] of readings at each place are compared with what the machines have published, and with each other. All
+//! other [`ways`] are compared with the list of their own place, so that one fault is one finding.
+//!
+//! A warning accounts for too little. Only a doubt accounts for too much.
+
+mod lists;
+#[cfg(test)]
+mod tests;
+mod ways;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::{
+    faults,
+    tally::{Findings, Tally},
+};
+use crate::{
+    evidence::Evidence,
+    promise::Promise,
+    verdict::Verdicts,
+    witness::plant::{Look, Question, Vantage},
+};
+
+pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
+    let plants = &evidence.witness.plants;
+    let all = Vec::from_iter(plants.looks.iter().filter(|look| evidence.node(&look.node).is_some()));
+    for spec in &evidence.scenario.plants {
+        let mut found = Found::default();
+        for machine in spec.plant(evidence.seed).machines() {
+            let looks = all.iter().copied().filter(|look| look.site == spec.site && look.machine == machine.name);
+            let looks = Vec::from_iter(looks);
+            let published = plants.published.get(&(spec.site.clone(), machine.name)).map(Vec::as_slice);
+            let lost = |node: &str, acked| faults::event_lost_with_disk(evidence, node, acked);
+            lists::check(&looks, published, &lost, &mut found);
+            for look in looks {
+                ways::check(look, published, &all, &mut found);
+            }
+        }
+        let mut said = Findings::new(Promise::OneAnswer, &spec.site);
+        said.compared(found.compared);
+        found.tallies.iter().for_each(|(what, tally)| said.tell(tally, what));
+        said.finish(verdicts);
+    }
+}
+
+#[derive(Default)]
+struct Found {
+    compared: u64,
+    /// By the kind of violation.
+    tallies: BTreeMap<String, Tally>,
+}
+
+impl Found {
+    fn tally(&mut self, what: String) -> &mut Tally {
+        self.tallies.entry(what).or_default()
+    }
+
+    fn add(&mut self, look: &Look, what: &str, example: &str) {
+        let place = match look.vantage {
+            Vantage::Own => "at their site",
+            Vantage::OtherSite => "at another site",
+            Vantage::Cloud => "in the cloud",
+        };
+        self.tally(format!("{what} {place}")).add(|| format!("{} at {}, {example}", look.machine, look.node));
+    }
+}
+
+fn response(look: &Look, question: Question) -> Option<&Value> {
+    look.responses.get(&question)?.as_ref().ok()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn warns(response: &Value) -> bool {
+    items(&response["warnings"]).next().is_some()
+}
+
+/// The points that are not bad, each with its millisecond.
+fn points(series: &Value) -> Vec<(i64, &Value)> {
+    let is_bad = |at: usize| items(&series["quality"]["bad"]).any(|bad| *bad == at);
+    let good = items(&series["points"]).enumerate().filter(|(at, _)| !is_bad(*at));
+    good.filter_map(|(_, point)| Some((point[0].as_f64()? as i64, &point[1]))).collect()
+}
