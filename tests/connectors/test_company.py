@@ -43,7 +43,7 @@ class Company(Case):
             file = self.folder / f"{name}.parquet"
             export = [MILLPOND, "export", "pieces", "energy_wh", f"--start={self.start}", f"--url={node.url}", f"--data={node.data}"]
             file.write_bytes(subprocess.check_output(export))
-            assert sorted(rows(f"{totals} '{file}' GROUP BY device")) == true
+            assert sorted(rows(f"{totals} (PIVOT '{file}' ON metric IN (pieces, energy_wh) USING sum(value)) GROUP BY device")) == true
             until("the table", (cloud.data / "lake/iceberg/default/metadata/version-hint.text").exists)
             self.until_rows(f"{totals} {table} WHERE site = '{name}' GROUP BY device", true)
 

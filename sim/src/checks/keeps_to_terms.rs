@@ -115,7 +115,9 @@ fn of_node(
             let early = EPOCH.as_millis() + (evidence.stopped().0 / 1_000_000) as i64 - ARRIVES_MS;
             let archived = Class::ALL.map(|class| node.archived(class, &trust.site, giver.journal_id));
             let is_excused = |row: &RecordRef<'_>| {
-                row.hlc.wall_ms() > early || archived[row.kind.class() as usize].contains(row.seq.0)
+                let is_aged =
+                    !is_cloud && row.kind.class() == Class::Raw && row.committed_at() <= evidence.aged_until(node);
+                is_aged || row.hlc.wall_ms() > early || archived[row.kind.class() as usize].contains(row.seq.0)
             };
             let counted = compare(giver.journal_id, &journal, &readers, &gate, is_excused, missing, &mut more);
             compared += counted.unwrap_or_else(|why| {

@@ -10,7 +10,7 @@ mod lists;
 mod tests;
 mod ways;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -52,6 +52,8 @@ struct Found {
     compared: u64,
     /// By the kind of violation.
     tallies: BTreeMap<String, Tally>,
+    /// The machines of which two nodes have read one event differently. That is reported once, and not for each sum.
+    doubled: BTreeSet<String>,
 }
 
 impl Found {

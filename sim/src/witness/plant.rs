@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The tags whose single readings are compared. The last one changes rarely.
-pub const LISTED: [&str; 5] = [tag::ENERGY, tag::PIECES, tag::ORDER, tag::OIL, "unit3_tag1"];
+pub const LISTED: [&str; 5] = [tag::ORDER, tag::ENERGY, tag::PIECES, tag::OIL, "unit3_tag1"];
 
 #[derive(Debug, Default)]
 pub struct Plants {

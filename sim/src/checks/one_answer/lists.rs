@@ -51,8 +51,15 @@ fn read<'a>(look: &'a Look, tag: &'static str, found: &mut Found) -> Option<List
     let mut readings = BTreeMap::new();
     for (ms, value) in points(response) {
         found.compared += 1;
-        if readings.insert(ms, value).is_some() {
-            found.add(look, "readings are listed twice", &name(tag, ms));
+        match readings.insert(ms, value) {
+            Some(other) if other.is_string() != value.is_string() => {
+                found.add(look, "resent readings count as text and as number", &name(tag, ms));
+                found.doubled.insert(look.machine.clone());
+            }
+            Some(_) if !found.doubled.contains(&look.machine) => {
+                found.add(look, "readings are listed twice", &name(tag, ms))
+            }
+            _ => {}
         }
     }
     let is_corrected = items(&response["corrections"]).next().is_some();
@@ -66,6 +73,8 @@ fn agrees(list: &List<'_>, all: &[List<'_>], tag: &str, found: &mut Found) {
         let example = || format!("{}, which is {theirs} at {}", name(tag, ms), other.look.node);
         match list.readings.get(&ms) {
             None => found.add(list.look, "readings that another place has are missing", &example()),
+            // `is_as_sent` reports that.
+            Some(own) if own.is_string() != theirs.is_string() => {}
             Some(own) if list.is_corrected == other.is_corrected && !is_same(own, theirs) => {
                 found.add(list.look, "readings have another value", &example());
             }
@@ -88,7 +97,8 @@ fn is_as_sent(list: &List<'_>, sent: &BTreeMap<i64, &Published>, tag: &str, foun
             continue;
         };
         let what = if is_same(sent, listed) {
-            was_listed_as_sent = Some(sent);
+            // Only the readings of the present are sent in the order of their times.
+            was_listed_as_sent = Some(sent).filter(|_| *ms >= 1000 * list.look.times.start);
             continue;
         } else if !(sent.is_string() && listed.is_number()) {
             "readings are not as they were sent"

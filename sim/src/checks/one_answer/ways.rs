@@ -55,7 +55,7 @@ fn pieces(look: &Look) -> Option<f64> {
 /// Of all steps in all series.
 fn total(response: &Value) -> f64 {
     let series = items(&response["series"]).chain([response]);
-    series.flat_map(points).filter_map(|(_, value)| value.as_f64()).sum()
+    series.flat_map(points).filter_map(|(_, value)| value.as_f64()).fold(0.0, |sum, value| sum + value)
 }
 
 struct Answer<'a> {
@@ -107,10 +107,11 @@ impl Answer<'_> {
         let list_warns = response(self.look, Question::List(tag::ENERGY)).is_some_and(warns);
         // A pane or a stored shift outlasts the loss of its events.
         let outlasts = list_warns && self.response.get("points").or(self.response.get("series")).is_none();
+        let may_be_more = outlasts || self.found.doubled.contains(&self.look.machine);
         let is_less = answered < listed;
         if (answered - listed).abs() < 0.5 {
             self.found.compared += 1;
-        } else if !(is_doubted || is_less && warns(self.response) || !is_less && outlasts) {
+        } else if !(is_doubted || is_less && warns(self.response) || !is_less && may_be_more) {
             let what = format!("{what} are {} their list", if is_less { "below" } else { "above" });
             self.found.add(self.look, &what, &format!("{answered} for {listed}"));
         }

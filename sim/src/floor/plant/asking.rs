@@ -39,7 +39,7 @@ impl Asker {
             responses: Default::default(),
         };
         for question in self.questions() {
-            let path = self.path(question, &look.tenant);
+            let path = self.path(question);
             let is_of_tenant = matches!(question, Question::Promql | Question::SumForTenant | Question::AllSites);
             let client = if is_of_tenant && self.vantage == Vantage::Cloud { &of_tenant } else { &admin };
             let response = match question {
@@ -68,16 +68,15 @@ impl Asker {
         all
     }
 
-    fn path(&self, question: Question, tenant: &str) -> String {
+    fn path(&self, question: Question) -> String {
         let Asker { machine, times, .. } = self;
         let site = if self.vantage == Vantage::Own { String::new() } else { format!("&site={}", self.site) };
-        let tenant = if self.vantage == Vantage::Cloud { format!("&tenant={tenant}") } else { String::new() };
         let range = |start: Second, end: Second| format!("start={}&end={}", 1000 * start, 1000 * end);
         // No reading is at a border, where the ways differ on purpose. All plants have the same range.
         let start_ms = 1000 * (times.past_start.min(times.start - Times::ASKED_BEFORE)) - 1;
         let end_ms = 1000 * times.end - 1;
         let list = |device: &str, tag: &str| {
-            format!("/v1/query?device_id={device}&metric={tag}&start={start_ms}&end={end_ms}{tenant}")
+            format!("/v1/query?device_id={device}&metric={tag}&start={start_ms}&end={end_ms}")
         };
         let total =
             |device: &str, tag: &str, aggregate: &str| format!("{}&aggregate={aggregate}&step=1d", list(device, tag));
@@ -89,10 +88,7 @@ impl Asker {
             Question::Increase(tag) => total(machine, tag, "increase") + &site,
             Question::AllSites => total(&format!("{machine}*"), tag::PIECES, "increase"),
             Question::Window => {
-                format!(
-                    "/v1/windows/{WINDOW}?key={machine}&{}&limit=10000{site}{tenant}",
-                    range(times.start, times.end)
-                )
+                format!("/v1/windows/{WINDOW}?key={machine}&{}&limit=10000{site}", range(times.start, times.end))
             }
             Question::Report => format!("/v1/plant/report?{}{site}", range(times.past_start, times.past_end)),
             Question::Newest => format!("/v1/devices/{machine}/values?{}", site.trim_start_matches('&')),
