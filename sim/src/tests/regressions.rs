@@ -171,3 +171,12 @@ fn a_node_that_can_reach_nothing_that_knows_better_may_repeat() {
         assert!(reports.iter().any(|report| report.trials[&promise].excused.contains_key(&excuse)));
     }
 }
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_node_that_a_machine_has_left_shows_its_newest_values() {
+    for seed in SEEDS {
+        let report = run(include_str!("../../regressions/newest_after_move.toml"), seed).report;
+        assert!(report.news().is_empty(), "seed {seed}: {:#?}", report.news());
+    }
+}

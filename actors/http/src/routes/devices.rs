@@ -170,15 +170,14 @@ async fn delete(node: &Services, device: &str) -> Result<Deleted, ApiError> {
 
 pub(super) async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, ApiError> {
     let known = node.devices.device(device).await?.0;
-    // Only the device's home node knows the time of its last event. Without that node, all times are searched.
+    // A node that the device has left knows an earlier time, so this does not limit the search.
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
-    let end = last.filter(|_| !node.corrections.concerns(device));
     let query = Query {
         device_id: device.to_owned(),
         metric: NEWEST_VALUES.to_owned(),
         tenant: known.get("tenant").and_then(Value::as_str).map(Into::into),
         start: Timestamp::MIN,
-        end: end.map_or(Timestamp::MAX, |last| Timestamp::from_millis(last.saturating_add(1))),
+        end: Timestamp::MAX,
         limit: QUERY_POINTS_MAX,
         meter,
         ..Query::default()
@@ -198,6 +197,7 @@ pub(super) async fn latest(node: &Services, device: &str, meter: Meter) -> Resul
             );
         }
     }
-    let (time, values) = (last.or(newest_ms.map(|ms| ms as i64)), values.into_values().collect());
+    let time = last.max(newest_ms.map(|ms| ms as i64));
+    let values = values.into_values().collect();
     Ok(Latest { device_id: device.to_owned(), time, values, warnings: answer.warnings })
 }

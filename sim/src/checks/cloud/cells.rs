@@ -7,13 +7,16 @@ use crate::{
     checks::tally::{Findings, Tally, at, true_time},
     evidence::Evidence,
     floor::analyst::ROUND,
-    scenario::NodeSpec,
+    excuse::{Excuse, Excused},
+    scenario::{Fault, NodeSpec},
     world::core::Instant,
 };
 
 const ROUNDS_BEHIND: u64 = 3;
 /// Alerts that change so shortly before the end may be in flight at the last look.
 const LAST_MS: i64 = 45_000;
+/// A cloud waits 45 s for a node, and then a minute for its records. The cloud above hears of that a little later.
+const GIVEN_UP_NS: u64 = 120_000_000_000;
 
 pub fn check(cloud: &NodeSpec, evidence: &Evidence, said: &mut Findings) {
     let mut below = BTreeMap::<&str, BTreeSet<&str>>::new();
@@ -27,8 +30,11 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
     let mut silent = Tally::default();
     let mut lasting = Tally::default();
     for ((_, window), rounds) in all.iter().filter(|((node, _), _)| node == cloud) {
-        let Some((_, last)) = rounds.last_key_value() else { continue };
-        last.warnings.iter().for_each(|warning| lasting.add(|| warning.clone()));
+        let Some((last_round, last)) = rounds.last_key_value() else { continue };
+        let awaited = awaits_lost_node(evidence, Instant(last_round * ROUND.0 as u64));
+        for warning in &last.warnings {
+            lasting.add_unless(awaited.filter(|_| warning.ends_with("it is still delivering")), || warning.clone());
+        }
         for (round, totals) in rounds.iter().filter(|(_, totals)| totals.warnings.is_empty()) {
             let earlier =
                 |node: &&str| all.get(&((*node).to_owned(), window.clone()))?.get(&round.checked_sub(ROUNDS_BEHIND)?);
@@ -49,6 +55,14 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
     }
     said.tell(&silent, "totals lacked values without a warning");
     said.tell(&lasting, "warnings about totals have outlasted the faults");
+}
+
+/// A cloud that has started since the loss of a node cannot know yet that its last records will not come.
+fn awaits_lost_node(evidence: &Evidence, now: Instant) -> Option<Excused> {
+    let loss = evidence.injections.iter().find(|injection| matches!(injection.fault, Fault::Destroy { .. }))?;
+    let clouds = evidence.nodes.iter().filter(|node| node.lake.is_some());
+    let started = clouds.flat_map(|cloud| &cloud.up).map(|(begin, _)| *begin).max()?;
+    (loss.at_ns < started.0 && now < started.after(GIVEN_UP_NS)).then(|| Excuse::Delayed.by(loss.fault.name()))
 }
 
 fn alerts(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Evidence, said: &mut Findings) {
