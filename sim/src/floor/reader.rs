@@ -80,7 +80,8 @@ pub(super) async fn read(
 /// A list shows the values of two journals as one, and an aggregate does not. `None` unless both responses are complete.
 async fn counts(client: &HttpClient, device_id: &str, listed: &Value) -> Option<ValueCounts> {
     let points = listed["points"].as_array()?;
-    let metric = METRICS.into_iter().find(|metric| points.iter().any(|point| point[1]["metrics"][metric].is_number()))?;
+    let metric =
+        METRICS.into_iter().find(|metric| points.iter().any(|point| point[1]["metrics"][metric].is_number()))?;
     let times = points.iter().filter_map(|point| point[0].as_f64());
     let start = times.clone().reduce(f64::min)? as i64 - MARGIN_MS;
     let end = times.reduce(f64::max)? as i64 + MARGIN_MS;
@@ -99,7 +100,8 @@ async fn counts(client: &HttpClient, device_id: &str, listed: &Value) -> Option<
 
 /// `steps` is a query without its metric and its aggregate.
 async fn increase(client: &HttpClient, steps: &str, points: &[Value]) -> Option<Increase> {
-    let metric = COUNTERS.into_iter().find(|metric| points.iter().any(|point| point[1]["metrics"][metric].is_number()))?;
+    let metric =
+        COUNTERS.into_iter().find(|metric| points.iter().any(|point| point[1]["metrics"][metric].is_number()))?;
     let mut counter = Counter::new(Meaning::default());
     let mut listed = Vec::new();
     for point in points {

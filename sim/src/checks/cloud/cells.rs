@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     checks::tally::{Findings, Tally, at, true_time},
     evidence::Evidence,
-    floor::analyst::ROUND,
     excuse::{Excuse, Excused},
+    floor::analyst::ROUND,
     scenario::{Fault, NodeSpec},
     world::core::Instant,
 };
