@@ -1,6 +1,7 @@
 //! Whole runs.
 
 mod cloud;
+mod company;
 mod connectors;
 mod corrections;
 mod learned;

@@ -24,9 +24,6 @@ pub trait CorrectionApi: Send + Sync {
     /// When there is none with this id.
     fn correction(&self, id: &str) -> Result<Correction, ApiError>;
 
-    /// Whether a device may have readings that it has not sent.
-    fn concerns(&self, device: &str) -> bool;
-
     async fn correct(&self, device: &str, new: NewCorrection, by: &str) -> Result<Correction, ApiError>;
 
     async fn preview(&self, device: &str, new: NewCorrection, meter: Meter) -> Result<CorrectionPreview, ApiError>;

@@ -161,10 +161,6 @@ impl CorrectionApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
-    fn concerns(&self, _: &str) -> bool {
-        false
-    }
-
     async fn correct(&self, _: &str, _: NewCorrection, _: &str) -> Result<Correction, ApiError> {
         Err(ApiError::Unavailable)
     }

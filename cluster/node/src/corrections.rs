@@ -56,10 +56,6 @@ impl CorrectionApi for Corrector {
         found.ok_or_else(|| ApiError::NotFound(format!("this site has made no correction `{id}`")))
     }
 
-    fn concerns(&self, device: &str) -> bool {
-        self.node.plane.site.rows.corrections().own().concerns(device)
-    }
-
     async fn correct(&self, device: &str, new: NewCorrection, by: &str) -> Result<Correction, ApiError> {
         if new.reason.trim().is_empty() {
             return Err(ApiError::Invalid("a correction needs a `reason`".into()));

@@ -42,6 +42,7 @@ use crate::{
 #[command(after_help = "Examples:
   millpond sim search --seeds 1..100                     all included scenarios
   millpond sim search swarm --seeds 1..1000              plants and faults that are drawn from the seeds
+  millpond sim search swarm --skip-known                 the same, past the faults that are known
   millpond sim search swarm --config my-edge.toml        the same with your configuration
   millpond sim search crash_storm --seeds 1..1000 --jobs 4
   millpond sim search crash_storm my.toml --seeds 7 --set duration=5m --keep-going")]
@@ -175,6 +176,9 @@ async fn look_for(env: &Env, work: &Arc<Work>) -> anyhow::Result<Totals> {
             let file = format!("millpond-sim-{}-{seed}.toml", stage::file_name(&ran.report.scenario));
             eprintln!("\n{}\n{}", ran.report.line(), summary::broken(&ran.report));
             write_trace(&plan, &ran, Some(&work.args.traces.join(file)))?;
+            if ran.report.news().is_empty() {
+                eprintln!("hint: all of these faults are known; --skip-known searches past them");
+            }
         }
         let text = format!("{} of {}, {} broken", totals.runs(), words::plural(work.total(), "run"), totals.broken());
         progress.say(1000 * totals.runs() / work.total(), &text);
