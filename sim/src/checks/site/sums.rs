@@ -25,10 +25,14 @@ pub fn check(site: &Site<'_>, said: &mut Findings) {
         let is_whole = query.claims_all() && device.readings.iter().all(Sent::is_acked);
         let Some(counts) = query.counts.filter(|_| is_whole) else { continue };
         said.compared(1);
+        // The cycle of a machine limits what its counter counts, and the reader does not know that.
+        let mut machines = site.members.iter().flat_map(|member| &member.node.config.plant.machines);
+        let is_machine = machines.any(|machine| machine.name == device.name);
+        let increase = counts.increase.filter(|_| !is_machine);
         let example = || format!("{counts:?} of {} at {}", device.name, query.node);
         if counts.aggregated > counts.listed {
             above.add(example);
-        } else if counts.aggregated < counts.listed || counts.increase.is_some_and(|of| of.listed != of.aggregated) {
+        } else if counts.aggregated < counts.listed || increase.is_some_and(|of| of.listed != of.aggregated) {
             different.add(example);
         }
     }
