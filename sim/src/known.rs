@@ -1,4 +1,4 @@
-//! Faults of the product that the swarm finds and that are not mended yet.
+//! Faults of the product that the swarm finds and that are not fixed yet.
 //!
 //! Unlike an [excuse](crate::excuse), such a fault still breaks its promise. The list only tells it from a new one. Each
 //! has a scenario of its name in `sim/known`, and a test requires that this still shows it.
@@ -27,7 +27,7 @@ struct List {
 #[serde(deny_unknown_fields)]
 pub struct Known {
     pub name: String,
-    /// What has to change to mend it.
+    /// What has to change to fix it.
     pub subject: String,
     pub about: String,
     promise: Promise,
@@ -85,11 +85,7 @@ mod tests {
                 let report = run(&scenario(known), seed).report;
                 report.broken.iter().any(|broken| known.explains(broken, &report))
             };
-            assert!(
-                (1..=8).any(shows),
-                "{} is mended: remove it, and move its scenario to the regressions",
-                known.name
-            );
+            assert!((1..=8).any(shows), "{} is fixed: remove it, and move its scenario to the regressions", known.name);
         }
     }
 }

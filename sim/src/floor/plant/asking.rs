@@ -59,7 +59,9 @@ impl Asker {
         all.extend(LISTED.map(Question::List));
         all.extend([Question::Sum, Question::SumByPattern, Question::Export, Question::Window]);
         all.extend([tag::ENERGY, tag::PIECES, tag::SHIFT_PIECES].map(Question::Increase));
-        all.extend(self.times.has_past().then_some(Question::Report));
+        if self.times.has_past() {
+            all.push(Question::Report);
+        }
         match self.vantage {
             Vantage::Own => all.push(Question::Promql),
             Vantage::OtherSite => {}
