@@ -16,7 +16,7 @@ step() {
   # In the background, because a condition would turn off `set -e` within the command.
   (trap 'times >"$log.cpu"' EXIT && "$@") >"$log" 2>&1 &
   wait $! || outcome=': FAILED'
-  [ -z "$outcome" ] || grep -A2 'panicked at' "$log" | cut -c1-300 | sed -n 1,24p >>"$logs/panics" || true
+  [ -z "$outcome" ] || { grep -A2 'panicked at' "$log" || tail -n 8 "$log"; } | cut -c1-300 | sed -n 1,24p >>"$logs/panics"
   cpu=$(awk -F '[ms ]+' '{ sum += 60 * ($1 + $3) + $2 + $4 } END { print int(sum) }' "$log.cpu")
   printf '%5d s, %4d s of CPU  %s\n' $((SECONDS - start)) "$cpu" "$name$outcome" | tee -a "$logs/times" | flock "$logs/times" cat - "$log"
 }
@@ -41,7 +41,7 @@ finish() {
   subtotal "in all"
   printf '\nHow long it took; some steps ran at the same time:\n%s\n' "$(cat "$logs/times")"
   [ ! -s "$logs/omitted" ] || printf '\nLeft out:\n%s\n' "$(cat "$logs/omitted")"
-  [ ! -s "$logs/panics" ] || printf '\nWhat the failed tests said:\n%s\n' "$(cat "$logs/panics")"
+  [ ! -s "$logs/panics" ] || printf '\nWhat the failed steps said:\n%s\n' "$(cat "$logs/panics")"
   ! has_failed || status=1
   rm -rf "$logs"
   exit $status
