@@ -245,7 +245,7 @@ import duckdb, json, sys, sysconfig
 extensions = sysconfig.get_path("purelib") + "/duckdb_ext/extensions"
 database = duckdb.connect(config={"extension_directory": extensions, "autoinstall_known_extensions": False})
 totals = f"SELECT device, count(temperature)::DOUBLE, sum(temperature) FROM iceberg_scan('{sys.argv[1]}') GROUP BY device"
-print(json.dumps(database.execute(f"LOAD avro; LOAD iceberg; {totals}").fetchall()))
+print(json.dumps(database.execute(f"SET enable_progress_bar = false; LOAD avro; LOAD iceberg; {totals}").fetchall()))
 "#;
     let said = run(Command::new("python3").args(["-c", script]).arg(table));
     let rows: Vec<(String, f64, f64)> = serde_json::from_str(&said).expect("rows");
@@ -339,7 +339,7 @@ const EVERY: i64 = 900_000;
 
 fn days_of_input(csv: &Path) -> Days {
     let script = format!(
-        "import duckdb, json; print(json.dumps(duckdb.sql(\"SELECT device, ts // {DAY} AS d, count(*)::DOUBLE, sum(v), min(v), max(v) FROM read_csv('{}') GROUP BY device, d ORDER BY device, d\").fetchall()))",
+        "import duckdb, json; duckdb.sql('SET enable_progress_bar = false'); print(json.dumps(duckdb.sql(\"SELECT device, ts // {DAY} AS d, count(*)::DOUBLE, sum(v), min(v), max(v) FROM read_csv('{}') GROUP BY device, d ORDER BY device, d\").fetchall()))",
         csv.display()
     );
     serde_json::from_str(&run(Command::new("python3").args(["-c", &script]))).expect("rows")

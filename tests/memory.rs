@@ -71,14 +71,21 @@ fn ten_exports_at_once_are_served_or_refused_while_a_device_gets_acknowledgement
     assert!(running.len() >= 2 && refused > 0, "{refused} were refused");
     assert!(node.metric("millpond_memory_refused_total") >= f64::from(refused));
     let mut device = Publisher::connect(node.mqtt, "press").expect("a connection");
-    for (number, (form, body)) in running.into_iter().enumerate() {
+    let mut received = Vec::new();
+    for (number, (form, mut body)) in running.into_iter().enumerate() {
         device.publish("devices/press/telemetry", br#"{"force":1}"#, number as u64).expect("sent");
         assert_eq!(device.acknowledged().expect("an acknowledgement"), number as u64);
+        let mut bytes = Vec::new();
+        body.read_to_end(&mut bytes).expect("a whole export");
+        received.push((form, bytes));
+    }
+    // Only now, because the node ends an export that no one reads.
+    for (form, body) in received {
         if form.ends_with("csv") {
             let number = |line: std::io::Result<String>| line.expect("a line").rsplit(',').next()?.parse::<f64>().ok();
             assert!(body.lines().skip(1).map(number).eq((0..EVENTS).map(|at| Some(at as f64))));
         } else {
-            let response: Value = serde_json::from_reader(body).expect("JSON");
+            let response: Value = serde_json::from_slice(&body).expect("JSON");
             let times = response["points"].as_array().expect("points").iter().map(|point| point[0].as_u64());
             assert!(times.eq((0..EVENTS).map(|at| Some((START_MS + at) as u64))));
         }

@@ -13,7 +13,7 @@ import duckdb, json, sys
 from pyiceberg.table import StaticTable
 folder = sys.argv[1]
 db = duckdb.connect()
-db.execute("SET TimeZone = 'UTC'")
+db.execute("SET TimeZone = 'UTC'; SET enable_progress_bar = false")
 listed = [task.file.file_path for task in StaticTable.from_metadata(f"{folder}/iceberg/acme").scan().plan_files()]
 for files in [listed, f"'{folder}/events/**/*.parquet'"]:
     table = f"read_parquet({files}, union_by_name=true, hive_partitioning=true)"
