@@ -5,6 +5,7 @@ mod delivering;
 mod importing;
 mod local;
 mod publishing;
+mod renaming;
 mod storing;
 mod subscribing;
 #[cfg(test)]
@@ -72,6 +73,7 @@ pub struct Broker {
     has_new_doubt: bool,
     /// Its disk had no facts at the start.
     began_empty: bool,
+    renaming: Option<Box<renaming::Pending>>,
     counts: Counts,
     effects: Vec<Effect>,
 }
@@ -106,6 +108,7 @@ impl Broker {
             ids_known_since: None,
             has_new_doubt: may_have_forgotten,
             began_empty,
+            renaming: None,
             counts: Counts::default(),
             effects: Vec::new(),
         }
@@ -131,6 +134,7 @@ impl Broker {
             Input::Site(site) => self.set_site(site),
             Input::Written => self.written(),
             Input::WriteFailed => self.write_failed(),
+            Input::Loaded(renaming::LOADER, bodies) => self.rename(bodies),
             Input::Loaded(id, bodies) => self.loaded(id, bodies),
             Input::Unreadable(stamps) => self.give_up(&stamps),
             Input::Vetted(stamp, is_permitted) => self.vetted(stamp, is_permitted),
@@ -183,9 +187,15 @@ impl Broker {
     }
 
     fn merge(&mut self, sync: Sync) {
+        let Some(sync) = self.screen(sync) else { return };
         let lasting = sync.report.lasting.clone();
         let has_gaps = sync.difference.floor.is_some();
         let Some(changes) = self.peers.receive(self.time.now, sync, &mut self.replica) else { return };
+        if self.replica.met() < self.replica.log().start
+            && self.peers.site().members.iter().all(|member| self.peers.has_heard(*member))
+        {
+            self.replica.meet();
+        }
         self.disk.adopt(lasting, self.replica.vector());
         // In this order, so that a subscription that replaces another keeps the queue.
         for (stamp, fact) in &changes.added {

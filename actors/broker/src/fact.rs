@@ -29,7 +29,7 @@ pub enum Fact {
 }
 
 /// A session has begun. It ends when this is retracted. Sessions that a client began concurrently count as one.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Begun {
     pub client: Client,
     /// What its node knew then.
@@ -37,7 +37,7 @@ pub struct Begun {
 }
 
 /// It holds as long as the fact `session` does.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PartOf {
     pub client: Client,
     pub session: Stamp,
@@ -54,7 +54,7 @@ pub enum Part {
     Delivery(Arc<Delivery>),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Published {
     pub topic: Arc<str>,
     pub qos: u8,
@@ -111,7 +111,7 @@ pub struct Retained {
 }
 
 /// Who gets a message for a shared subscription.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Deal {
     pub message: Stamp,
     pub filter: Arc<str>,
@@ -156,7 +156,7 @@ pub enum State {
     },
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Subscription {
     pub filter: Arc<str>,
     pub options: Options,
@@ -165,7 +165,7 @@ pub struct Subscription {
 }
 
 /// The client has all messages within `done` of the subscriptions within `known`.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Cursor {
     pub done: Vector,
     pub known: Vector,

@@ -35,6 +35,7 @@
 //!    Deals of one message, or of twins, are twins too.
 //! 10. **Space.** A message names the sessions that were full. It is forgotten when no session needs it and all members
 //!     have it, or beyond [`Settings::spare_bytes_max`]. A node retires its old logs when it has heard all members.
+//! 11. **Restores.** A node whose peers know more of its logs than itself gives its new facts new stamps before it merges theirs.
 //!
 //! The *deputy* is the first of the nodes that are up. Two deputies do no harm except for repetitions.
 //!

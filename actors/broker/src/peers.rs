@@ -49,6 +49,12 @@ pub struct Report {
     missed: Option<u64>,
     /// The nodes that are up for it.
     up: BTreeSet<Origin>,
+    /// It rises when a peer has echoed it, so it falls only by a snapshot with memory. Version 0.4 has none.
+    #[serde(default)]
+    turn: u64,
+    /// The lineage and the start of the receiver's log, and the highest turn that the sender has got from it.
+    #[serde(default)]
+    echo: Option<(u32, u64, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +63,7 @@ pub struct Peers {
     site: Option<Site>,
     all: BTreeMap<Origin, Peer>,
     rounds: u64,
+    turn: u64,
     /// Something waits until all peers have seen this.
     asked: Option<Stamp>,
 }
@@ -79,6 +86,7 @@ struct Peer {
 #[derive(Debug, Default)]
 struct Run {
     log: Option<LogId>,
+    turn: u64,
     /// What it has if nothing was lost. `None` until it has said.
     expected: Option<Vector>,
     /// What this node had in memory and on disk at its last message. `None` when another one is due in any case.
@@ -98,6 +106,11 @@ static NO_SITE: Site = Site { members: BTreeSet::new(), up: BTreeSet::new(), cop
 impl Sync {
     pub fn sender(&self) -> Origin {
         self.report.from.node
+    }
+
+    fn echo_of(&self, log: LogId) -> Option<u64> {
+        let (lineage, start, turn) = self.report.echo?;
+        (lineage == log.lineage && start == log.start).then_some(turn)
     }
 }
 
@@ -153,8 +166,16 @@ impl Peers {
         }
     }
 
+    /// Whether a peer has got messages from this log that the node does not remember.
+    pub fn shows_snapshot(&self, sync: &Sync, log: LogId) -> bool {
+        sync.echo_of(log) > Some(self.turn)
+    }
+
     pub fn receive(&mut self, now: Mono, sync: Sync, replica: &mut Replica) -> Option<Changes> {
-        let Sync { report: Report { from, written, asks, round, missed, up, .. }, difference } = sync;
+        if sync.echo_of(replica.log()) == Some(self.turn) {
+            self.turn += 1;
+        }
+        let Sync { report: Report { from, written, asks, round, missed, up, turn, .. }, difference } = sync;
         let peer = self.all.get_mut(&from.node)?;
         self.rounds += 1;
         peer.rests_until = now;
@@ -162,6 +183,10 @@ impl Peers {
             // Its disk may be another one now.
             peer.run = Run { log: Some(from), ..Run::default() };
             peer.round = self.rounds;
+        } else if turn < peer.run.turn {
+            // It is late, or its vector covers facts that its sender has lost. The echo tells the sender so.
+            peer.run.told = None;
+            return None;
         } else if missed == Some(peer.round) {
             peer.round = self.rounds;
             peer.run.expected = None;
@@ -169,6 +194,7 @@ impl Peers {
             peer.run.cautious_until = now.after(CAUTION);
         }
         let run = &mut peer.run;
+        run.turn = turn;
         run.expected.get_or_insert_default().join(&difference.vector);
 
         let vector = difference.vector.clone();
@@ -224,6 +250,8 @@ impl Peers {
                 round: peer.round,
                 missed: run.missed,
                 up: site.up.clone(),
+                turn: self.turn,
+                echo: run.log.map(|log| (log.lineage, log.start, run.turn)),
             };
             run.told = Some((vector.clone(), written.clone()));
             run.is_greeted = true;

@@ -24,6 +24,8 @@ pub struct Stored {
     pub lineage: Option<u32>,
     /// The disk is known to lack later writes.
     pub is_restored: bool,
+    /// See [`Replica::met`]. Earlier releases do not store it.
+    pub met: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -34,6 +36,7 @@ pub struct Write {
     pub vector: Vector,
     pub floor: Vector,
     pub lineage: u32,
+    pub met: u64,
     /// The retained messages of local topics that have changed, with the login that pays for each.
     pub local: BTreeMap<Arc<str>, Option<(Message, Arc<str>)>>,
 }
@@ -60,6 +63,7 @@ pub struct Changes {
 #[derive(Debug)]
 pub struct Replica {
     log: LogId,
+    met: u64,
     /// The greatest time of any stamp so far.
     clock: u64,
     facts: ByLog<Fact>,
@@ -80,9 +84,10 @@ const BODY_BYTES: usize = 128;
 
 impl Replica {
     pub fn new(log: LogId, stored: Stored) -> Replica {
-        let Stored { facts, vector, floor, .. } = stored;
+        let Stored { facts, vector, floor, met, .. } = stored;
         let mut replica = Replica {
             log,
+            met: met.unwrap_or(u64::MAX).min(log.start.saturating_sub(1)),
             clock: vector.heads().map(|head| head.time).filter(|time| *time != RETIRED).max().unwrap_or(0),
             facts: ByLog::default(),
             taken: vector.clone(),
@@ -98,6 +103,30 @@ impl Replica {
 
     pub fn log(&self) -> LogId {
         self.log
+    }
+
+    /// The start of this node's last log in which it has heard all members.
+    pub fn met(&self) -> u64 {
+        self.met
+    }
+
+    pub fn meet(&mut self) {
+        self.met = self.log.start;
+    }
+
+    /// Continues in another log, after facts that are about to be inserted.
+    pub fn continue_in(&mut self, log: LogId, heads: &Vector) {
+        self.log = log;
+        self.meet();
+        self.vector.join(heads);
+        heads.heads().filter(|head| head.time != RETIRED).for_each(|head| self.observe(head));
+    }
+
+    /// Peers have other facts after this one than those that the node has had.
+    pub fn unsee_after(&mut self, stamp: Stamp) {
+        for vector in [&mut self.vector, &mut self.floor, &mut self.taken] {
+            vector.stop_before(Stamp { time: stamp.time + 1, ..stamp });
+        }
     }
 
     pub fn vector(&self) -> &Vector {
@@ -199,8 +228,8 @@ impl Replica {
     /// `None` when this node lacks what the difference builds on.
     pub fn join(&mut self, difference: Difference) -> Option<Changes> {
         let Difference { since, mut facts, mut kept, floor, vector } = difference;
-        // A peer can have more of this node's log only if the disk was restored unnoticed. The mesh then restarts the node.
-        if !self.vector.includes(&since) || vector.of(self.log) > self.vector.of(self.log) {
+
+        if !self.vector.includes(&since) {
             return None;
         }
         let mut ended = Vec::new();
@@ -244,11 +273,13 @@ impl Replica {
             vector: self.vector.clone(),
             floor: self.floor.clone(),
             lineage: self.log.lineage,
+            met: self.met,
             local: BTreeMap::new(),
         }
     }
 
-    fn insert(&mut self, stamp: Stamp, fact: Fact) {
+    /// The vector must cover the stamp.
+    pub fn insert(&mut self, stamp: Stamp, fact: Fact) {
         if let Fact::Published(_, Some(body)) = &fact {
             self.bodies.insert(stamp, ());
             self.bodies_bytes += BODY_BYTES + body.bytes();

@@ -43,6 +43,8 @@ struct Summary {
     vector: Vector,
     floor: Vector,
     lineage: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    met: Option<u64>,
     next: u64,
     /// Of the stamps of all facts. A repair of the store can lose any row.
     sum: u64,
@@ -179,9 +181,9 @@ impl Opening {
 
     pub fn finish(self) -> (Shelf, Stored) {
         let is_restored = !self.is_whole() || self.summary.incarnation != self.shelf.incarnation;
-        let Summary { vector, floor, lineage, .. } = self.summary;
+        let Summary { vector, floor, lineage, met, .. } = self.summary;
         let lineage = lineage.filter(|_| !is_restored);
-        (self.shelf, Stored { facts: self.facts, vector, floor, lineage, is_restored })
+        (self.shelf, Stored { facts: self.facts, vector, floor, lineage, is_restored, met })
     }
 }
 
@@ -217,6 +219,7 @@ impl Shelf {
             vector: write.vector.clone(),
             floor: write.floor.clone(),
             lineage: Some(write.lineage),
+            met: Some(write.met).filter(|met| *met > 0),
             next,
             sum,
             incarnation,

@@ -64,6 +64,13 @@ impl Disk {
         Disk { written, ..Disk::default() }
     }
 
+    /// The node no longer has the facts beyond a vector.
+    pub fn limit_to(&mut self, node_has: &Vector) {
+        self.lasting.meet(node_has);
+        self.written.meet(node_has);
+        self.retaining.retain(|_, stamp| node_has.covers(*stamp));
+    }
+
     /// Notes which of the facts that the node has are lasting for a peer.
     pub fn adopt(&mut self, mut lasting: Vector, node_has: &Vector) {
         lasting.meet(node_has);

@@ -231,9 +231,14 @@ impl World {
             Fact::Published(published, _) => (stamp, Fact::Published(published, None)),
             other => (stamp, other),
         };
-        let stored =
-            Stored { facts: facts.into_iter().map(without_body).collect(), vector, floor, lineage, is_restored: false };
-        // Without the mesh, nothing would notice a disk that is restored while the clock is wrong.
+        let stored = Stored {
+            facts: facts.into_iter().map(without_body).collect(),
+            vector,
+            floor,
+            lineage,
+            ..Stored::default()
+        };
+        // The model does not know the repetitions that a renaming causes.
         let true_time = Timestamp::from_millis(EPOCH_MS + 1000 * self.now as i64);
         let lineage = lineage.unwrap_or_else(|| self.rng.random());
         let log = LogId::next(origin(node), lineage, &stored.vector, true_time, self.rng.random());

@@ -4,8 +4,10 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What a peer of version 0.4 sends after [`missed`].
-const GOLDEN: &[u8] = include_bytes!("../../../../../tests/golden/state/broker_frame.bin");
+/// What a peer sends after [`missed`].
+const GOLDEN: &[u8] = include_bytes!("../../../../../tests/golden/state/broker_frame_with_turn.bin");
+/// The same from version 0.4.
+const EARLIER: &[u8] = include_bytes!("../../../../../tests/golden/state/broker_frame.bin");
 
 /// The first frame with which node 1 learns of a session, a group, a will, and waiting and retained messages.
 fn missed() -> Bytes {
@@ -43,10 +45,12 @@ fn after(frame: &[u8]) -> Option<Bench> {
 #[test]
 fn a_frame_keeps_its_bytes_and_its_meaning() {
     assert_eq!(missed(), GOLDEN);
-    let mut bench = after(GOLDEN).expect("it is well-formed");
-    bench.send(1, 1, FromClient::PubComp(32_768));
-    assert!(bench.topics_at(1).contains(&"orders".to_owned()));
-    assert!(bench.nodes[1].retained("recipe").is_some());
+    for frame in [GOLDEN, EARLIER] {
+        let mut bench = after(frame).expect("it is well-formed");
+        bench.send(1, 1, FromClient::PubComp(32_768));
+        assert!(bench.topics_at(1).contains(&"orders".to_owned()));
+        assert!(bench.nodes[1].retained("recipe").is_some());
+    }
 }
 
 #[test]

@@ -313,3 +313,36 @@ fn a_node_with_an_empty_disk_keeps_the_sessions_of_peers_that_are_down() {
     bench.wait(2);
     assert_eq!(bench.answers.last(), Some(&(3, Answer::ConnAck { is_present: true })));
 }
+
+#[test]
+fn after_a_snapshot_with_memory_the_messages_of_both_pasts_arrive_once() {
+    // The clock was set back with the node, or is right.
+    for wall in [Timestamp(1000), Timestamp(3000)] {
+        assert_eq!(topics_after_snapshot(wall), ["lost/1", "lost/2", "lost/3", "new"], "{wall:?}");
+    }
+}
+
+fn topics_after_snapshot(wall: Timestamp) -> Vec<String> {
+    let [mut bench, mut snapshot] = [(); 2].map(|()| {
+        let mut bench = Bench::new(2);
+        bench.connect(1, 1, Connect { expiry: Span::from_secs(900), ..lasting("screen") });
+        bench.subscribe(1, 1, "#", at_qos(1));
+        bench.lose(1, 1);
+        bench.connect(0, 2, clean("press"));
+        bench.wait(2);
+        bench
+    });
+    bench.time.wall = Timestamp(2000);
+    for topic in ["lost/1", "lost/2", "lost/3"] {
+        bench.publish(0, 2, message(topic, "", 1));
+    }
+    bench.wait(2);
+    bench.time.wall = wall;
+    bench.nodes[0] = snapshot.nodes.remove(0);
+    bench.silent = Some(0);
+    bench.publish(0, 2, message("new", "", 1));
+    bench.silent = None;
+    bench.wait(30);
+    bench.connect(1, 3, lasting("screen"));
+    bench.topics_at(3)
+}
