@@ -148,12 +148,6 @@ fn a_dead_node_restored_from_a_backup_rejoins_its_site_and_nothing_counts_twice(
     [&first, &second].into_iter().for_each(|node| has_members(node, 2));
     publish(&second, "press-1", 0..70);
     back_up(&second, &data, &target);
-    let incarnation = |node: &Node| {
-        let members = node.get("/v1/site/members");
-        let south = members["members"].as_array()?.iter().find(|member| member["name"] == "south")?.clone();
-        (south["state"] == "up" && south["linked"] == true).then(|| south["incarnation"].as_u64())?
-    };
-    let before = incarnation(&first);
     // Only the other node has these when the machine dies.
     publish(&second, "press-1", 70..100);
     second.kill();
@@ -161,8 +155,7 @@ fn a_dead_node_restored_from_a_backup_rejoins_its_site_and_nothing_counts_twice(
 
     run(Command::new(MILLPOND).arg("restore").arg(&target).arg("--data").arg(&data));
     let second = south.start(&config, &[]);
-    // It finds out that its peer knows more, and restarts with a new incarnation.
-    first.wait_for("the restored node", |first| (incarnation(first) > before).then_some(()));
+    has_members(&second, 2);
     second.wait_for("both nodes", |node| {
         let response =
             crate::support::post(node.http, "/v1/telemetry", "application/x-ndjson", &events("press-1", 90..130));
@@ -375,5 +368,30 @@ body = "{secret}"
         ["configuration.toml", "doctor.txt", "log-1.txt", "metrics.txt", "overview.json", "sizes.txt", "versions.txt"]
     {
         assert!(names.iter().any(|found| found == name), "{name} is missing in {names:?}");
+    }
+}
+
+#[test]
+fn a_separated_clone_joins_the_site_and_what_it_has_acknowledged_counts_once() {
+    let folder = folder();
+    let [target, copy] = ["backups", "copy"].map(|name| folder.path().join(name));
+    let config = write(folder.path(), "edge.toml", &CONFIG.replace(r#"ack = "site""#, r#"ack = "local""#));
+    let (north, original) = Place::found("mill", "north", &config, &[]);
+    publish(&original, "press-1", 0..70);
+    back_up(&original, &north.data(), &target);
+    publish(&original, "press-1", 70..100);
+    run(Command::new(MILLPOND).arg("restore").arg(&target).arg("--data").arg(&copy));
+    let clone = Node::start(&copy, Some(&config), &["site.listen=127.0.0.1:0"]);
+    publish(&clone, "press-2", 0..30);
+    clone.terminate();
+
+    run(Command::new(MILLPOND).args(["node", "separate", "--data"]).arg(&copy));
+    run(Command::new(MILLPOND).args(["node", "join", &north.invite(), "--name", "south", "--data"]).arg(&copy));
+    let south = Node::start(&copy, Some(&config), &["site.listen=127.0.0.1:0", "node.name=south"]);
+    for node in [&original, &south] {
+        node.wait_for("every event once", |node| {
+            let listed = ["press-1", "press-2"].map(|device| values(node, device));
+            (listed == [100, 30] && counts(node, "press-1").first() == Some(&60)).then_some(())
+        });
     }
 }

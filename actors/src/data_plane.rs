@@ -19,6 +19,7 @@ use std::{io, sync::Arc};
 use millpond_api::Publisher;
 use millpond_core::{
     definitions::DefinitionSet,
+    epoch::EpochId,
     ids::{Origin, Seq},
     problem::SpecProblem,
 };
@@ -57,7 +58,9 @@ use crate::{
 /// Name of the store's file in the data directory.
 pub const STORE_FILE: &str = "millpond.redb";
 /// Name of the file with the newest small commits, which the store moves to [`STORE_FILE`] from time to time.
-pub const LOG_FILE: &str = "millpond.log";
+pub const LOG_FILE: &str = "millpond.commits";
+/// Its name until the format level is raised. Cleanup jobs take it for text.
+pub const EARLIER_LOG_FILE: &str = "millpond.log";
 
 /// The first half of a start: the state is recovered and the journal runs. Windows and alerts do not, because they publish
 /// through a broker, which first needs the journal for its sessions.
@@ -318,8 +321,9 @@ fn tree(error: impl ToString) -> StartError {
 }
 
 async fn open_store(env: &Env, settings: &Settings) -> Result<(Store, Opened), OpenError> {
-    let (device, log) = (device(&env.disk, STORE_FILE), device(&env.disk, LOG_FILE));
+    let (device, log) = (device(&env.disk, STORE_FILE), log_device(&env.disk));
     let mut options = Options { cache_bytes: settings.store.cache_bytes as usize, ..Options::default() };
+    options.epoch = Some(EpochId(env.rng("epoch").random_range(1..=u64::MAX)));
     if let Some((_, founds)) = settings.enrolled() {
         options.fresh_incarnation = founds;
     }
@@ -334,9 +338,22 @@ pub fn device(disk: &Arc<dyn Disk>, file: &'static str) -> OpenDevice {
     Box::new(move || disk.open(file))
 }
 
+/// The name that the log has now. Blocks.
+///
+/// # Errors
+/// When the directory cannot be listed.
+pub fn log_file(disk: &dyn Disk) -> io::Result<&'static str> {
+    Ok(if disk.list("")?.iter().any(|name| name == LOG_FILE) { LOG_FILE } else { EARLIER_LOG_FILE })
+}
+
+pub fn log_device(disk: &Arc<dyn Disk>) -> OpenDevice {
+    let disk = disk.clone();
+    Box::new(move || disk.open(log_file(disk.as_ref())?))
+}
+
 /// The journal of a stopped node, for reading.
 pub fn stopped_journal(disk: &Arc<dyn Disk>) -> OpenDevice {
-    with_log(device(disk, STORE_FILE), device(disk, LOG_FILE))
+    with_log(device(disk, STORE_FILE), log_device(disk))
 }
 
 /// Stores the schemas. Returns the incompatible changes, which are not in effect.

@@ -16,8 +16,8 @@ mod notifier;
 pub mod pipeline;
 
 pub use data_plane::{
-    DataPlane, DataPlaneHandle, Fill, LOG_FILE, OpenJournal, STORE_FILE, StartError, device, stopped_journal,
-    supervision,
+    DataPlane, DataPlaneHandle, EARLIER_LOG_FILE, Fill, LOG_FILE, OpenJournal, STORE_FILE, StartError, device,
+    log_device, log_file, stopped_journal, supervision,
 };
 pub use journal::writer::JournalWriter;
 use millpond_core::{

@@ -7,6 +7,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod definition_version;
 pub mod failover;
 pub(crate) mod firing;
+pub mod recalled;
 pub(crate) mod recovery;
 pub(crate) mod shard;
 mod site_window;

@@ -16,6 +16,7 @@ use std::sync::{
 
 use millpond_core::{
     ids::device_hash,
+    level::Level,
     map::FixedSet,
     site::SiteView,
     time::{Mono, Span, Timestamp},
@@ -39,6 +40,7 @@ pub struct Site {
     view: RwLock<(Arc<SiteView>, Mono)>,
     /// A cloud merges panes by itself.
     is_cloud: AtomicBool,
+    level: Mutex<Level>,
     /// Hashes of the devices whose home is another node.
     away: RwLock<FixedSet<u64>>,
     /// The replicas of peers' journals; `None` until they are open.
@@ -61,6 +63,7 @@ impl Site {
             env: env.clone(),
             view: RwLock::new((Arc::new(view), env.now())),
             is_cloud: AtomicBool::new(false),
+            level: Mutex::new(Level::PREVIOUS),
             away: RwLock::default(),
             replicas: Mutex::default(),
             kept_since: Mutex::default(),
@@ -90,6 +93,15 @@ impl Site {
         if **known != view {
             *known = Arc::new(view);
         }
+    }
+
+    /// The format level that is on this node's disk.
+    pub fn level(&self) -> Level {
+        *self.level.lock()
+    }
+
+    pub fn set_level(&self, level: Level) {
+        *self.level.lock() = level;
     }
 
     pub fn is_cloud(&self) -> bool {

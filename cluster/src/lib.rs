@@ -5,6 +5,7 @@ pub mod identity;
 pub mod lineage;
 pub mod mesh;
 pub mod quic;
+mod rearrange;
 pub mod rehearsal;
 pub mod rescue;
 pub mod settings;

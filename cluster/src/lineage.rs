@@ -1,16 +1,26 @@
 //! Compares this node's journal with the replicas that other nodes have of it. See [`millpond_proto::lineage`].
 
+pub(crate) mod earlier;
+
 use std::ops::ControlFlow;
 
-use millpond_actors::journal::progress::JournalProgress;
+use crate::mesh::MeshMsg;
+use millpond_actors::DataPlaneHandle;
 use millpond_core::{
+    epoch::EpochId,
     ids::Seq,
+    ids::device_hash,
     ranges::RangeSet,
     record::{Class, Hlc},
 };
 use millpond_env::Env;
-use millpond_proto::lineage::{PROBES_MAX, Relation, Search, Stamp};
-use millpond_store::{ReadError, Reader};
+use millpond_proto::{
+    lineage::Fork,
+    lineage::{PROBES_MAX, Relation, Search, Stamp},
+};
+use millpond_store::{ReadError, Reader, TIMELINE};
+use ractor::ActorRef;
+use rand::RngExt;
 
 /// For each number, the newest record up to it. Blocks.
 ///
@@ -39,22 +49,71 @@ fn newest(journal: &Reader, upto: Seq) -> Result<Option<Stamp>, ReadError> {
 /// By track, the numbers of which a replica has every record.
 pub type Covered = [RangeSet; 2];
 
-/// The last record that this node's journal has in common with a replica of it, or `None` inside `Some` when they do
-/// not differ. `ask` queries [`stamps`] at the node that has the replica, and `covered` what the replica covers.
+/// How a replica differs from this node's journal.
+#[derive(Clone, Copy, Debug)]
+pub struct Difference {
+    pub fork: Fork,
+    /// The journal has no record under a number for which the replica has another.
+    is_ahead: bool,
+    /// See [`Search::beyond`].
+    beyond: Option<Hlc>,
+    /// The journal's last epoch when the comparison began.
+    tip: Option<EpochId>,
+}
+
+impl Difference {
+    /// The replica covers numbers that it cannot have got from this journal.
+    pub fn at(node: &DataPlaneHandle, fork: Fork) -> Difference {
+        Difference { fork, is_ahead: true, beyond: None, tip: node.reader.epoch_of(Seq::END) }
+    }
+}
+
+/// Gives the records since a fork an epoch of their own, after a snapshot with memory. For `confirmed` see
+/// [`Fork::last_common`]. After a failure, the next comparison finds the same difference.
+pub(crate) async fn declare_epoch(
+    node: &DataPlaneHandle,
+    mesh: &ActorRef<MeshMsg>,
+    difference: Difference,
+    confirmed: Option<Seq>,
+) -> Option<()> {
+    let _turn = node.progress.declaring.lock().await;
+    let mut own = node.reader.timeline().filter(|own| Some(own.epochs.tip()) == difference.tip)?;
+    let common = difference.fork.last_common(&own.epochs, confirmed);
+    tracing::warn!(common = common.0, "this node was set back without a start; beginning a new epoch");
+    let reader = node.reader.clone();
+    let first_new = if difference.is_ahead { common.next() } else { difference.fork.other };
+    let found = move || {
+        Class::ALL
+            .into_iter()
+            .filter_map(|class| reader.stamp_from(class, first_new).transpose())
+            .collect::<Result<_, _>>()
+    };
+    own.witnesses = node.env.unblock(found).await?.ok()?;
+    // The state of the random numbers may be that of the snapshot too.
+    let purpose = format!("epoch/{}/{}", node.env.now().0, node.env.wall().0);
+    own.epochs =
+        own.epochs.begin(EpochId((node.env.rng(&purpose).random::<u64>() ^ device_hash(&purpose)) | 1), common);
+    own.term += 1;
+    node.write_rows(vec![TIMELINE.put(b"", &own)]).await.ok()?;
+    mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.epoch_declared(&own)))).ok()
+}
+
+/// Compares this node's journal with a replica of it. The result is `Some(None)` when they do not differ.
+/// `ask` queries [`stamps`] at the node that has the replica, and `covered` what the replica covers.
 ///
 /// # Errors
 /// Returns `None` when there is no response, or when the journal cannot be read.
 pub async fn compare<A, C>(
-    env: &Env,
-    journal: &Reader,
-    progress: &JournalProgress,
+    node: &DataPlaneHandle,
     ask: impl Fn(Vec<Seq>) -> A,
     covered: impl Fn() -> C,
-) -> Option<Option<Seq>>
+) -> Option<Option<Difference>>
 where
     A: Future<Output = Option<Vec<Option<Stamp>>>>,
     C: Future<Output = Option<Covered>>,
 {
+    let DataPlaneHandle { env, reader: journal, progress, .. } = node;
+    let tip = journal.epoch_of(Seq::END);
     // The records within these ranges are in the replica when the search looks for them.
     let covered_before = covered().await?;
     let head = progress.head();
@@ -79,20 +138,12 @@ where
             relation = Relation::Ahead(head);
         }
     }
-    match relation {
-        Relation::Same => Some(None),
-        Relation::Ahead(head) => {
-            // The disk can only be replaced while the program is not running.
-            let last = head.min(progress.started_with());
-            let Some(beyond) = search.beyond() else { return Some(Some(last)) };
-            let reader = journal.clone();
-            env.unblock(move || last_before(&reader, search.same(), last, beyond)).await?.ok().map(Some)
-        }
-        Relation::Parted { after, before } => {
-            let reader = journal.clone();
-            env.unblock(move || last_common(&reader, after, before)).await?.ok().map(Some)
-        }
-    }
+    let fork = match relation {
+        Relation::Same => return Some(None),
+        Relation::Ahead(head) => Fork { same: search.same(), other: head.next() },
+        Relation::Parted { after, before } => Fork { same: after, other: before },
+    };
+    Some(Some(Difference { fork, is_ahead: matches!(relation, Relation::Ahead(_)), beyond: search.beyond(), tip }))
 }
 
 async fn search<A: Future<Output = Option<Vec<Option<Stamp>>>>>(
@@ -147,43 +198,4 @@ fn clock_of(journal: &Reader, seq: Seq) -> Result<Option<Hlc>, ReadError> {
         }
     }
     Ok(None)
-}
-
-/// Finds the last record from `first` to `last` whose clock is before `clock`.
-fn last_before(journal: &Reader, mut first: Seq, mut last: Seq, clock: Hlc) -> Result<Seq, ReadError> {
-    while first < last {
-        let middle = Seq(first.0 + (last.0 - first.0).div_ceil(2));
-        let mut is_before = false;
-        for class in Class::ALL {
-            match journal.stamp_from(class, middle) {
-                // A damaged segment can be repaired only after the comparison.
-                Err(ReadError::Corrupt { .. }) => return Ok(last),
-                found => is_before |= found?.is_some_and(|(_, hlc)| hlc < clock),
-            }
-        }
-        if is_before {
-            first = middle;
-        } else {
-            last = Seq(middle.0 - 1);
-        }
-    }
-    Ok(last)
-}
-
-/// Finds the last common record between two numbers between which the replica has no record. The journals differ from
-/// the first start after the restore, because the disk can only be replaced while the program is not running.
-fn last_common(journal: &Reader, after: Seq, before: Seq) -> Result<Seq, ReadError> {
-    let mut boots = Vec::new();
-    for class in Class::ALL {
-        journal.scan(class, after, |record| {
-            if record.seq > before {
-                return ControlFlow::Break(());
-            }
-            boots.push((record.seq, record.boot));
-            ControlFlow::Continue(())
-        })?;
-    }
-    boots.sort_unstable();
-    let started = boots.windows(2).find(|pair| pair[0].1 != pair[1].1).map(|pair| pair[1].0);
-    Ok(Seq(started.unwrap_or(before).0.saturating_sub(1)))
 }

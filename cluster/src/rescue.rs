@@ -75,7 +75,7 @@ pub fn finish(disk: &Arc<dyn Disk>) -> Result<bool, Unfinished> {
             tracing::error!(renamed = aside, "the journal is damaged (MP0402); saving what is readable");
             match rescue(&stopped_journal(disk), &device(disk, &draft), Options::default()) {
                 Ok(Rescued { origin, incarnation, head, missing }) => {
-                    Succession { origin, incarnation, common: head, newest: incarnation, missing }
+                    Succession { origin, incarnation, common: head, newest: incarnation, missing, successor: None }
                         .begin(disk.as_ref())?;
                 }
                 // The node continues as with a new disk.

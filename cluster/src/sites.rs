@@ -41,7 +41,7 @@ use millpond_api::{
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
-use millpond_core::{ids::Origin, record::Track};
+use millpond_core::{ids::Origin, ids::Seq, record::Track};
 use millpond_env::{Env, catalog::Register};
 use millpond_macros::boxed_async;
 use millpond_proto::{
@@ -67,7 +67,7 @@ pub use self::{
     firmware_links::{FirmwareLinks, Responder},
     replica_store::{FOLDER, SiteReplicas},
 };
-pub use crate::uplink::read::read_copy;
+pub use crate::uplink::read::{read_back, read_copy};
 use crate::{
     identity::{self, Revocations, Trusted},
     mesh::{self, Mesh, MeshApi, MeshMsg, OnOffer},
@@ -150,6 +150,18 @@ pub(crate) struct State {
     pub upward: BTreeMap<String, Upward>,
     /// Why the trust files could not be read the last time.
     wrong: Option<String>,
+    has_looked: bool,
+    /// By cloud or site.
+    held_back: BTreeMap<String, HeldBack>,
+}
+
+/// Why the records of a restored node wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HeldBack {
+    /// This site has a branch, and the other side has no epochs.
+    Branch,
+    /// The cloud has other records under this node's numbers. It or this site has no epochs.
+    Parted { has_epochs: bool },
 }
 
 /// The state of the deliveries to a cloud.
@@ -162,6 +174,11 @@ pub(crate) struct Upward {
     pub why: String,
     /// Whether it has been connected since the start.
     pub known: bool,
+    /// The last record of this node that the cloud is known to have.
+    pub confirmed: Seq,
+    pub refill_left: u64,
+    /// The cloud has records of an earlier journal of this node, which wait for a format level with refills.
+    pub has_lost_records: bool,
     pub progress: Progress,
     /// What the cloud has of each journal known here: the journal, its node's name, the node that delivers it, and the
     /// number of records here that the cloud lacks, by track.
@@ -237,6 +254,7 @@ impl Sites {
             why: upward.why.clone(),
             left: Left { results: upward.progress.left()[0], raw: upward.progress.left()[1] },
             eta_s: upward.progress.eta(),
+            refill_left: upward.refill_left,
             order: upward.order.as_ref().map(cloud_definitions::shown),
             journals: upward.journals.iter().map(journal).collect(),
         };
@@ -246,6 +264,35 @@ impl Sites {
     /// Why changes of the trusted sites are not in effect, if they are not.
     pub fn problem(&self) -> Option<String> {
         self.0.state.lock().wrong.as_ref().map(|why| format!("changes of the trusted sites are not in effect: {why}"))
+    }
+
+    pub fn held_back(&self) -> Option<String> {
+        let state = self.0.state.lock();
+        let (site, why) = state.held_back.iter().find(|(site, _)| state.trusted.contains_key(*site))?;
+        let site = if *why == (HeldBack::Parted { has_epochs: false }) { "this site" } else { site };
+        Some(format!(
+            "the records of a restored node wait for the upgrade of {site}: confirm it with `millpond upgrade --confirm` (MP0404)"
+        ))
+    }
+
+    /// Whether a cloud has records of this node that it cannot get back at this format level.
+    pub fn has_parted_from_cloud(&self) -> bool {
+        let state = self.0.state.lock();
+        state.held_back.iter().any(|(site, why)| *why != HeldBack::Branch && state.trusted.contains_key(site))
+    }
+
+    /// The same for records from before this node's present journal.
+    pub fn has_lost_records(&self) -> bool {
+        self.0.state.lock().upward.values().any(|upward| upward.has_lost_records)
+    }
+
+    /// Whether a cloud may have records of this node that it does not know of.
+    pub fn has_unmet_cloud(&self) -> bool {
+        let state = self.0.state.lock();
+        let is_unmet = |(site, entry): (&String, &Entry)| {
+            !entry.trusted.uplink.is_empty() && !state.upward.get(site).is_some_and(|upward| upward.known)
+        };
+        !state.has_looked || state.trusted.iter().any(is_unmet)
     }
 
     /// Applies changed trust files. Files that cannot be read change nothing.
@@ -264,6 +311,7 @@ impl Sites {
         let begun = {
             let mut state = self.0.state.lock();
             state.wrong = None;
+            state.has_looked = true;
             let same = |(trusted, revoked): &(Trusted, Revocations)| {
                 let known = state.trusted.get(&trusted.site);
                 known.is_some_and(|known| *known.trusted == *trusted && known.revoked.len() >= revoked.len())
@@ -309,6 +357,9 @@ impl Sites {
         replies: Replies,
     ) {
         let question = wire::decode::<sites::Question>(frame);
+        if let Ok(sites::Question::Ledger { boot: Some(boot), .. }) = &question {
+            self.0.transport.note_boot(site, from, *boot, &more);
+        }
         if let (Some(_), Ok(sites::Question::Ledger { nodes: Some(known), .. })) = (intake, &question)
             && let Some(nodes) = self.nodes_other_than(*known)
         {
@@ -323,6 +374,8 @@ impl Sites {
                     | Deliver { .. }
                     | Obey { .. }
                     | Stamps { .. }
+                    | sites::Question::Timelines
+                    | sites::Question::Refill { .. }
                     | Instructions(_)
                     | sites::Question::Corrections(_)
                     | sites::Question::Shifts(_)
@@ -347,6 +400,11 @@ impl Sites {
             return cloud.answer(site, question).await;
         }
         let (copies, windows) = self.0.replicas.copies(site)?;
+        if self.0.replicas.is_moving(site) {
+            return Some(Err(ApiError::Busy(format!(
+                "a node of {site} was restored, and its records are being sorted"
+            ))));
+        }
         let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question)).await;
         Some(answer.unwrap_or(Err(ApiError::Unavailable)))
     }
@@ -429,6 +487,14 @@ impl State {
 }
 
 impl Inner {
+    pub fn set_held_back(&self, site: &str, why: Option<HeldBack>) {
+        let held_back = &mut self.state.lock().held_back;
+        match why {
+            Some(why) => held_back.insert(site.to_owned(), why),
+            None => held_back.remove(site),
+        };
+    }
+
     /// Passes the trusted authorities to the transport.
     fn believe(&self) {
         let other = |entry: &Entry| OtherSite {

@@ -1,4 +1,5 @@
-//! Continues a node's journal with a new incarnation, while the node is not running.
+//! Continues a node's journal with a new incarnation, while the node is not running. That follows a rescue, the separation of a clone,
+//! and a restore at a format level without epochs.
 //!
 //! ```text
 //! identity/succession                         what has to be done; removed at the end
@@ -10,7 +11,7 @@
 
 use std::{io, sync::Arc};
 
-use millpond_actors::{LOG_FILE, STORE_FILE};
+use millpond_actors::{STORE_FILE, log_device};
 use millpond_core::ids::{Incarnation, Origin, Seq};
 use millpond_env::Disk;
 use millpond_proto::replication::JournalId;
@@ -36,6 +37,9 @@ pub struct Succession {
     /// Ranges of records that were damaged. They are fetched from peers.
     #[serde(default)]
     pub missing: Vec<(u64, u64)>,
+    /// For a clone: the origin with which it continues, outside the site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<Origin>,
 }
 
 /// The new journal could not be completed. The next start retries.
@@ -82,12 +86,12 @@ impl Succession {
         let founding = self.newest.max(self.incarnation).founding().saturating_add(1);
         files::raise_incarnation_to(disk.as_ref(), Incarnation(founding.into()))?;
         if !exists(&old)? {
-            merge_log(device(disk, STORE_FILE), &device(disk, LOG_FILE)).map_err(SuccessionError::Open)?;
+            merge_log(device(disk, STORE_FILE), &log_device(disk)).map_err(SuccessionError::Open)?;
             if exists(&next)? {
                 disk.remove(&next)?;
             }
             let from = (self.common, Incarnation::first_of(founding));
-            let continued = succeed(device(disk, STORE_FILE), device(disk, &next), from, stays)?;
+            let continued = succeed(device(disk, STORE_FILE), device(disk, &next), from, self.successor, stays)?;
             tracing::info!(records = continued, "copied the records since the restore to the new journal");
             disk.rename(STORE_FILE, &old)?;
         }
@@ -95,6 +99,9 @@ impl Succession {
             disk.rename(&next, STORE_FILE)?;
         }
         retire(device(disk, &old), self.common, &self.missing)?;
+        if self.successor.is_some() {
+            files::leave(disk.as_ref())?;
+        }
         disk.remove(FILE)?;
         Ok(())
     }

@@ -49,7 +49,11 @@ use millpond_core::{
 };
 use millpond_env::{Env, Marks};
 pub use millpond_proto::wire::Dialect;
-use millpond_proto::{identity::Subject, wire};
+use millpond_proto::{
+    identity::Subject,
+    links::clones::{Cloned, Clones},
+    wire,
+};
 use parking_lot::Mutex;
 use quinn::{ClientConfig, ConnectError, Connecting, Connection, Endpoint, Incoming, ServerConfig, VarInt};
 use rand::RngExt;
@@ -207,6 +211,7 @@ struct State {
     admitted: Option<BTreeMap<Origin, [u8; 32]>>,
     dialect: Dialect,
     links: BTreeMap<Origin, Link>,
+    clones: Clones,
     strangers: usize,
     closed: bool,
 }
@@ -219,6 +224,26 @@ impl Transport {
     pub async fn open(env: &Env, options: Options) -> Result<(Transport, mpsc::Receiver<Event>), OpenError> {
         let opened = Transport::dormant(env, options, Network::default())?;
         opened.0.wake().await.map(|()| opened)
+    }
+
+    /// Tells this run of the node from others.
+    pub fn boot(&self) -> u64 {
+        self.shared.boot
+    }
+
+    /// Notes the boot with which a node of another site has sent a request.
+    pub fn note_boot(&self, site: &str, from: Origin, boot: u64, request: &ReplyFrames) {
+        self.shared.state.lock().clones.meet(
+            self.shared.env.now(),
+            (Some(site.to_owned()), from),
+            boot,
+            request.remote(),
+            false,
+        );
+    }
+
+    pub fn clones(&self) -> Vec<Cloned> {
+        self.shared.state.lock().clones.found(self.shared.env.now())
     }
 
     /// See [`Network::dead_paths`].
@@ -258,6 +283,7 @@ impl Transport {
             dialect: Dialect::Own,
             identity,
             links: BTreeMap::new(),
+            clones: Clones::default(),
             strangers: 0,
             closed: false,
         };
@@ -269,7 +295,8 @@ impl Transport {
             network,
             provider,
             events,
-            boot: env.rng("link/boot").random(),
+            // Of two clones, the mesh keeps the one that has started first.
+            boot: ((env.wall().as_millis() / 100) as u64) << 28 | env.rng("link/boot").random::<u64>() >> 36,
             dials: AtomicU64::new(0),
             links: AtomicU64::new(0),
             identities: AtomicU64::new(1),
@@ -503,6 +530,11 @@ impl Shared {
     fn admit(&self, peer: Origin, mark: Mark, connection: &Connection) -> Option<Link> {
         let mut state = self.state.lock();
         if state.closed || (state.revoked.contains(&peer) && !planted::is(Bug::SkipIdentityCheck)) {
+            return None;
+        }
+        let is_linked = state.links.get(&peer).is_some_and(|link| !link.is_closed());
+        if !state.clones.meet(self.env.now(), (None, peer), mark.boot_of(peer), connection.remote_address(), is_linked)
+        {
             return None;
         }
         let before = state.links.get(&peer);

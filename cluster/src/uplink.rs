@@ -15,8 +15,10 @@ pub(crate) mod cloud_definitions;
 pub(crate) mod cloud_entries;
 mod corrections;
 mod instructions;
+mod placement;
 mod progress;
 pub(crate) mod read;
+mod refill;
 mod shifts;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -27,7 +29,6 @@ use millpond_api::Services;
 use millpond_core::{
     backoff::Backoff,
     ids::Seq,
-    planted::{self, Bug},
     record::{Class, Track},
     time::Span,
 };
@@ -40,6 +41,7 @@ use millpond_proto::{
         Answer, Question, VERSION, WINDOWS_MAX,
         policy::{ByDevice, Filter},
     },
+    timelines::Part,
     uplink::{
         Brought, Delivery, Head, Lane, Receipt, Sent,
         beat::Beat,
@@ -59,12 +61,15 @@ use rand::RngExt;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use self::bandwidth::Meter;
+use self::{
+    bandwidth::Meter,
+    placement::{Placed, Placement},
+    refill::Refiller,
+};
 use crate::{
     delivery_spans::DeliverySpans,
     identity::Trusted,
-    lineage,
-    mesh::{MeshMsg, record_reader::Source},
+    mesh::record_reader::Source,
     sites::{Inner, Own},
     transport::{Replies, ReplyFrames, SiteLink},
 };
@@ -221,7 +226,9 @@ async fn deliver_over(
     let broken: Arc<Mutex<Option<String>>> = Arc::default();
     // The cloud's last response about the records that it has.
     let mut known: Option<Vec<Brought>> = None;
-    let mut feeding: BTreeMap<JournalId, Arc<Feeding>> = BTreeMap::new();
+    let mut feeding: BTreeMap<Route, Arc<Feeding>> = BTreeMap::new();
+    let mut placement = Placement::new(sites, &trusted.site, &link);
+    let refiller = Refiller::new(sites.clone(), trusted.clone(), link.clone());
     env.spawn(cloud_definitions::obey(
         sites.clone(),
         services.clone(),
@@ -238,7 +245,7 @@ async fn deliver_over(
     let reporting = shifts::deliver(sites.clone(), trusted.clone(), link.clone());
     let reporting = session.clone().run_until_cancelled_owned(reporting);
     env.spawn(async { _ = reporting.await });
-    let mut dry: BTreeMap<JournalId, Finished> = BTreeMap::new();
+    let mut dry: BTreeMap<Route, Finished> = BTreeMap::new();
     let least = bandwidth::unhurried(trusted, LOOK_EVERY);
     let beat = Arc::new(Mutex::new(Beat { since: sites.env.now(), pause_ms: 0 }));
     let mut nodes = CloudNodes::default();
@@ -252,50 +259,66 @@ async fn deliver_over(
         // up.
         let is_alive = link.received() > heard;
         let brought = asked.or_else(|why| known.clone().filter(|_| is_alive).ok_or(why))?;
-        if known.is_none() {
-            compare(sites, &link, own, &brought).await?;
-            own.node.progress.begin_sharing();
+        let on_offer = sites.on_offer().await.ok_or("the node is stopping")?;
+        if placement.review(&on_offer, &brought).await? {
+            feeding.values().for_each(|feed| feed.ended.cancel());
         }
+        if let Some(kept) = placement.kept() {
+            refiller.review(env, session, kept).await;
+        }
+        let placed = placement.place(&on_offer);
         known = Some(brought.clone());
         beat.lock().pause_ms = brought.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
         let least = least.max(Span(2 * beat.lock().pause().0));
-        note_delivered(own, trusted, &brought);
+        note_delivered(own, trusted, &placed, &brought);
         sites.show_upward(&trusted.site, |upward| (upward.connected, upward.known) = (Some(address.to_owned()), true));
-        let on_offer = sites.on_offer().await.ok_or("the node is stopping")?;
-        sites.show_journals(&trusted.site, &on_offer, &brought);
+        sites.show_journals(&trusted.site, &placed, &brought);
+        for feed in feeding.values() {
+            if !placed.iter().any(|now| now.offer.journal_id == feed.source && now.part == feed.part) {
+                feed.ended.cancel();
+            }
+        }
         feeding.retain(|_, feed| !feed.ended.is_cancelled());
         let by = |journal_id: JournalId| brought.iter().find(|brought| brought.journal_id() == journal_id);
         let by_another = |brought: &Brought| brought.by.is_some_and(|by| by != own.journal_id.origin);
         for feed in feeding.values() {
-            match by(feed.journal_id) {
+            match by(feed.part.journal_id) {
                 // The cloud has chosen another node to deliver this journal.
-                Some(brought) if feed.journal_id != own.journal_id && by_another(brought) => feed.ended.cancel(),
+                Some(brought) if !feed.is_live && by_another(brought) => feed.ended.cancel(),
                 Some(brought) => Track::ALL.into_iter().for_each(|track| {
                     feed.book.lock().has(track, &brought.held(track));
                 }),
                 None => {}
             }
         }
-        for offer in on_offer {
-            if let Some(feed) = feeding.get(&offer.journal_id) {
+        for Placed { offer, part } in placed {
+            let route = (offer.journal_id, part.journal_id);
+            if let Some(feed) = feeding.get(&route) {
                 *feed.here.lock() = offer.ranges.clone();
                 continue;
             }
-            if feeding.len() > TAKEN_OVER_MAX && offer.journal_id != own.journal_id {
-                continue;
-            }
-            let brought = by(offer.journal_id);
-            if offer.journal_id != own.journal_id && !takeover::is_orphan(&offer.ranges, brought, offer.is_abandoned) {
+            let is_live = offer.journal_id == own.journal_id && part.last == Seq::END;
+            let brought = by(part.journal_id);
+            let is_due = feeding.len() <= TAKEN_OVER_MAX
+                && takeover::is_orphan(
+                    &offer.ranges,
+                    brought,
+                    offer.is_abandoned || offer.journal_id == own.journal_id,
+                );
+            if !is_live && !is_due {
                 continue;
             }
             let held = |track| brought.map(|brought| brought.held(track)).unwrap_or_default();
-            let head = if offer.journal_id == own.journal_id { own.node.progress.head() } else { Seq(u64::MAX - 2) };
+            let head = if is_live { own.node.progress.head() } else { Seq(u64::MAX - 2) };
             let feed = Arc::new(Feeding {
                 sites: sites.clone(),
                 trusted: trusted.clone(),
                 link: link.clone(),
                 meter: meter.clone(),
-                journal_id: offer.journal_id,
+                source: offer.journal_id,
+                part,
+                is_live,
+                has_epochs: placement.kept().is_some(),
                 name: offer.name.clone(),
                 reader: offer.reader.clone(),
                 paces: Mutex::default(),
@@ -306,15 +329,15 @@ async fn deliver_over(
                 broken: broken.clone(),
             });
             for lane in Lane::ALL {
-                if lane != Lane::Live || offer.journal_id == own.journal_id {
+                if lane != Lane::Live || is_live {
                     env.spawn(feed.clone().run(lane));
                 }
             }
-            feeding.insert(offer.journal_id, feed);
+            feeding.insert(route, feed);
         }
-        dry.retain(|journal_id, _| feeding.contains_key(journal_id));
-        for (journal_id, feed) in feeding.iter().filter(|(journal_id, _)| **journal_id != own.journal_id) {
-            if dry.entry(*journal_id).or_default().is_over(sites.env.now(), feed.left()) {
+        dry.retain(|route, _| feeding.contains_key(route));
+        for (route, feed) in feeding.iter().filter(|(_, feed)| !feed.is_live) {
+            if dry.entry(*route).or_default().is_over(sites.env.now(), feed.left()) {
                 feed.ended.cancel();
             }
         }
@@ -332,48 +355,17 @@ async fn deliver_over(
 }
 
 /// Reports to retention which records exist in the cloud.
-fn note_delivered(own: &Own, trusted: &Trusted, brought: &[Brought]) {
-    let Some(brought) = brought.iter().find(|brought| brought.journal_id() == own.journal_id) else { return };
-    let terms = &trusted.terms;
-    for class in [Class::Raw, Class::Pane] {
-        if terms.has(class) && terms.has_all_devices() && terms.masks.is_empty() {
-            own.node.progress.set_delivered(class.track(), Seq(brought.held(class.track()).prefix_end()));
+fn note_delivered(own: &Own, trusted: &Trusted, placed: &[Placed], brought: &[Brought]) {
+    for track in Track::ALL.into_iter().filter(|track| !trusted.terms.filters()[*track as usize]) {
+        let mut delivered = RangeSet::default();
+        for placed in placed.iter().filter(|placed| placed.offer.journal_id == own.journal_id) {
+            let Some(brought) = brought.iter().find(|brought| brought.journal_id() == placed.part.journal_id) else {
+                continue;
+            };
+            delivered.merge(&brought.held(track).intersection(&placed.numbers()));
         }
+        own.node.progress.set_delivered(track, Seq(delivered.prefix_end()));
     }
-}
-
-/// Checks that the cloud's replica of this node's journal does not differ from the journal. See
-/// [`crate::mesh::restored`].
-async fn compare(sites: &Inner, link: &SiteLink, own: &Own, brought: &[Brought]) -> Result<(), String> {
-    let of_me = brought.iter().filter(|brought| brought.origin == own.journal_id.origin);
-    let Some(newest) = of_me.map(|brought| brought.incarnation).max() else { return Ok(()) };
-    let ask = async |at: Vec<Seq>| {
-        let (JournalId { origin, incarnation }, count) = (own.journal_id, at.len());
-        let question = wire::encode(&Question::Stamps { origin, incarnation, at });
-        let answered = async { link.ask(question).await.ok()?.next().await.ok()? };
-        let frame = sites.env.timeout(TIMEOUT, answered).await.ok().flatten()?;
-        match wire::decode::<Answer>(&frame).ok()? {
-            Answer::Stamps(stamps) => Some(stamps),
-            // The cloud's version does not support this request.
-            Answer::Unknown => Some(vec![None; count]),
-            _ => None,
-        }
-    };
-    // A cloud covers records that it does not have: the sharing policy omits some, and others move to the archive.
-    let covered = async || Some(lineage::Covered::default());
-    let progress = &own.node.progress;
-    let common = lineage::compare(&sites.env, &own.node.reader, progress, ask, covered).await;
-    let common = common.ok_or("the cloud's replica of this node's journal could not be compared with the journal")?;
-    let ledger = brought.iter().filter(|brought| brought.journal_id() == own.journal_id);
-    let last = ledger.flat_map(|brought| Track::ALL.map(|track| brought.held(track).last())).max();
-    let covers_unshared = last.is_some_and(|last| last > progress.shared().0);
-    let common = common.or(covers_unshared.then(|| progress.started_with()));
-    if common.is_none() && newest <= own.journal_id.incarnation || planted::is(Bug::NumbersAgainAfterRestore) {
-        return Ok(());
-    }
-    let common = common.unwrap_or(progress.head());
-    let _ = sites.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.succeed(common, newest))));
-    Err("this node was restored from an earlier state of its disk".to_owned())
 }
 
 /// Requests the ledger, and saves the cloud's nodes if they differ from the `known` ones.
@@ -396,7 +388,7 @@ async fn ask_and_follow(
 
 /// Returns the ledger, or the cloud's nodes if they differ from those with the digest `nodes`.
 async fn ask(sites: &Inner, link: &SiteLink, nodes: Option<u64>) -> Result<Answer, String> {
-    let question = wire::encode(&Question::Ledger { version: VERSION, nodes });
+    let question = wire::encode(&Question::Ledger { version: VERSION, nodes, boot: Some(sites.transport.boot()) });
     let asked = sites.env.timeout(TIMEOUT, async {
         let mut answers = link.ask(question).await.map_err(|error| error.to_string())?;
         answers.next().await.map_err(|error| error.to_string())
@@ -410,13 +402,21 @@ async fn ask(sites: &Inner, link: &SiteLink, nodes: Option<u64>) -> Result<Answe
     }
 }
 
+/// A journal of the site, and one of the cloud that gets some of its records.
+pub(crate) type Route = (JournalId, JournalId);
+
 /// The delivery of one journal over one connection.
 pub(crate) struct Feeding {
     sites: Arc<Inner>,
     trusted: Arc<Trusted>,
     link: Arc<SiteLink>,
     meter: Arc<Meter>,
-    journal_id: JournalId,
+    source: JournalId,
+    /// Where its records go.
+    part: Part,
+    /// It has this node's next records.
+    is_live: bool,
+    has_epochs: bool,
     name: String,
     reader: Reader,
     book: Mutex<Feed>,
@@ -440,14 +440,17 @@ impl Feeding {
         self.sites.env.now()
     }
 
-    /// `None` when the journal is that of another node.
+    /// `None` unless it is live.
     fn own(&self) -> Option<&Own> {
-        Some(&self.sites.own).filter(|own| own.journal_id == self.journal_id)
+        Some(&self.sites.own).filter(|_| self.is_live)
     }
 
     fn here(&self) -> [RangeSet; 2] {
         if let Some(own) = self.own() {
-            let all: RangeSet = [(1, own.node.progress.head().0)].into_iter().filter(|(_, head)| *head > 0).collect();
+            let all: RangeSet = [(self.part.first.0, own.node.progress.head().0)]
+                .into_iter()
+                .filter(|(first, head)| first <= head)
+                .collect();
             return [all.clone(), all];
         }
         self.here.lock().clone()
@@ -483,8 +486,8 @@ impl Feeding {
         let has_panes = lane == Lane::Results && self.classes().contains(&Class::Pane);
         let windows = settings.windows.iter().filter(|spec| has_panes && terms.has_window(spec));
         let question = Question::Deliver {
-            origin: self.journal_id.origin,
-            incarnation: self.journal_id.incarnation,
+            origin: self.part.journal_id.origin,
+            incarnation: self.part.journal_id.incarnation,
             lane,
             name: self.name.clone(),
             windows: windows.take(WINDOWS_MAX).cloned().collect(),
@@ -516,7 +519,7 @@ impl Feeding {
             match receipt {
                 Receipt::Stored(stored) => {
                     let journal_id = JournalId { origin: stored.origin, incarnation: stored.incarnation };
-                    if journal_id != self.journal_id || stored.track != lane.track() {
+                    if journal_id != self.part.journal_id || stored.track != lane.track() {
                         return Err("the cloud acknowledged records that were not sent".to_owned());
                     }
                     self.book.lock().stored(lane, (stored.first, stored.last));
@@ -627,28 +630,33 @@ impl Feeding {
 
     fn head(&self) -> Head {
         let wall_ms = self.sites.env.wall().as_millis();
+        let is_filtered = self.trusted.terms.filters();
         match self.own() {
             Some(own) => {
                 // The order matters: events excluded from the final records are recorded before the head.
                 let settled = own.node.progress.settled();
                 let head = own.node.progress.head();
-                Head { head, settled: settled.min(head), wall_ms }
+                Head { head, settled: settled.min(head), wall_ms, is_filtered }
             }
             None => {
                 let head = self.here().iter().map(RangeSet::last).max().unwrap_or(0);
-                Head { head: Seq(head), settled: Seq(0), wall_ms }
+                // No node excludes events of a branch, or of the time before one.
+                let is_final = self.source.incarnation.is_branch() || self.source == self.sites.own.journal_id;
+                Head { head: Seq(head), settled: Seq(if is_final { head } else { 0 }), wall_ms, is_filtered }
             }
         }
     }
 
     /// Reads one run from `first` on, filtered by the sharing policy.
     async fn read(&self, track: Track, first: Seq, last: Seq, bytes_max: usize) -> Result<Sent, String> {
-        let source = Source { journal_id: self.journal_id, track, version: wire::VERSION, reads_columns: false };
+        let source = Source { journal_id: self.part.journal_id, track, version: wire::VERSION, reads_columns: false };
         let settings = self.sites.settings.now();
         let filter = Filter::new(&self.trusted.terms, self.classes(), ByDevice::of(&settings.windows, &settings.rules));
         let reader = self.reader.clone();
         let read = self.sites.env.unblock(move || read::next(&reader, source, (first, last), bytes_max, filter));
-        read.await.ok_or("the node is stopping")?.map_err(|error| error.to_string())
+        let mut sent = read.await.ok_or("the node is stopping")?.map_err(|error| error.to_string())?;
+        sent.run.epoch.take_if(|_| !self.has_epochs);
+        Ok(sent)
     }
 }
 

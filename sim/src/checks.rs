@@ -59,6 +59,7 @@ mod keeps_to_terms;
 mod letters;
 mod messages_arrive;
 mod model;
+mod names;
 mod nothing_lost;
 mod nothing_twice;
 mod one_answer;

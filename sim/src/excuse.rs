@@ -44,6 +44,8 @@ pub enum Excuse {
     LastMoments,
     PublisherMoved,
     RestoredAlone,
+    RestoredUnawares,
+    CloneUnseen,
 }
 
 /// Where the manual states a limit.
@@ -76,8 +78,13 @@ impl Excuse {
     pub fn limit(self) -> Limit {
         let site = |words| Limit { page: "reference/site.md", words };
         let failover = |words| Limit { page: "guides/failover.md", words };
+        let restores = |words| Limit { page: "operations/restores.md", words };
         let mqtt = |words| Limit { page: "reference/mqtt.md", words };
         match self {
+            Excuse::RestoredUnawares => restores("cannot know what it lacks until it has reached its cloud"),
+            Excuse::CloneUnseen => {
+                restores("Without a cloud, no one else gets the readings of a copy that peers do not admit")
+            }
             Excuse::NotCopiedYet => site("events that a node has acknowledged without a peer"),
             Excuse::EditNotShared => {
                 site("edits, acknowledgements of alerts and mutes that it took while it was alone")
@@ -137,6 +144,7 @@ mod tests {
                 "guides/failover.md" => include_str!("../../docs/guides/failover.md"),
                 "operations/archive.md" => include_str!("../../docs/operations/archive.md"),
                 "reference/mqtt.md" => include_str!("../../docs/reference/mqtt.md"),
+                "operations/restores.md" => include_str!("../../docs/operations/restores.md"),
                 other => panic!("{other} is not included here"),
             };
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -16,7 +16,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use millpond_actors::{LOG_FILE, STORE_FILE};
+use millpond_actors::{EARLIER_LOG_FILE, LOG_FILE, STORE_FILE};
 use millpond_cluster::{identity::Trusted, mesh};
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Env;
@@ -494,7 +494,7 @@ fn at_rest(disk: &Disk, path: &str) -> OpenDevice {
         let path = path.to_owned();
         Box::new(move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into()))
     };
-    with_log(open(path), open(LOG_FILE))
+    with_log(open(path), open(if disk.snapshot(LOG_FILE).is_some() { LOG_FILE } else { EARLIER_LOG_FILE }))
 }
 
 /// The archive as it is in its store after the end.

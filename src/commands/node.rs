@@ -11,12 +11,15 @@ use std::{
 
 use millpond_actors::{STORE_FILE, stopped_journal};
 use millpond_client::http::escape;
-use millpond_cluster::identity::{
-    self, EnrolError, Guests, IdentityError, Newcomer, NodeIdentity, REVOKED_MAX, Refusal, Token, USES_MAX, files,
-    is_name,
+use millpond_cluster::{
+    identity::{
+        self, EnrolError, Guests, IdentityError, Newcomer, NodeIdentity, REVOKED_MAX, Refusal, Token, USES_MAX, files,
+        is_name,
+    },
+    succession::Succession,
 };
 use millpond_core::{
-    ids::{Incarnation, Origin},
+    ids::{Incarnation, Origin, Seq},
     time::Timestamp,
 };
 use millpond_env::Env;
@@ -70,6 +73,14 @@ enum What {
     Prepare(prepare::Args),
     /// Leave the site; the node keeps its journal and can join again
     Leave {
+        #[command(flatten)]
+        place: Place,
+    },
+    /// Make a copy of another node's disk a node of its own; it must not run
+    ///
+    /// It gets a new origin and leaves the site. What it has acknowledged stays on its disk, and counts once when it has joined
+    /// the site again.
+    Separate {
         #[command(flatten)]
         place: Place,
     },
@@ -130,6 +141,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         }
         What::Prepare(args) => prepare::run(args).await?,
         What::Remove { node, force, remote } => remove(&remote, &node, force).await?,
+        What::Separate { place } => separate(&place.data)?,
         What::Leave { place } => leave(&place.data)?,
         What::Revoke { origin, place } => revoke(&place.data, origin)?,
         What::Show { json, place } => show(&place.data, json)?,
@@ -201,6 +213,27 @@ fn leave(data: &Path) -> anyhow::Result<()> {
             me.origin
         );
     }
+    Ok(())
+}
+
+fn separate(data: &Path) -> anyhow::Result<()> {
+    let (env, me) = member(data)?;
+    let journal =
+        inspect(&stopped_journal(&env.disk)).map_err(|error| store_error("cannot read the journal", error))?;
+    let successor = Origin(env.rng("origin").random());
+    let succession =
+        Succession::pending(env.disk.as_ref())?.filter(|begun| begun.successor.is_some()).unwrap_or(Succession {
+            origin: journal.origin,
+            incarnation: journal.incarnation,
+            common: Seq(journal.usage.next_seq.0 - 1),
+            newest: journal.incarnation,
+            missing: Vec::new(),
+            successor: Some(successor),
+        });
+    succession.begin(env.disk.as_ref())?;
+    succession.finish(&env.disk)?;
+    eprintln!("This copy of {} is now a node of its own, outside the site {}. It keeps its records.", me.node, me.site);
+    eprintln!("Next: run `millpond node invite` at the site, and `millpond node join INVITATION --name NAME` here.");
     Ok(())
 }
 
@@ -311,7 +344,7 @@ pub fn enrol_told(error: EnrolError, token: &Token) -> anyhow::Error {
             "create a new one at the site: millpond node invite"
         }),
         EnrolError::Refused(Refusal::OriginTaken { .. }) => {
-            refused("was the data directory copied from another node? Each node needs its own")
+            refused("was the data directory copied from another node? Run `millpond node separate` on the copy")
         }
         EnrolError::Refused(Refusal::Failed { .. }) if token.is_for_site => refused("the ticket is not used up"),
         EnrolError::Refused(_) => refused("the log of the inviting node has the details"),

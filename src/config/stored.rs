@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::anyhow;
-use millpond_actors::{LOG_FILE, STORE_FILE, journal::schemas};
+use millpond_actors::{STORE_FILE, journal::schemas, log_file};
 use millpond_cluster::{
     identity::{NodeIdentity, files},
     mesh::Stored,
@@ -60,7 +60,9 @@ fn read_entries(data: &Path) -> anyhow::Result<Option<Stored>> {
     let mut last: Option<Stored> = None;
     let mut failure = anyhow!("they keep changing");
     for _ in 0..ATTEMPTS {
-        match peek(with_log(device(STORE_FILE), device(LOG_FILE)), |reader| Stored::read(reader, &identity, &known)) {
+        match peek(with_log(device(STORE_FILE), device(log_file(&disk)?)), |reader| {
+            Stored::read(reader, &identity, &known)
+        }) {
             Ok(Ok(stored)) => {
                 if last.is_some_and(|last| last.entries == stored.entries && last.definitions == stored.definitions) {
                     return Ok(Some(stored));

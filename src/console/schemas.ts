@@ -1804,6 +1804,7 @@ export type Uplink = {
   lives: Journal2[];
   order: CloudDefinitions | null;
   over_tcp: boolean;
+  refill_left: number;
   why: string;
 }
 export type Uplinks = {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
-use millpond_env::Neighbours;
+use millpond_env::{Neighbour, Neighbours};
 use millpond_macros::boxed_async;
 
 const SERVICE: &str = "_millpond._udp.local.";
@@ -40,7 +40,7 @@ impl Mdns {
 
 #[boxed_async]
 impl Neighbours for Mdns {
-    async fn next(&mut self) -> Option<Vec<SocketAddr>> {
+    async fn next(&mut self) -> Option<Neighbour> {
         loop {
             let ServiceEvent::ServiceResolved(one) = self.found.recv_async().await.ok()? else { continue };
             if one.fullname.eq_ignore_ascii_case(&self.own) {
@@ -51,7 +51,7 @@ impl Neighbours for Mdns {
             let found = one.addresses.iter().map(|addr| addr.to_ip_addr()).filter(is_enough);
             let mut found: Vec<SocketAddr> = found.map(|ip| SocketAddr::new(ip, one.port)).collect();
             found.sort_unstable();
-            return Some(found);
+            return Some(Neighbour { name: one.fullname, addrs: found });
         }
     }
 }

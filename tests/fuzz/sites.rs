@@ -21,6 +21,7 @@ use millpond_proto::{
         policy::{ByDevice, Filter, SharingPolicy},
         pull::{Pull, Step},
     },
+    timelines::{Teller, Timelines, Told, steps},
     uplink::{corrections, shifts},
     wire::{self, Record, Run},
 };
@@ -39,6 +40,10 @@ fuzz_target!(|data: &[u8]| {
     }
     match millpond_core::record::decode(bytes) {
         Ok(shifts::Request::Offer(blocks)) => _ = shifts::compare(&Default::default(), &blocks),
+        Ok(shifts::Request::List(after)) => _ = shifts::list(&Default::default(), after.as_ref()),
+        Ok(shifts::Request::Fetch(blocks, differing)) => {
+            assert!(shifts::wanted(&Default::default(), &blocks, &differing).is_empty())
+        }
         Ok(shifts::Request::Store(days)) => {
             for day in days.iter().filter(|packed| packed.stops().is_none()).filter_map(|packed| packed.day()) {
                 assert!(day.shifts.iter().all(|worked| worked.standing < day.standings.len()));
@@ -55,6 +60,7 @@ fuzz_target!(|data: &[u8]| {
         Some(Answer::Offers(offers)) => {
             windows = offers.windows;
             take(&offers.offers, choice);
+            learn(offers.timelines);
         }
         Some(Answer::Run(run)) => {
             let sound = run.is_sound();
@@ -71,8 +77,10 @@ fuzz_target!(|data: &[u8]| {
             let kept = nodes.replacing(&Default::default());
             assert!(kept.further("mill", &[]).iter().all(|address| millpond_proto::identity::is_address(address)));
         }
+        Some(Answer::Timelines(kept)) => learn(kept.into_iter().flatten().map(|kept| kept.timeline).collect()),
         Some(
             Answer::Busy { .. }
+            | Answer::Lacks(_)
             | Answer::Ledger(_)
             | Answer::Stamps(_)
             | Answer::Firmware(_)
@@ -160,6 +168,19 @@ fn take(offers: &[Offer], choice: u8) {
         last: Seq(u64::MAX),
         age_h: 0,
         records: Vec::new(),
+        epoch: None,
     }
     .is_sound();
+}
+
+/// Whatever is told, each journal has one timeline, and a trunk.
+fn learn(told: Vec<Told>) {
+    let mut timelines = Timelines::default();
+    for one in told {
+        let Some(timeline) = one.complete(timelines.iter()) else { continue };
+        for (trunk, before) in timelines.learn(vec![timeline], Teller::Holder) {
+            assert!(timelines.get(trunk).is_some());
+            assert!(!steps(&before, &timelines.family(trunk)).is_empty());
+        }
+    }
 }

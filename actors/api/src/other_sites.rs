@@ -68,6 +68,8 @@ pub struct Uplink {
     pub left: Left,
     /// Seconds until they are delivered, at the present rate; `null` when unknown.
     pub eta_s: Option<f64>,
+    /// Records that the site has lost, and has yet to get back from the cloud.
+    pub refill_left: u64,
     /// The definitions that the cloud has sent, and whether they are applied.
     pub order: Option<CloudDefinitions>,
     /// The journals that this node delivers.

@@ -90,6 +90,7 @@ struct Node {
     supervisor: Supervisor,
     duties: Arc<DutyBoard>,
     progress: Arc<JournalProgress>,
+    journal: millpond_store::Reader,
     site_name: String,
     tenants: Arc<millpond_actors::site::tenants::Tenants>,
     #[cfg(feature = "modbus")]
@@ -144,6 +145,7 @@ pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Resu
         metrics: Metrics::new(&running.registry)?,
         duties: running.duties.clone(),
         progress: running.progress.clone(),
+        journal: running.reader.clone(),
         site_name: site.clone(),
         tenants: running.site.tenants.clone(),
         #[cfg(feature = "modbus")]

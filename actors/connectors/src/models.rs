@@ -167,11 +167,11 @@ impl Connector for Model {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (node, name) = (&self.node, &self.name);
         let (env, path) = (&node.env, format!("sinks/{name}"));
-        let mut saved = cursors::load(env, &path).await?;
+        let mut saved = cursors::load(node, &path).await?;
         if saved.is_empty() {
             // A new model starts with new records.
             saved.extend(self.feed.journals().await.iter().map(|of| ((of.origin, of.incarnation), [of.results; 2])));
-            cursors::save(env, &path, &saved).await?;
+            cursors::save(node, &path, &saved).await?;
         }
         let mut reader = Reader::new(node, self.settings.selection(), format::json::line, Scope::Own, saved);
         let mut intake = Intake::new(node, "model", name);
@@ -228,7 +228,7 @@ impl Connector for Model {
             }
             if has_rows {
                 intake.store().await?;
-                cursors::save(env, &path, &reader.cursors).await?;
+                cursors::save(node, &path, &reader.cursors).await?;
             }
             if !is_full {
                 env.sleep(POLL).await;

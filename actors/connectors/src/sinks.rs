@@ -1,7 +1,7 @@
 //! Forwards events, panes and alerts to other systems.
 //!
 //! ```text
-//! lanes ─ reader, archive ─ selection ─ format ─ load ─ delivery ─ protocol (kafka, file, …) ─ traffic
+//! lanes ─ reader ─ selection ─ format ─ load ─ delivery ─ protocol (kafka, file, …) ─ traffic
 //!                                                          └─ dead letters
 //! ```
 //! `lanes`, `delivery` and `refusals` decide, and `forwarder` carries out. A protocol only says what became of each item.
@@ -11,7 +11,6 @@
 //! 2. An item has the same key each time, unless it comes from the archive. No other item has that key.
 //! 3. A cursor is saved after the other system has answered for its load. What waits is in the journal, not in memory.
 
-mod archive;
 mod arrays;
 mod bench;
 mod board;

@@ -368,6 +368,31 @@ impl Batch {
         }
     }
 
+    /// One batch with the rows and the metrics of several.
+    pub fn united(parts: &[Batch]) -> Batch {
+        let mut metrics: Vec<Metric> = Vec::new();
+        for metric in parts.iter().flat_map(|part| part.shape.metrics()) {
+            if !metrics.contains(metric) {
+                metrics.push(metric.clone());
+            }
+        }
+        let mut all = Batch::empty(Arc::new(Shape::new(metrics.clone())));
+        for part in parts {
+            let column_of = |metric| part.shape.metrics().iter().position(|other| other == metric);
+            let columns = Vec::from_iter(metrics.iter().map(column_of));
+            for run in part.runs() {
+                for row in run.rows() {
+                    all.extend_last_run(part.device(run), 1);
+                    all.push_head(part.times[row], part.seq(row), part.quality_of(row));
+                    for (to, column) in all.columns.iter_mut().zip(&columns) {
+                        to.push(column.and_then(|column| part.columns[column].value(row)));
+                    }
+                }
+            }
+        }
+        all
+    }
+
     /// Removes all rows from `rows` on.
     pub fn truncate(&mut self, rows: usize) {
         while self.runs.last().is_some_and(|run| run.start as usize >= rows) {

@@ -33,8 +33,7 @@ impl fmt::Debug for Origin {
     }
 }
 
-/// Increases when a node lost its identity or its data, so that a sequence number never identifies two different
-/// records.
+/// Tells the journals of a node apart. It increases when the node has lost its store, or has repaired it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Incarnation(pub u32);
 
@@ -46,8 +45,25 @@ impl Incarnation {
         Incarnation((u32::from(founding) << 16) | 1)
     }
 
+    /// A branch has that of its trunk.
     pub fn founding(self) -> u16 {
-        (self.0 >> 16) as u16
+        if self.is_branch() { u16::from((self.0 >> 22) as u8) } else { (self.0 >> 16) as u16 }
+    }
+
+    /// Names a branch of this journal: bit 30, eight bits of the founding, and 22 bits of the hash.
+    #[must_use]
+    pub fn branch(self, hash: u64) -> Incarnation {
+        Incarnation(1 << 30 | u32::from(self.founding() as u8) << 22 | hash as u32 & 0x3f_ffff)
+    }
+
+    /// Whether the journal has records whose numbers stand for others in its trunk.
+    pub fn is_branch(self) -> bool {
+        self.0 >> 30 == 1
+    }
+
+    /// The same for all journals of a node in which a number stands for the same record.
+    pub fn store(self) -> u32 {
+        if self.is_branch() { self.0 } else { self.founding().into() }
     }
 }
 
@@ -56,6 +72,9 @@ impl Incarnation {
 pub struct Seq(pub u64);
 
 impl Seq {
+    /// Higher than the last record of any journal.
+    pub const END: Seq = Seq(u64::MAX - 1);
+
     pub fn next(self) -> Seq {
         Seq(self.0 + 1)
     }

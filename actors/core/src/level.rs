@@ -30,13 +30,19 @@ pub const LEVELS: [Described; 2] = [
         release: "0.4",
         brings: &["corrections", "stored shifts", "one broker for a site", "one log for a node", "archive format 2"],
     },
-    Described { level: Level(5), release: "0.5", brings: &[] },
+    Described {
+        level: Level(5),
+        release: "0.5",
+        brings: &["epochs", "refills from the cloud", "a check for missing files"],
+    },
 ];
 
 impl Level {
     /// Older data is converted to it at the first start.
     pub const PREVIOUS: Level = LEVELS[0].level;
     pub const TOP: Level = LEVELS[1].level;
+    /// From it on, holders of records go by their epochs.
+    pub const EPOCHS: Level = Level(5);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

@@ -18,6 +18,7 @@ pub mod definitions;
 pub mod disk;
 pub mod downsample;
 pub mod duty;
+pub mod epoch;
 pub mod erased;
 pub mod exclusions;
 pub mod expr;

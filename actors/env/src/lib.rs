@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub use clock::{Clock, Elapsed, Mono};
 pub use disk::{BlockDevice, CONFIGURED_BYTES_MAX, Disk, DiskSpace, Medium};
 pub use entropy::Entropy;
-pub use net::{Datagrams, Interface, Listener, Marks, Neighbours, Net, Proxies, SerialMode, Stream};
+pub use net::{Datagrams, Interface, Listener, Marks, Neighbour, Neighbours, Net, Proxies, SerialMode, Stream};
 pub use rand::rngs::StdRng;
 pub use shared_files::SharedFiles;
 pub use state_file::{DAMAGED_FOLDER, Encoding, StateFile, StateFileError, StateFiles};

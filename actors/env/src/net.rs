@@ -65,7 +65,14 @@ pub struct Proxies {
 pub trait Neighbours: Debug + Send + 'static {
     /// The next node that was found, with all its addresses. They are not authenticated, because anyone on the local
     /// network can announce anything. `None` when the search has ended.
-    async fn next(&mut self) -> Option<Vec<SocketAddr>>;
+    async fn next(&mut self) -> Option<Neighbour>;
+}
+
+#[derive(Debug)]
+pub struct Neighbour {
+    /// It begins with the name under which the node has announced itself.
+    pub name: String,
+    pub addrs: Vec<SocketAddr>,
 }
 
 /// A network interface, with a further IPv4 address that it can hold. The address is released when this is dropped.

@@ -29,6 +29,8 @@ pub struct JournalProgress {
     started_with: Seq,
     /// Whether a peer or a cloud may have got records since then.
     is_shared: AtomicBool,
+    /// Held while records that are written already get a new epoch.
+    pub declaring: tokio::sync::Mutex<()>,
 }
 
 impl JournalProgress {
@@ -141,6 +143,11 @@ impl JournalProgress {
     pub fn set_compared(&self, through: Seq) {
         self.settle(through);
         self.compared.fetch_max(through.0, Ordering::AcqRel);
+    }
+
+    /// A branch has turned up.
+    pub fn compare_again_after(&self, cursor: Seq) {
+        self.compared.fetch_min(cursor.0, Ordering::AcqRel);
     }
 
     /// The last record of this node that excludes events from its windows; 0 for none.

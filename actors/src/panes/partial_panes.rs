@@ -3,6 +3,9 @@
 //!
 //! Each store's part is a join: partial panes can arrive in any order and repeatedly.
 //!
+//! A journal and its branches are one store, because a cloud can have other names for them than the site. The largest of their
+//! panes counts, or their [total](super::branch_totals).
+//!
 //! For a cloud above, a cell is one store. Each of its nodes publishes the cell's total, and the one with the highest
 //! [version](PaneShares::version) counts.
 
@@ -23,6 +26,8 @@ pub(crate) struct PaneShares<S>(BTreeMap<S, Share>);
 struct Share {
     own: Option<Said>,
     adopted: Option<Said>,
+    /// The last one of each branch, and the total with the branches.
+    branches: Vec<Said>,
     /// Of a cell: the last total of each of its nodes.
     totals: Vec<(Origin, Said)>,
 }
@@ -48,6 +53,9 @@ impl<S: Ord> PaneShares<S> {
     /// Adds a partial pane. Returns whether it is newer than the known one.
     pub fn take(&mut self, store: S, said: Said) -> bool {
         let share = self.0.entry(store).or_default();
+        if said.incarnation.is_branch() || said.has_branches() {
+            return share.take_of_branch(said);
+        }
         let (known, rank): (_, fn(&Said) -> Version) =
             if said.pane.of.is_some() { (&mut share.adopted, adopted_rank) } else { (&mut share.own, own_rank) };
         let newer = known.as_ref().is_none_or(|known| rank(&said) > rank(known));
@@ -94,18 +102,55 @@ impl<S: Ord> PaneShares<S> {
         merge_shares(spec, &newest.collect::<Vec<&Pane>>())
     }
 
+    /// Whether the pane has continued on several paths of a store, and their total is missing. `fork` returns the last record
+    /// that all paths of a store share.
+    pub fn lacks_total(&self, fork: impl Fn(&S) -> Seq) -> bool {
+        self.0.iter().any(|(store, share)| !share.branches.is_empty() && share.lacks_total(fork(store)))
+    }
+
+    /// Whether a branch of a store has closed the pane, or is in its total.
+    pub fn has_branch_of(&self, store: &S) -> bool {
+        self.0.get(store).is_some_and(|share| share.branches.iter().any(|said| said.has_branches() || !said.pane.open))
+    }
+
     /// Stores on whose behalf other nodes have published.
     pub fn spoken_for(&self) -> impl Iterator<Item = &S> {
         self.0.iter().filter(|(_, share)| share.adopted.is_some()).map(|(store, _)| store)
     }
 }
 
+impl Said {
+    fn has_branches(&self) -> bool {
+        self.pane.of.is_some_and(|of| of.has_branches)
+    }
+
+    fn branch_rank(&self) -> Version {
+        if self.has_branches() { total_rank(&self.pane) } else { own_rank(self) }
+    }
+}
+
 impl Share {
+    fn take_of_branch(&mut self, said: Said) -> bool {
+        match self.branches.iter_mut().find(|known| known.incarnation == said.incarnation) {
+            Some(known) if known.branch_rank() >= said.branch_rank() => return false,
+            Some(known) => *known = said,
+            None => self.branches.push(said),
+        }
+        true
+    }
+
+    fn lacks_total(&self, fork: Seq) -> bool {
+        let own = self.own.iter().filter(|own| own.at > fork);
+        let paths = own.chain(&self.branches).filter(|said| !said.pane.is_retraction());
+        paths.count() > 1 && !self.branches.iter().any(Said::has_branches)
+    }
+
     fn add_ranks(&self, left_out: Seq, sum: &mut Version) {
         let mut add = |rank: &[u64]| sum.iter_mut().zip(rank).for_each(|(sum, more)| *sum = sum.saturating_add(*more));
         if let Some(total) = self.best_total() {
             add(&total.version);
         }
+        self.branches.iter().for_each(|said| add(&said.branch_rank()));
         if let Some(own) = &self.own {
             add(&own_rank(own));
         }
@@ -129,12 +174,17 @@ impl Share {
             return Some(total);
         }
         let adopted = self.adopted.as_ref().filter(|adopted| adopted.at >= left_out);
-        match (&self.own, adopted) {
+        let paths = self.own.iter().chain(self.branches.iter().filter(|said| !said.has_branches()));
+        let largest = |said: &&Said| (size(&said.pane), !said.pane.open, said.pane.revision, said.pane.digest());
+        let own = if self.branches.is_empty() { self.own.as_ref() } else { paths.max_by_key(largest) };
+        let single = match (own, adopted) {
             (Some(own), Some(adopted)) if own.at < left_out => Some(&adopted.pane),
             (Some(own), Some(adopted)) if !own.pane.is_retraction() && knows_more(adopted, own) => Some(&adopted.pane),
             (Some(own), _) => Some(&own.pane),
             (None, adopted) => adopted.map(|adopted| &adopted.pane),
-        }
+        };
+        let total = self.branches.iter().filter(|said| said.has_branches()).max_by_key(largest).map(|said| &said.pane);
+        total.filter(|total| single.is_none_or(|single| size(total) >= size(single))).or(single)
     }
 }
 
@@ -150,10 +200,21 @@ fn adopted_rank(said: &Said) -> Version {
 }
 
 fn knows_more(one: &Said, other: &Said) -> bool {
-    knowledge(one) > knowledge(other)
+    // The incarnation of a branch is only a name.
+    let from = usize::from(other.incarnation.is_branch());
+    knowledge(one)[from..] > knowledge(other)[from..]
 }
 
 fn knowledge(said: &Said) -> [u64; 3] {
-    let counts = said.pane.metrics.iter().flat_map(|metric| [metric.count, metric.skipped]);
-    [said.incarnation.0.into(), counts.fold(0, u64::saturating_add), (!said.pane.open).into()]
+    [said.incarnation.0.into(), size(&said.pane), (!said.pane.open).into()]
+}
+
+/// The number of its values.
+pub(crate) fn size(pane: &Pane) -> u64 {
+    pane.metrics.iter().flat_map(|metric| [metric.count, metric.skipped]).fold(0, u64::saturating_add)
+}
+
+/// Orders the totals of a journal with its branches.
+pub(super) fn total_rank(pane: &Pane) -> Version {
+    [1, pane.revision.into(), size(pane), (!pane.open).into(), 0, 0]
 }

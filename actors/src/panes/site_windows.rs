@@ -12,7 +12,11 @@ use millpond_core::{
     window::{self, Pane, WindowSpec},
 };
 use millpond_env::Env;
-use millpond_query::{ApiError, budget::Meter};
+use millpond_query::{
+    ApiError,
+    budget::Meter,
+    warnings::{Missing, Warning},
+};
 use millpond_store::Reader;
 
 use super::{
@@ -29,6 +33,7 @@ pub struct Selected {
     pub panes: Vec<Pane>,
     /// The nodes whose replicas could not be read.
     pub unreadable: Vec<Origin>,
+    pub warning: Option<Warning>,
 }
 
 /// Lists panes, off the executor.
@@ -64,7 +69,7 @@ pub async fn list(
                 }
             }
         }
-        Ok(Selected { panes: shares.merged(*limit), unreadable })
+        Ok(Selected { panes: shares.merged(*limit), unreadable, warning: shares.warning(*limit) })
     })
     .await
 }
@@ -91,6 +96,8 @@ pub struct Shares {
     panes: BTreeMap<Name, PaneShares<(Origin, u16)>>,
     /// The last record of each store that excludes events.
     left_out: BTreeMap<(Origin, u16), Seq>,
+    /// The last record of each store before its first branch.
+    forks: BTreeMap<(Origin, u16), Seq>,
     /// Each node of a cloud merges all sites, with revisions of its own. Those of this node count, whose journal is read
     /// first.
     me: Option<Origin>,
@@ -104,6 +111,7 @@ impl Shares {
             spec: spec.clone(),
             panes: BTreeMap::new(),
             left_out: BTreeMap::new(),
+            forks: BTreeMap::new(),
             me: None,
             merged_by_me: BTreeSet::new(),
             meter: Meter::default(),
@@ -125,6 +133,10 @@ impl Shares {
         limit: usize,
         wanted: impl Fn(&Pane) -> bool,
     ) -> Result<(), ApiError> {
+        if let Some(branch) = reader.timeline().filter(|timeline| timeline.is_branch()) {
+            let fork = self.forks.entry((origin, incarnation.founding())).or_insert(branch.after);
+            *fork = branch.after.min(*fork);
+        }
         let (mut found, mut failure) = (0, None);
         newest(reader, Class::Pane, |row| {
             if row.kind != RecordKind::Panes {
@@ -181,12 +193,43 @@ impl Shares {
         oldest.map_or(Timestamp::MIN, |(name, _)| name.0)
     }
 
+    /// About the newest panes, if one has only the events of one path of a restored or cloned node.
+    pub fn warning(&self, limit: usize) -> Option<Warning> {
+        let fork = |store: &(Origin, u16)| self.forks.get(store).copied().unwrap_or_default();
+        let ((_, start, ..), _) = self.panes.iter().rev().take(limit).find(|(_, shares)| shares.lacks_total(fork))?;
+        Some(lack_of_branch(*start))
+    }
+
+    /// About the last events of a branch, if they are in no pane. Its site cannot add them unless it has got them back.
+    ///
+    /// # Errors
+    /// When the replica cannot be read.
+    pub fn warning_of_end(&self, branch: &Replica, asked: &PaneQuery) -> Result<Option<Warning>, ApiError> {
+        let mut last = None;
+        newest(&branch.reader, Class::Raw, |row| {
+            last = Some(row.max_time).filter(|_| row.kind == RecordKind::Events);
+            last.is_none()
+        })?;
+        let Some(last) = last else { return Ok(None) };
+        let oldest = self.panes.keys().rev().nth(asked.limit.saturating_sub(1)).map(|(_, start, ..)| *start);
+        let is_listed =
+            oldest.or(asked.start).is_none_or(|start| start <= last) && asked.end.is_none_or(|end| last < end);
+        let store = (branch.origin, branch.incarnation.founding());
+        let is_counted = self.panes.iter().any(|((end, ..), shares)| last < *end && shares.has_branch_of(&store));
+        Ok((is_listed && !is_counted).then(|| lack_of_branch(last)))
+    }
+
     /// The merged panes, the newest ends first.
     pub fn merged(&self, limit: usize) -> Vec<Pane> {
         let left_out = |store: &(Origin, u16)| self.left_out.get(store).copied().unwrap_or_default();
         let merge = |shares: &PaneShares<_>| shares.merged(&self.spec, left_out);
         self.panes.values().rev().filter_map(merge).take(limit).collect()
     }
+}
+
+fn lack_of_branch(time: Timestamp) -> Warning {
+    let message = format!("panes around {time} may lack events, because a node was restored or cloned");
+    Warning::new(String::new(), Missing::Panes, message)
 }
 
 /// The last record that excludes events; 0 for none.

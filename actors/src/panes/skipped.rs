@@ -1,11 +1,16 @@
-//! The stored events that windows skip, because they make the data plane fail. A response with their panes says so.
+//! The stored events that windows skip, because they make the data plane fail, and the duplicates that they could not skip
+//! any more. A response with their panes says so.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
     batch::Batch,
-    record,
+    ids::Seq,
+    record::{self, Class, LeftOut},
     time::Timestamp,
     window::{GroupBy, Pane},
 };
@@ -13,10 +18,10 @@ use millpond_query::{
     ApiError,
     warnings::{Missing, Warning},
 };
-use millpond_store::{Reader, RowKind};
+use millpond_store::{Put, Reader, RowKind};
 use serde::{Deserialize, Serialize};
 
-use crate::journal::read::unreadable;
+use crate::{journal::read::unreadable, journal::saved::Saved, pipeline::recovery::poison_put};
 
 /// A response names so many devices.
 const NAMED_MAX: usize = 10;
@@ -27,6 +32,8 @@ pub struct Skipped {
     pub device: String,
     pub first: Timestamp,
     pub last: Timestamp,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub count_twice: bool,
 }
 
 impl Skipped {
@@ -35,8 +42,31 @@ impl Skipped {
         let times = runs.flat_map(|run| run.rows()).map(|row| batch.times[row]);
         let first = times.clone().min().unwrap_or_default();
         let last = times.max().unwrap_or_default();
-        Skipped { device, first, last }
+        Skipped { device, first, last, count_twice: false }
     }
+}
+
+/// The rows for those excluded events that are in the oldest checkpoint, and so stay in their panes.
+///
+/// # Errors
+/// When the store cannot be read.
+pub fn marks_of_late(reader: &Reader, excluded: &[LeftOut]) -> Result<Vec<Put>, ApiError> {
+    let cursor = Saved::read(reader).map_err(unreadable)?.settled();
+    let mut times = Vec::new();
+    for record in BTreeSet::from_iter(excluded.iter().map(|left| Seq(left.record))).range(..=cursor) {
+        let scanned = reader.scan(Class::Raw, *record, |row| {
+            times.extend([row.min_time, row.max_time]);
+            ControlFlow::Break(())
+        });
+        scanned.map_err(unreadable)?;
+    }
+    if !times.is_empty() {
+        times
+            .extend(read(reader)?.iter().filter(|known| known.count_twice).flat_map(|known| [known.first, known.last]));
+    }
+    let Some((&first, &last)) = times.iter().min().zip(times.iter().max()) else { return Ok(Vec::new()) };
+    // No record has this number, so the row makes windows skip nothing.
+    Ok(vec![poison_put(Seq(0), &Skipped { device: String::new(), first, last, count_twice: true })])
 }
 
 /// One for each device. The marks of version 0.4 and earlier have no times, and are not among them.
@@ -44,10 +74,11 @@ impl Skipped {
 /// # Errors
 /// When the store cannot be read.
 pub fn read(reader: &Reader) -> Result<Vec<Skipped>, ApiError> {
-    let mut by_device: BTreeMap<String, Skipped> = BTreeMap::new();
+    let mut by_device: BTreeMap<(String, bool), Skipped> = BTreeMap::new();
     let read = RowKind::Poison.range(reader, b"", |_, value| {
         if let Ok(skipped) = record::decode::<Skipped>(&value) {
-            let known = by_device.entry(skipped.device.clone()).or_insert_with(|| skipped.clone());
+            let known =
+                by_device.entry((skipped.device.clone(), skipped.count_twice)).or_insert_with(|| skipped.clone());
             known.first = known.first.min(skipped.first);
             known.last = known.last.max(skipped.last);
         }
@@ -65,10 +96,13 @@ pub fn warnings(all: &[Skipped], by: GroupBy, asked: &PaneQuery, listed: &[Pane]
             && start.is_none_or(|start| start <= skipped.last)
             && asked.end.is_none_or(|end| skipped.first < end)
     };
-    let warning = |Skipped { device, first, last }: &Skipped| {
+    let warning = |Skipped { device, first, last, count_twice }: &Skipped| {
         let device = if device.is_empty() { "some devices" } else { device };
-        let message =
-            format!("panes may lack events of {device} from {first} to {last}, which made windows fail (MP0113)");
+        let message = if *count_twice {
+            format!("panes may count events from {first} to {last} twice, which were sent again after a restore")
+        } else {
+            format!("panes may lack events of {device} from {first} to {last}, which made windows fail (MP0113)")
+        };
         Warning::new(String::new(), Missing::Panes, message)
     };
     all.iter().filter(touches).take(NAMED_MAX).map(warning).collect()
@@ -80,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_response_warns_only_of_the_keys_and_times_that_it_covers() {
-        let all = [Skipped { device: "oven".into(), first: Timestamp(10), last: Timestamp(20) }];
+        let all = [Skipped { device: "oven".into(), first: Timestamp(10), last: Timestamp(20), count_twice: false }];
         let warns = |by, key: &str, start, end| {
             let start = Some(Timestamp(start));
             let asked = PaneQuery { key: Some(key.into()), start, end: Some(Timestamp(end)), ..PaneQuery::default() };

@@ -56,36 +56,43 @@ pub fn recover(settings: &Settings, copy: &Reader, of: Whose, first: Option<Seq>
     let cursor = Seq(row.map_or(0, |row| row.cursor));
     let is_complete = first.is_some_and(|first| first <= cursor.next());
     let mut recovered = recovery::recover(&settings, copy, &Trips::default())?;
-    for (shard, core) in recovered.shards.iter_mut().enumerate() {
-        let mut out = core.outputs();
-        core.flush(&mut out);
-        for (index, deltas) in out.deltas.into_iter().enumerate() {
-            recovered.windows[index].panes.apply(shard, deltas, &mut recovered.effects[index]);
-        }
-    }
+    recovery::flush(&mut recovered);
     let mut panes = Vec::new();
-    for (window, effects) in recovered.windows.iter().zip(recovered.effects) {
-        let fired = effects.into_iter().flat_map(|effect| match effect {
-            WindowEffect::Fire(pane) if !pane.open => vec![pane],
-            WindowEffect::Complete { windows, shares } => windows.panes(window.panes.spec(), shares).collect(),
-            _ => Vec::new(),
-        });
-        panes.extend(fired.chain(window.panes.open()).map(|pane| Pane { of: Some(of), ..pane }));
+    for index in 0..recovered.windows.len() {
+        let fired = take_fired(&mut recovered, index).into_iter();
+        panes.extend(fired.chain(recovered.windows[index].panes.open()).map(|pane| Pane { of: Some(of), ..pane }));
     }
     if !is_complete {
         keep_larger(&mut panes, copy, cursor)?;
     }
-    let known = recovered
-        .shards
-        .iter()
-        .flat_map(|core| core.gate.all_known().map(|(name, known)| (name, core.with_rules(known))));
-    let active = recovered.shards.iter().flat_map(|core| core.gate.devices()).filter(|device| device.accepted > 0);
-    let last_seen = active.map(|device| (device.name.to_owned(), device.last_seen)).collect();
-    let (devices, mut signals) = (known.collect(), recovered.signals);
-    signals.retain(|signal| {
-        matches!(signal.phase, Phase::Firing | Phase::Cleared) && !site_panes::is_on_window(&settings, &signal.rule)
+    Ok(Recovered::new(&settings, recovered, panes))
+}
+
+/// The closed panes among the effects of a window.
+pub(super) fn take_fired(recovered: &mut recovery::Recovered, window: usize) -> Vec<Pane> {
+    let spec = recovered.windows[window].panes.spec();
+    let fired = recovered.effects[window].drain(..).flat_map(|effect| match effect {
+        WindowEffect::Fire(pane) if !pane.open => vec![pane],
+        WindowEffect::Complete { windows, shares } => windows.panes(spec, shares).collect(),
+        _ => Vec::new(),
     });
-    Ok(Recovered { panes, devices, last_seen, signals, records: recovered.records, events: recovered.events })
+    fired.collect()
+}
+
+impl Recovered {
+    pub(super) fn new(settings: &Settings, recovered: recovery::Recovered, panes: Vec<Pane>) -> Recovered {
+        let known = recovered
+            .shards
+            .iter()
+            .flat_map(|core| core.gate.all_known().map(|(name, known)| (name, core.with_rules(known))));
+        let active = recovered.shards.iter().flat_map(|core| core.gate.devices()).filter(|device| device.accepted > 0);
+        let last_seen = active.map(|device| (device.name.to_owned(), device.last_seen)).collect();
+        let (devices, mut signals) = (known.collect(), recovered.signals);
+        signals.retain(|signal| {
+            matches!(signal.phase, Phase::Firing | Phase::Cleared) && !site_panes::is_on_window(settings, &signal.rule)
+        });
+        Recovered { panes, devices, last_seen, signals, records: recovered.records, events: recovered.events }
+    }
 }
 
 /// Removes the panes that add nothing to those in the journal after `cursor`, or to those that it has deleted.

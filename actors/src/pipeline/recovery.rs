@@ -146,7 +146,7 @@ pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Re
             recovered.windows[index].panes.emitted_late(event);
         }
     }
-    replay(settings, trips, &mut recovered, reader, cursor, &left_out)?;
+    replay(settings, trips, &mut recovered, reader, cursor, &left_out, &mut |_| {})?;
     if !left_out.events.is_empty() {
         take_back(&mut recovered);
     }
@@ -162,6 +162,21 @@ pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Re
             ControlFlow::Continue(())
         })?;
     }
+    Ok(recovered)
+}
+
+/// Replays all events, as if there were no checkpoint and nothing had been published. `take` gets the effects as they occur.
+pub(super) fn replay_alone(
+    settings: &Settings,
+    reader: &Reader,
+    take: &mut dyn FnMut(&mut Recovered),
+) -> Result<Recovered, RecoveryError> {
+    let trips = Trips::default();
+    let mut recovered = fresh(settings, reader, &trips)?;
+    let left_out = LeftOut { events: reader.exclusions(Seq(0))?, poisoned: poisoned(reader)? };
+    replay(settings, &trips, &mut recovered, reader, Seq(0), &left_out, take)?;
+    flush(&mut recovered);
+    take(&mut recovered);
     Ok(recovered)
 }
 
@@ -232,7 +247,7 @@ fn take_back(recovered: &mut Recovered) {
 }
 
 /// Passes everything that the slicers hold back to the windows.
-fn flush(recovered: &mut Recovered) {
+pub(super) fn flush(recovered: &mut Recovered) {
     for (shard, core) in recovered.shards.iter_mut().enumerate() {
         let mut out = core.outputs();
         core.flush(&mut out);
@@ -326,6 +341,7 @@ fn replay(
     reader: &Reader,
     cursor: Seq,
     left_out: &LeftOut,
+    after_each: &mut dyn FnMut(&mut Recovered),
 ) -> Result<(), RecoveryError> {
     let mut decoder = block::Decoder::new();
     let (mut poisoned, mut arrivals) = (None, arrivals(reader, cursor)?);
@@ -360,6 +376,7 @@ fn replay(
         }
         recovered.records += 1;
         recovered.events += u64::from(row.rows);
+        after_each(recovered);
         ControlFlow::Continue(())
     })?;
     take_over(recovered, &mut arrivals, Seq(u64::MAX));

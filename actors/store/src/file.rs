@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use millpond_core::{
     disk::BlockDevice,
+    epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
     level::Level,
     record::{Class, DropRange, RecordKind},
@@ -20,8 +21,10 @@ use parking_lot::{Mutex, RwLock};
 use redb::{Database, Durability, ReadableDatabase, TableError, WriteTransaction};
 
 use crate::{
+    ReadError,
     commit::{Commit, CommitError, Shed},
     device::{Backend, OpenDevice, Watch, is_full},
+    entries,
     fault::Fault,
     held::Held,
     history::catalog::Caches,
@@ -36,6 +39,7 @@ use crate::{
     salvage,
     state::Unreadable,
     tables::{SCHEMA_VERSION, STORE, WITH_OWN_LOG, names},
+    timeline::TIMELINE,
     transaction::{self, Identity},
     usage::Usage,
     verify::guarded,
@@ -86,6 +90,7 @@ pub(crate) struct Shared {
     pub suspect: Mutex<Option<(Class, u64)>>,
     pub caches: Mutex<Caches>,
     pub unreadable: Mutex<Unreadable>,
+    pub timeline: Mutex<Option<Timeline>>,
     pub undecodable: Mutex<BTreeMap<RecordKind, BTreeSet<Seq>>>,
 }
 
@@ -111,6 +116,7 @@ pub enum OpenError {
 pub(crate) struct OpenedFile {
     pub created: bool,
     pub repaired: bool,
+    pub was_open: bool,
 }
 
 impl File {
@@ -146,17 +152,31 @@ impl File {
             caches: Mutex::default(),
             unreadable: Mutex::default(),
             undecodable: Mutex::default(),
+            timeline: Mutex::default(),
         });
         identity.boots += 1;
         let log = log()?.map(|log| Log::open(log, owner(&identity, &state), state.logged));
         let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health: Health::Good, log };
         file.apply_log(has_log && !created).map_err(open_error)?;
+        if !created {
+            guarded(|| Ok(file.reader().load_timeline())).map_err(open_error)?.map_err(|error| match error {
+                ReadError::Corrupt { detail } => OpenError::Corrupt { detail },
+                other => OpenError::Device(io::Error::other(other)),
+            })?;
+        }
         file.announce(created)?;
-        Ok((file, OpenedFile { created, repaired }))
+        Ok((file, OpenedFile { created, repaired, was_open: has_log && !created }))
     }
 
     pub fn reader(&self) -> Reader {
         Reader::new(self.shared.clone())
+    }
+
+    /// Call it for the rows of each commit.
+    pub fn note_rows(&self, puts: &[crate::Put]) {
+        if !puts.is_empty() {
+            self.reader().note_timeline(puts);
+        }
     }
 
     pub fn log(&self) -> NodeLog {
@@ -292,10 +312,23 @@ impl File {
         Ok(())
     }
 
-    /// Writes the identity and the number of openings before anything else.
+    /// The timeline with the epoch of this opening, if it has one.
+    fn next_timeline(&self) -> Option<Timeline> {
+        let epoch = self.options.epoch?;
+        let before = self.reader().timeline().unwrap_or_default();
+        Some(Timeline {
+            epochs: before.epochs.begin(epoch, Seq(self.state.usage.next_seq.0 - 1)),
+            term: before.term.saturating_add(1),
+            witnesses: before.witnesses,
+            ..Timeline::new(self.identity.origin, self.identity.incarnation)
+        })
+    }
+
+    /// Writes the identity, the number of openings and the epoch before anything else.
     fn announce(&mut self, created: bool) -> Result<(), OpenError> {
         let (identity, options) = (self.identity, self.options);
         let has_log = self.log.is_some();
+        let puts = Vec::from_iter(self.next_timeline().map(|timeline| TIMELINE.put(b"", &timeline)));
         let body = |txn: &WriteTransaction, state: &mut State, _: Author| {
             if created {
                 transaction::found(txn, identity, state)?;
@@ -304,6 +337,7 @@ impl File {
                 transaction::state_tables(txn)?;
             }
             txn.open_table(STORE)?.insert(names::IDENTITY, identity.encode().as_slice())?;
+            entries::apply(txn, &puts)?;
             set_has_log(txn, has_log)
         };
         let mut result = self.run(0, body);
@@ -314,6 +348,7 @@ impl File {
             result = self.run(0, body);
         }
         self.ballast |= created;
+        self.reader().note_timeline(&puts);
         result.map_err(open_error)
     }
 
@@ -504,6 +539,7 @@ impl File {
             suspect: Default::default(),
             unreadable: Default::default(),
             undecodable: Mutex::default(),
+            timeline: Mutex::default(),
             caches: Mutex::default(),
         });
         let (health, log) = (Health::Good, Some(log));

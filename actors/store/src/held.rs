@@ -68,6 +68,11 @@ impl Held {
         *floor = to.min(*floor);
     }
 
+    pub(crate) fn end_at(&mut self, last: Seq) {
+        self.tracks.iter_mut().for_each(|track| track.remove(last.next().0, Seq::END.0));
+        self.floors = self.floors.map(|floor| floor.min(last));
+    }
+
     /// The largest number that is covered.
     pub(crate) fn last(&self) -> Seq {
         Seq(self.tracks.iter().map(RangeSet::last).max().unwrap_or(0))

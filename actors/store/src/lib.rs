@@ -58,6 +58,7 @@ mod store;
 mod succession;
 pub mod summaries;
 mod tables;
+mod timeline;
 mod transaction;
 mod undecodable;
 mod usage;
@@ -82,6 +83,7 @@ pub use state::{RowKind, Rows};
 pub use store::{Opened, Store};
 pub use succession::{FirstNumbers, SuccessionError, retire, succeed};
 pub use tables::{SCHEMA_VERSION, Table};
+pub use timeline::TIMELINE;
 pub use usage::{ClassUsage, DeadLetterUsage, Dropped, Usage};
 pub use verify::{Damage, Inspection, Report, inspect, is_damage, peek, verify};
 

@@ -1,6 +1,6 @@
 //! Settings for opening a store.
 
-use millpond_core::ids::Incarnation;
+use millpond_core::{epoch::EpochId, ids::Incarnation};
 
 /// Settings of a [`Store`](crate::Store). The defaults suit an edge node with a few gigabytes of flash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub struct Options {
     /// Incarnation of a new store. A node that lost its store but not its identity must not reuse an incarnation of
     /// which other nodes have replicas.
     pub fresh_incarnation: Incarnation,
+    /// The epoch that begins with the next record.
+    pub epoch: Option<EpochId>,
 }
 
 impl Default for Options {
@@ -30,6 +32,7 @@ impl Default for Options {
             min_free_bytes: 32 << 20,
             dead_letters: DeadLetterLimits::default(),
             fresh_incarnation: Incarnation(1),
+            epoch: None,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! value never extends beyond the end of a run, so that the values of a class never interleave.
 
 use millpond_core::{
+    epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
     record::{DropRange, Track},
 };
@@ -21,6 +22,7 @@ use crate::{
     reader::Reader,
     scrub::{self, Hole},
     store::Opened,
+    timeline::TIMELINE,
     usage::Usage,
 };
 
@@ -115,11 +117,14 @@ impl ReplicaStore {
             let detail = format!("{what} the journal of {}, incarnation {}", theirs.origin, theirs.incarnation.0);
             Err(OpenError::Foreign { detail: detail.trim_start().to_owned() })
         };
-        let (file, OpenedFile { created, repaired }) =
+        let (file, OpenedFile { created, repaired, was_open }) =
             File::open(open, || Ok(log.0.upgrade()), options, fresh, accept)?;
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
         let lost_commits = file.lost_commits();
-        Ok((ReplicaStore { file }, Opened { origin, incarnation, next_seq, created, repaired, boots, lost_commits }))
+        Ok((
+            ReplicaStore { file },
+            Opened { origin, incarnation, next_seq, created, repaired, was_open, boots, lost_commits },
+        ))
     }
 
     /// A reader of the replica. Clones are cheap.
@@ -145,6 +150,7 @@ impl ReplicaStore {
         write::check(commit).map_err(|detail| CommitError::Refused { detail })?;
         let write = |txn: &WriteTransaction, state: &mut State, author| write::write(txn, state, author, commit);
         if let Some(committed) = self.file.commit_logged(commit, commit.now_ms, write) {
+            self.file.note_rows(&commit.puts);
             return Ok(committed);
         }
         let (mut committed, shed) = self.file.commit(
@@ -153,6 +159,7 @@ impl ReplicaStore {
             write,
             commit.now_ms,
         )?;
+        self.file.note_rows(&commit.puts);
         committed.dropped.splice(0..0, shed);
         Ok(committed)
     }
@@ -174,6 +181,15 @@ impl ReplicaStore {
     pub fn inherit(&mut self, floors: [Seq; 4], puts: &[Put]) -> Result<(), CommitError> {
         let write = |txn: &WriteTransaction, state: &mut State, _| write::inherit(txn, state, floors, puts);
         self.file.commit(None, |_, _, _| Ok(Vec::new()), write, 0).map(drop)
+    }
+
+    /// Deletes all after `last`, and continues with another timeline.
+    pub fn turn_to(&mut self, timeline: &Timeline, last: Seq) -> Result<(), CommitError> {
+        let puts = [TIMELINE.put(b"", timeline)];
+        let write = |txn: &WriteTransaction, state: &mut State, author| write::end_at(txn, state, author, last, &puts);
+        self.file.commit(None, |_, _, _| Ok(Vec::new()), write, 0)?;
+        self.file.note_rows(&puts);
+        self.commit(&ReplicaCommit { runs: ReplicaRun::before(timeline), ..ReplicaCommit::default() }).map(drop)
     }
 
     /// Fills a hole that [`Reader::check`] has found, with the records of a good copy if it needs them.

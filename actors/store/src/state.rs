@@ -76,6 +76,8 @@ pub enum RowKind {
     Settled,
     /// How far the sinks of peers have come.
     SinkCursors,
+    /// The epochs of the file's records.
+    Timeline,
     /// What earlier versions wrote instead of a mark.
     Untold,
     /// What a cloud wants for a device of a site.
@@ -126,6 +128,7 @@ impl RowKind {
             RowKind::Session => (Table::Sessions, b""),
             RowKind::Settled => (Table::Meta, b"settled"),
             RowKind::SinkCursors => (Table::Meta, b"forwarded"),
+            RowKind::Timeline => (Table::Cursors, b"timeline"),
             RowKind::Untold => (Table::Meta, b"untold/"),
             RowKind::Wish => (Table::Meta, b"wish/"),
         }

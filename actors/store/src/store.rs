@@ -37,6 +37,8 @@ pub struct Opened {
     pub created: bool,
     /// The file had not been closed cleanly, so all of it was read.
     pub repaired: bool,
+    /// Its last commits may have been only in the log.
+    pub was_open: bool,
     /// Number of times that a process has opened the file, including this one.
     pub boots: u32,
     /// So many commits were only in the log, which is damaged or does not belong to this state of the file.
@@ -71,11 +73,11 @@ impl Store {
     ) -> Result<(Store, Opened), OpenError> {
         let fresh = FileState::fresh(fresh, options.fresh_incarnation, None);
         let log = || log.as_ref().map_or(Ok(None), file::open_log);
-        let (file, OpenedFile { created, repaired }) = File::open(open, log, options, fresh, |_| Ok(()))?;
+        let (file, OpenedFile { created, repaired, was_open }) = File::open(open, log, options, fresh, |_| Ok(()))?;
         let (origin, incarnation) = (file.identity.origin, file.identity.incarnation);
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
         let lost_commits = file.lost_commits();
-        Ok((Store { file }, Opened { origin, incarnation, next_seq, created, repaired, boots, lost_commits }))
+        Ok((Store { file }, Opened { origin, incarnation, next_seq, created, repaired, was_open, boots, lost_commits }))
     }
 
     /// A reader of this store; clones are cheap.
@@ -107,6 +109,7 @@ impl Store {
         // An earlier program looks at the version before it reads the log.
         let has_level = commit.puts.iter().any(|put| LEVEL.kind.key_in(put.table, &put.key).is_some());
         if !has_level && let Some(committed) = self.file.commit_logged(commit, commit.now_ms, write) {
+            self.file.note_rows(&commit.puts);
             return Ok(committed);
         }
         let (mut committed, shed) = self.file.commit(
@@ -118,6 +121,7 @@ impl Store {
             write,
             commit.now_ms,
         )?;
+        self.file.note_rows(&commit.puts);
         committed.dropped.splice(0..0, shed);
         Ok(committed)
     }

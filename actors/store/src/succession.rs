@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use millpond_core::{
     block,
-    ids::{Incarnation, Seq},
+    ids::{Incarnation, Origin, Seq},
     ranges::RangeSet,
     record::{Class, RecordKind, Track},
 };
@@ -23,7 +23,7 @@ use crate::{
     fault::Fault,
     file::{File, FileState, OpenError, State},
     held::Held,
-    history::{restore::Restored, segment::Builder, stored, tiers},
+    history::{excluded, restore::Restored, segment::Builder, stored, tiers},
     index::IndexRow,
     layout::{Author, BadValue, RecordRef, Value, ValueHeader},
     options::Options,
@@ -82,7 +82,7 @@ pub enum SuccessionError {
 }
 
 /// Creates a journal of `incarnation` in the empty file `to`, with the entries of `from` for which `keeps` is true and
-/// its records after `common`. Returns the number of these records.
+/// its records after `common`. It can have another `origin`. Returns the number of these records.
 ///
 /// # Errors
 /// See [`SuccessionError`].
@@ -90,12 +90,13 @@ pub fn succeed(
     from: OpenDevice,
     to: OpenDevice,
     (common, incarnation): (Seq, Incarnation),
+    origin: Option<Origin>,
     keeps: impl Fn(Table, &[u8]) -> bool,
 ) -> Result<u64, SuccessionError> {
     let (old, opened) = Store::open(from, Options::default(), Default::default())?;
     let (reader, usage) = (old.reader(), old.usage());
     let options = Options { fresh_incarnation: incarnation, ..Options::default() };
-    let (mut new, _) = Store::open(to, options, opened.origin)?;
+    let (mut new, _) = Store::open(to, options, origin.unwrap_or(opened.origin))?;
     for &table in Table::ALL.iter().filter(|table| **table != Table::History) {
         let mut puts: Vec<Put> = Vec::new();
         let mut dead_letters: Vec<Bytes> = Vec::new();
@@ -150,7 +151,7 @@ fn records(reader: &Reader, first: Seq, end: Seq) -> Result<Vec<(Seq, Append)>, 
     Ok(found)
 }
 
-fn append_of(record: &RecordRef<'_>) -> Append {
+pub(crate) fn append_of(record: &RecordRef<'_>) -> Append {
     let is_block = record.kind == RecordKind::Events;
     Append {
         kind: record.kind,
@@ -187,21 +188,7 @@ fn end_at(
     common: Seq,
     covered: &[(u64, u64)],
 ) -> Result<(), Fault> {
-    if common.next() < state.usage.next_seq {
-        // The checkpoint may count events that now belong to the new journal.
-        txn.open_table(Table::Checkpoints.definition())?.retain(|_, _| false)?;
-    }
-    for class in Class::ALL {
-        let kept = cut(txn, class, common)?;
-        let usage = state.usage.class_mut(class);
-        *usage = crate::ClassUsage { dropped: usage.dropped, ..Default::default() };
-        for entry in txn.open_table(tables::INDEX)?.range((class as u8, 0)..=(class as u8, u64::MAX))? {
-            let (key, row) = entry?;
-            packing::count_in(&mut state.usage, class, Seq(key.value().1), &IndexRow::decode(row.value())?);
-        }
-        let kept: Vec<(Seq, &Append)> = kept.iter().map(|(seq, append)| (*seq, append)).collect();
-        packing::append_numbered(txn, &mut state.usage, author, &kept)?;
-    }
+    delete_after(txn, state, author, common)?;
     for (first, last) in covered.iter().copied().collect::<RangeSet>().gaps(1, u64::MAX - 1) {
         tiers::records_replaced(txn, first, last)?;
     }
@@ -216,9 +203,35 @@ fn end_at(
     Ok(())
 }
 
+/// Deletes the later records, and all that was computed from them.
+pub(crate) fn delete_after(
+    txn: &WriteTransaction,
+    state: &mut State,
+    author: Author,
+    common: Seq,
+) -> Result<(), Fault> {
+    if common.next() < state.usage.next_seq {
+        // The checkpoint may count events that now belong to another journal.
+        txn.open_table(Table::Checkpoints.definition())?.retain(|_, _| false)?;
+    }
+    for class in Class::ALL {
+        let (kept, written_ms) = cut(txn, class, common)?;
+        let usage = state.usage.class_mut(class);
+        *usage = crate::ClassUsage { dropped: usage.dropped, ..Default::default() };
+        for entry in txn.open_table(tables::INDEX)?.range((class as u8, 0)..=(class as u8, u64::MAX))? {
+            let (key, row) = entry?;
+            packing::count_in(&mut state.usage, class, Seq(key.value().1), &IndexRow::decode(row.value())?);
+        }
+        let kept: Vec<(Seq, &Append)> = kept.iter().map(|(seq, append)| (*seq, append)).collect();
+        packing::append_numbered(txn, &mut state.usage, Author { written_ms, ..author }, &kept)?;
+    }
+    tiers::end_at(txn, common.0)?;
+    excluded::end_at(txn, common)
+}
+
 /// Removes everything after `common`. If a value extends beyond it, returns its earlier records, which must be written
-/// again. A segment is shortened instead.
-fn cut(txn: &WriteTransaction, class: Class, common: Seq) -> Result<Vec<(Seq, Append)>, Fault> {
+/// again, and when they were written. A segment is shortened instead.
+fn cut(txn: &WriteTransaction, class: Class, common: Seq) -> Result<(Vec<(Seq, Append)>, i64), Fault> {
     let journal = txn.open_table(tables::journal(class))?;
     let mut bytes = journal.range(..=common.0)?.next_back().transpose()?.map(|(_, value)| value.value().to_vec());
     drop(journal);
@@ -228,7 +241,7 @@ fn cut(txn: &WriteTransaction, class: Class, common: Seq) -> Result<Vec<(Seq, Ap
     let bad = |error: BadValue| Fault::corrupt(error.to_string());
     let value = bytes.as_deref().map(Value::parse).transpose().map_err(bad)?.filter(|value| value.header.last > common);
     stored::remove(txn, class, value.map_or(common.next(), |value| value.header.first).0, u64::MAX)?;
-    let Some(value) = value else { return Ok(Vec::new()) };
+    let Some(value) = value else { return Ok((Vec::new(), 0)) };
     if value.header.is_sealed {
         let (restored, mut builder) = (Restored::of_value(&value)?, Builder::default());
         for at in restored.positions(0..common.next().0) {
@@ -239,7 +252,7 @@ fn cut(txn: &WriteTransaction, class: Class, common: Seq) -> Result<Vec<(Seq, Ap
         stored::insert(txn, class, value.header.first.0, &shorter, &row)?;
     }
     let before = value.records().map_while(Result::ok).filter(|record| record.seq <= common);
-    Ok(before.map(|record| (record.seq, append_of(&record))).collect())
+    Ok((before.map(|record| (record.seq, append_of(&record))).collect(), value.header.written_ms))
 }
 
 #[cfg(test)]

@@ -318,6 +318,7 @@ impl Archive {
             let source = source_of(site, journal.journal_id);
             let mut due = commit.ledger.of(&source).map_or(journal.sure.clone(), |taken| journal.sure.without(taken));
             while !due.is_empty() && !self.ended.is_cancelled() {
+                cloud.inner.archive_timeline(&source, journal.reader.timeline()).await?;
                 let had = load.taken.len();
                 match self.read_into(site, journal, &due, &mut load).await {
                     Ok(floor) => self.refill.lock().note_floor(&commit, source.clone(), floor),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use millpond_api::calls::{Call, Handlers};
 use millpond_cluster::sites::read_copy;
 use millpond_core::{
+    epoch::Timeline,
     ids::{Origin, Seq},
     record::Track,
     time::Span,
@@ -15,6 +16,7 @@ use millpond_core::{
 use millpond_env::Mono;
 use millpond_proto::{
     identity::is_file_name,
+    timelines::{Extent, Told},
     uplink::{Sent, intake::Holding},
 };
 use millpond_query::{
@@ -50,16 +52,22 @@ pub(crate) const CHANGES: Call<Cursor, Changes> = Call::message_pack(COPIES).var
 pub(crate) const READ: Call<Vec<Range>, Vec<Option<Sent>>> =
     Call::message_pack(COPIES).variant("read").within(TIMEOUT).bulk();
 
+/// For a node that lacks the earlier epochs of a journal.
+pub(crate) const TIMELINE: Call<Place, Option<Timeline>> =
+    Call::message_pack(COPIES).variant("timeline").within(TIMEOUT).bulk();
+
 type Range = (Place, Track, (u64, u64));
 
 pub(crate) fn handlers() -> Handlers<Cloud> {
-    Handlers::<Cloud>::default().on(CHANGES, async |cloud, _, cursor| Ok(cloud.inner.changes(cursor))).on(
-        READ,
-        async |cloud, _, ranges| {
+    Handlers::<Cloud>::default()
+        .on(TIMELINE, async |cloud, _, (site, journal_id)| {
+            Ok(cloud.inner.replicas.reader(&site, journal_id).and_then(|reader| reader.timeline()))
+        })
+        .on(CHANGES, async |cloud, _, cursor| Ok(cloud.inner.changes(cursor)))
+        .on(READ, async |cloud, _, ranges| {
             let inner = cloud.inner.clone();
             cloud.inner.unblock(move || inner.read(ranges)).await.ok_or(ApiError::Unavailable)
-        },
-    )
+        })
 }
 
 /// How far a node has followed a run of its peer.
@@ -150,6 +158,9 @@ impl Inner {
 impl Cloud {
     /// For queries, while this node is behind.
     pub fn warning(&self) -> Option<Warning> {
+        if let Some(message) = self.inner.conflict() {
+            return Some(Warning::new(self.peers().me().name, Missing::Events, message));
+        }
         let name = self.inner.is_behind().then(|| self.peers().me().name)?;
         let message =
             format!("events of sites may be missing: {name} is still copying them from the other nodes of the cloud");
@@ -197,6 +208,18 @@ impl Follower {
         }
     }
 
+    /// Adds the epochs that this node lacks. If that fails, the site's actor refuses the copy.
+    async fn complete(&self, place: &Place, told: &mut Told) {
+        let inner = &self.cloud.inner;
+        let known = inner.replicas.reader(&place.0, place.1).and_then(|reader| reader.timeline());
+        if told.complete(&known).is_none()
+            && let Ok(theirs) = inner.links.ask_peer(self.peer, TIMELINE, place).await
+            && let Some(whole) = told.complete(&theirs)
+        {
+            *told = Told::new(&whole, Extent::Whole);
+        }
+    }
+
     /// Returns the journals that could not be read or stored. They do not hold up the others.
     async fn copy(&self, mut due: BTreeMap<Place, Holding>) -> BTreeMap<Place, Holding> {
         let (inner, mut failed) = (&self.cloud.inner, BTreeMap::new());
@@ -221,7 +244,10 @@ impl Follower {
             }
             let mut storing = Vec::new();
             for (place, runs) in runs {
-                let Some(holding) = due.remove(&place) else { continue };
+                let Some(mut holding) = due.remove(&place) else { continue };
+                if let Some(told) = &mut holding.timeline {
+                    self.complete(&place, told).await;
+                }
                 if runs.iter().any(|sent| sent.is_partial)
                     && let Err(why) = inner.inherit(self.peer, &place).await
                 {

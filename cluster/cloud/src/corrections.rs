@@ -11,7 +11,7 @@ use millpond_core::{
 };
 use millpond_proto::{
     sites::Answer,
-    uplink::corrections::{Request, Response, compare},
+    uplink::corrections::{Request, Response, compare, first_batch},
 };
 use millpond_query::{ApiError, DEFAULT_TENANT, PartialResult, Query, WHOLE_EVENTS, answer, corrected};
 
@@ -62,6 +62,12 @@ impl Cloud {
             Err(_) => return refused("it cannot read them"),
             Ok(Request::Compare(theirs)) => {
                 return Answer::Corrections(compare(plane.site.rows.corrections().of(site), theirs));
+            }
+            Ok(Request::Fetch(wanted)) => {
+                let books = plane.site.rows.corrections();
+                return Answer::Corrections(Response::Entries(first_batch(
+                    books.of(site).entries().filter(|entry| wanted.contains(&entry.fingerprint())),
+                )));
             }
             Ok(Request::Store(entries)) => entries,
         };

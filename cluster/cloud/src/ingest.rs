@@ -12,6 +12,7 @@ use millpond_core::{ids::Origin, time::Span};
 use millpond_proto::{
     lineage::PROBES_MAX,
     replication::JournalId,
+    replication::RunKey,
     sites::{Answer, Question},
     uplink::{Delivery, Receipt, Sent},
     wire,
@@ -20,6 +21,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
     Cloud,
+    refill::Refill,
     site::{Arrived, Begin, Sender, SiteMsg},
 };
 
@@ -102,6 +104,14 @@ pub(super) async fn answer(
             }
             let answer = found.map_or(Answer::Busy { retry_ms: 1000 }, Answer::Stamps);
             respond(replies, &answer).await;
+        }
+        Question::Timelines => {
+            let answer = cloud.inner.exchange_timelines(site, &actor, from, more).await;
+            respond(replies, &answer.unwrap_or(Answer::Busy { retry_ms: 1000 })).await;
+        }
+        Question::Refill { journal_id, track, first, last, max_age_ms } => {
+            let wanted = RunKey { journal_id, track, first, last };
+            Refill { cloud: &cloud.inner, site, wanted, max_age_ms, archived: None }.serve(more, replies).await;
         }
         // A site with news does not wait for the end of its poll.
         Question::Instructions(poll) => tokio::select! {

@@ -33,6 +33,7 @@ mod metrics;
 mod peers;
 pub mod presence;
 mod query;
+mod refill;
 mod results;
 mod rollouts;
 mod root;
@@ -42,11 +43,13 @@ mod sinks;
 mod site;
 mod site_windows;
 mod summaries;
+mod timelines;
 mod upward;
 mod wishes;
 
 use std::{
     collections::BTreeMap,
+    collections::BTreeSet,
     sync::{Arc, atomic::AtomicBool},
 };
 
@@ -181,6 +184,10 @@ pub(crate) struct Inner {
     sinks: Mutex<sinks::Sinks>,
     board: Mutex<board::Board>,
     caught_up: Mutex<copies::CaughtUp>,
+    /// The journals for whose numbers a peer or the archive has other records.
+    conflicts: Mutex<BTreeSet<board::Place>>,
+    /// The last epochs of the timelines that this run has written to the archive.
+    archived_tips: Mutex<BTreeMap<millpond_lake::Source, millpond_core::epoch::EpochId>>,
     me: Origin,
     started: millpond_env::Mono,
     /// Each journal is written by one of them.
@@ -360,6 +367,8 @@ impl Cloud {
                 sinks: sinks.into(),
                 board: Mutex::default(),
                 caught_up: Mutex::default(),
+                conflicts: Mutex::default(),
+                archived_tips: Mutex::default(),
                 me: running.opened.origin,
                 readers: tokio::sync::Semaphore::new(THREADS),
                 facts,
@@ -429,6 +438,7 @@ impl Cloud {
         let mut problems = self.inner.replicas.problems();
         problems.extend(self.inner.archives.iter().rev().flat_map(|archive| archive.problems()));
         problems.extend(self.inner.windows.problems());
+        problems.extend(self.inner.conflict());
         problems.extend(self.inner.unsaved.lock().clone());
         problems
     }

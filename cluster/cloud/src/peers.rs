@@ -230,6 +230,7 @@ mod tests {
         golden.check(LEDGERS);
         golden.check(FORGET);
         golden.check(copies::CHANGES);
+        golden.check(copies::TIMELINE);
         golden.check(copies::READ);
         golden.check(diagnostics::DIAGNOSTICS);
         golden.check(site_windows::WINDOWS);

@@ -3,20 +3,23 @@
 use std::collections::BTreeSet;
 
 use millpond_core::{
+    plant::clock::Date,
     plant::ledger::{Packed, Row},
     record::{self, Class},
 };
 use millpond_proto::{
     sites::Answer,
-    uplink::shifts::{Request, Response, compare},
+    uplink::shifts::{BYTES_MAX, Request, Response, compare, list, wanted},
 };
-use millpond_query::ApiError;
+use millpond_query::{ApiError, budget::Meter};
 
 use crate::Cloud;
 
 /// Days of machines, from one site and from all. Each takes about 200 bytes of memory.
 const OF_SITE_MAX: usize = 1_000_000;
 const OF_ALL_MAX: usize = 5_000_000;
+
+const BUSY: Answer = Answer::Busy { retry_ms: 1000 };
 
 impl Cloud {
     /// The sites of a tenant, or all, that have delivered shifts.
@@ -37,6 +40,13 @@ impl Cloud {
             Ok(Request::Offer(blocks)) => {
                 return Answer::Shifts(compare(plane.site.rows.ledger().stamps(site), &blocks));
             }
+            Ok(Request::List(after)) => {
+                return Answer::Shifts(list(plane.site.rows.ledger().stamps(site), after.as_ref()));
+            }
+            Ok(Request::Fetch(blocks, differing)) => {
+                let wanted = wanted(plane.site.rows.ledger().stamps(site), &blocks, &differing);
+                return self.first_days(site, wanted).await.map_or(BUSY, |days| Answer::Shifts(Response::Days(days)));
+            }
             Ok(Request::Store(days)) => days,
         };
         if self.is_too_full_for(site, &days) {
@@ -50,13 +60,34 @@ impl Cloud {
             rows.push(Row::Day(if is_forgotten(&packed.machine) || is_forgotten(&day.source) {
                 Packed::erased(site, &packed.machine, packed.date)
             } else {
-                Packed { site: site.to_owned(), ..packed }
+                let Ok(stored) = self.first_days(site, vec![(packed.machine.clone(), packed.date)]).await else {
+                    return BUSY;
+                };
+                let now = self.inner.env.wall();
+                stored.iter().fold(Packed { site: site.to_owned(), ..packed }, |new, stored| new.replacing(stored, now))
             }));
         }
         match plane.store_plant(rows).await {
             Ok(()) => Answer::Shifts(Response::Stored),
-            Err(_) => Answer::Busy { retry_ms: 1000 },
+            Err(_) => BUSY,
         }
+    }
+
+    /// As many as fit into a message, without the erased ones.
+    async fn first_days(&self, site: &str, wanted: Vec<(String, Date)>) -> Result<Vec<Packed>, ApiError> {
+        let mut days: Vec<Packed> = Vec::new();
+        let mut bytes = 0;
+        for (machine, date) in wanted {
+            let found = self.inner.plane.days(site, &machine, date..=date, Meter::default()).await?;
+            for day in found.into_iter().filter(|day| !day.bytes.is_empty()) {
+                bytes += day.bytes.len();
+                days.push(day);
+            }
+            if bytes >= BYTES_MAX {
+                break;
+            }
+        }
+        Ok(days)
     }
 
     fn is_too_full_for(&self, site: &str, days: &[Packed]) -> bool {

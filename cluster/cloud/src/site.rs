@@ -1,11 +1,14 @@
 //! The actor of one site, which owns the ledger of the site's journals. It writes what each [`Intake`] decides to the
 //! journal's replica, and sends the acknowledgements. The transaction ignores records that are already stored.
 
+mod timelines;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use millpond_cluster::mesh::replicas;
 use millpond_core::{
+    epoch::Timeline,
     ids::{Origin, Seq},
     planted::{self, Bug},
     record::{self, Class, Track},
@@ -16,6 +19,7 @@ use millpond_env::Mono;
 use millpond_proto::{
     RangeSet,
     replication::JournalId,
+    timelines::{Extent, Told},
     uplink::{
         Brought, Delivery, JOURNALS_MAX, Lane, RANGES_MAX, Receipt, Sent,
         account::Account,
@@ -26,11 +30,13 @@ use millpond_proto::{
 };
 
 use millpond_store::{
-    ClassUsage, CommitError, Reader, ReplicaCommit, ReplicaCommitted, ReplicaStore, Retention, RowKind, Rows, Usage,
+    ClassUsage, CommitError, Reader, ReplicaCommit, ReplicaCommitted, ReplicaRun, ReplicaStore, Retention, RowKind,
+    Rows, TIMELINE, Usage,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
+pub(super) use self::timelines::Telling;
 use crate::{
     Inner, JournalBalance,
     archive::{Archivable, Resent, source_of},
@@ -40,6 +46,7 @@ use crate::{
 
 /// A row of the replica.
 pub const ACCOUNT: Rows<Account> = Rows::new(RowKind::CloudAccount);
+const OTHER_RECORDS: &str = "the cloud has other records under these numbers";
 const MEASURE_EVERY: Span = Span::from_secs(1);
 const REOPEN_AFTER: Span = Span::from_secs(1);
 
@@ -49,6 +56,7 @@ const GATHERING: Span = Span::from_millis(10);
 pub(super) enum SiteMsg {
     /// What the cloud has of the site.
     Ledger(oneshot::Sender<Vec<Brought>>),
+    Timelines(Box<Telling>),
     Begin(Begin),
     Arrived(Box<Arrived>),
     /// A stream has closed.
@@ -133,6 +141,8 @@ pub(super) struct State {
 }
 
 struct Entry {
+    /// With the deliveries that wait for the disk. `None` for a branch of which no node has told yet.
+    timeline: Option<Timeline>,
     is_gathering: bool,
     awaits_reopening: bool,
     /// What a peer has, until it is copied.
@@ -178,6 +188,7 @@ impl Actor for Site {
         state.cloud.env.trace.panic_point("cloud_site");
         match msg {
             SiteMsg::Ledger(reply) => drop(reply.send(state.brought())),
+            SiteMsg::Timelines(telling) => state.told(*telling),
             SiteMsg::Begin(begin) => state.begin(begin),
             SiteMsg::Arrived(arrived) => state.arrived(*arrived),
             SiteMsg::End(stream) => state.end(stream),
@@ -226,6 +237,17 @@ impl State {
         match opened {
             Ok(Opened { open, account, covered, usage }) => {
                 let Some(entry) = self.journals.get_mut(&journal_id) else { return };
+                if let Some(stored) = open.reader.timeline() {
+                    // A site was told of the journal while its file could not be opened.
+                    if entry.timeline.as_ref().is_some_and(|told| !told.is_blank()) {
+                        let told = std::mem::replace(entry, Entry::new(journal_id, self.cloud.env.now()));
+                        told.intake.abandon().for_each(|sender| sender.refuse(OTHER_RECORDS));
+                        self.streams.retain(|_, (of, _)| *of != journal_id);
+                        entry.must_reconnect = true;
+                    }
+                    entry.timeline = Some(stored);
+                }
+                entry.timeline.iter_mut().for_each(|timeline| timeline.raise(ends_of(&covered)));
                 entry.intake.opened(account, covered);
                 (entry.usage, entry.open) = (usage, Some(open));
                 self.post(journal_id);
@@ -249,7 +271,8 @@ impl State {
     fn brought(&self) -> Vec<Brought> {
         let pause_ms = self.cloud.pause_ms();
         let brought = |entry: &Entry| {
-            let mut brought = Brought { pause_ms, ..entry.intake.brought(self.cloud.env.now()) };
+            let tip = entry.timeline.as_ref().and_then(|timeline| timeline.epoch_of(Seq::END));
+            let mut brought = Brought { pause_ms, tip, ..entry.intake.brought(self.cloud.env.now()) };
             for (class, wanted) in Class::ALL.into_iter().zip(&entry.wanted).filter(|(_, wanted)| !wanted.is_empty()) {
                 let held = brought.held(class.track()).without(wanted);
                 brought.ranges[class.track() as usize] =
@@ -298,6 +321,12 @@ impl State {
     }
 
     fn arrived(&mut self, Arrived { journal_id, lane, delivery, mut sender }: Arrived) {
+        if let Delivery::Sent(sent) = &delivery
+            && self.journals.get(&journal_id).is_some_and(|entry| entry.intake.accepts(lane, &delivery))
+            && !self.takes(journal_id, &sent.run)
+        {
+            return sender.refuse(OTHER_RECORDS);
+        }
         let Some(entry) = self.journals.get_mut(&journal_id) else { return sender.refuse("the replica is not open") };
         if !entry.intake.accepts(lane, &delivery) {
             self.cloud.metrics.refused.with_label_values(&[&self.site]).inc();
@@ -341,6 +370,9 @@ impl State {
 
     fn copied(&mut self, journal_id: JournalId, theirs: Holding, runs: Vec<Sent>, sender: Sender) {
         self.open(journal_id);
+        if !self.takes_copies(journal_id, theirs.timeline.as_ref(), &runs) {
+            return sender.refuse(OTHER_RECORDS);
+        }
         let entry =
             self.journals.get_mut(&journal_id).filter(|entry| runs.iter().all(|sent| entry.intake.accepts_run(sent)));
         let Some(entry) = entry else { return sender.refuse("the run is malformed") };
@@ -357,8 +389,11 @@ impl State {
         if let Some(theirs) = theirs {
             intake.compare(theirs, stored(usage));
         }
-        let (holding, ready) =
-            (intake.holding(self.cloud.me, stored(usage)), [intake.account().applied, intake.forwardable()]);
+        let mut holding = intake.holding(self.cloud.me, stored(usage));
+        let ends = ends_of(&holding.covered);
+        holding.timeline =
+            open.reader.timeline().map(|timeline| Told::new(&Timeline { ends, ..timeline }, Extent::Recent));
+        let ready = [intake.account().applied, intake.forwardable()];
         self.cloud.board.lock().put((self.site.clone(), journal_id), open.reader.clone(), holding, ready);
     }
 
@@ -367,6 +402,7 @@ impl State {
         let (env, ages) = (&self.cloud.env, &self.cloud.ages);
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         let Some(open) = &entry.open else { return };
+        entry.timeline.iter().for_each(|timeline| entry.intake.begin_after(timeline.after));
         let (runs, summaries, retains) = match entry.intake.next(env.now(), env.wall().as_millis()) {
             Next::Wait => return,
             Next::Acknowledge(waiting) => return acknowledge(waiting),
@@ -383,6 +419,10 @@ impl State {
             now_ms: ages.stamp_ms(),
             ..ReplicaCommit::default()
         };
+        if let Some(timeline) = entry.timeline.as_ref().filter(|timeline| !open.has_stored(timeline)) {
+            commit.puts.push(TIMELINE.put(b"", timeline));
+            commit.runs.extend(ReplicaRun::before(timeline));
+        }
         let (replica, me) = (open.replica.clone(), self.me.clone());
         self.cloud.write(journal_id, move || {
             let mut replica = replica.lock();
@@ -459,7 +499,10 @@ impl State {
         let site = self.site.clone();
         self.cloud.write(journal_id, move || replicas.set_aside(&site, journal_id, &why));
         self.open(journal_id);
-        self.journals.entry(journal_id).and_modify(|entry| entry.must_reconnect = true);
+        self.journals.entry(journal_id).and_modify(|new| {
+            new.must_reconnect = true;
+            new.timeline = entry.timeline;
+        });
     }
 
     fn reopen(&mut self, journal_id: JournalId) {
@@ -578,6 +621,7 @@ impl State {
 impl Entry {
     fn new(journal_id: JournalId, now: Mono) -> Entry {
         Entry {
+            timeline: Some(Timeline::new(journal_id.origin, journal_id.incarnation)).filter(Timeline::is_sound),
             is_gathering: false,
             awaits_reopening: false,
             theirs: None,
@@ -599,6 +643,10 @@ impl Sender {
 /// The number of records that a replica has, or has had.
 fn stored(usage: &Usage) -> u64 {
     usage.classes.iter().map(had).sum()
+}
+
+fn ends_of(covered: &[RangeSet; 2]) -> [Seq; 2] {
+    covered.each_ref().map(|covered| Seq(covered.last()))
 }
 
 fn had(class: &ClassUsage) -> u64 {

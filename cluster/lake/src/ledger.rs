@@ -24,6 +24,9 @@ impl Source {
 
     /// The first journal on the same disk. After a repair, the next one continues its record numbers.
     pub fn store(&self) -> Source {
+        if self.incarnation.is_branch() {
+            return self.clone();
+        }
         Source { incarnation: Incarnation::first_of(self.incarnation.founding()), ..self.clone() }
     }
 }

@@ -6,6 +6,7 @@
 //! iceberg/T/metadata/…                                      the files of a tenant (iceberg.rs)
 //! events/_manifests/00000000000000000042.json.zst           the ledger, and the snapshot of each table (commit.rs)
 //! copies/…                                                  each commit, manifest list and manifest again (catalog.rs)
+//! timelines/SITE/ORIGIN-INCARNATION                         the epochs of the numbers in the ledgers (timelines.rs)
 //! results/panes/…, results/alerts/…, results/twins/…        three more lakes of this form (results.rs)
 //! ```
 //!
@@ -65,6 +66,7 @@ mod merge;
 mod names;
 mod packed;
 mod partial;
+pub mod records;
 mod rehome;
 mod repair;
 pub mod results;
@@ -77,6 +79,7 @@ mod shape;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod timelines;
 mod upkeep;
 mod upload;
 mod write;

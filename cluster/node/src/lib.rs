@@ -15,6 +15,7 @@ pub mod carried;
 pub mod config;
 mod configuration;
 mod corrections;
+mod inventory;
 mod listeners;
 mod opcua;
 mod own;
@@ -67,6 +68,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use self::{
     address::SiteAddress,
     configuration::{Configuration, Merged},
+    inventory::Inventory,
     listeners::{OpenListeners, Renewal},
     services::Combined,
     standing::{Found, Standing},
@@ -113,6 +115,7 @@ pub struct Node {
 /// The parts that have started after the data plane.
 #[derive(Default)]
 struct Parts {
+    inventory: Option<Arc<Inventory>>,
     broker: Option<Arc<Broker>>,
     trail: Option<Trail>,
     cloud: Option<Cloud>,
@@ -187,6 +190,13 @@ impl Node {
         }
         Box::pin(async move {
             let disk = env.disk.clone();
+            let inventory = env
+                .unblock(move || Inventory::open(disk))
+                .await
+                .unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into()));
+            let inventory = inventory.map_err(|error| StartError::Store(millpond_store::OpenError::Device(error)))?;
+            env.disk = inventory.clone();
+            let disk = env.disk.clone();
             let site = config.site.clone();
             let found = env.unblock(move || {
                 millpond_cluster::identity::finish_joining(disk.as_ref())?;
@@ -201,7 +211,7 @@ impl Node {
             let (found, was_checked) =
                 found.await.ok_or_else(|| StartError::Tree("the start was interrupted".into()))??;
             let has_replicas = found.enrolled.is_some() && config.site.replicas > 0;
-            let started = Node::start(&env, &config, options, found).await;
+            let started = Node::start(&env, &config, options, found, inventory).await;
             if has_replicas && !was_checked && started.as_ref().is_err_and(OpenError::may_be_damage) {
                 let disk = env.disk.clone();
                 if let Some(Err(error)) = env.unblock(move || rescue::suspect(disk.as_ref())).await {
@@ -217,6 +227,7 @@ impl Node {
         config: &Config,
         options: Options,
         Found { enrolled: found, ack, has_lost_its_site, is_restored }: Found,
+        inventory: Arc<Inventory>,
     ) -> Result<Node, OpenError> {
         if found.is_none() && matches!(options.role, Role::Cloud { .. }) {
             return Err(OpenError::NotEnrolled);
@@ -268,6 +279,8 @@ impl Node {
             tracing::error!("{LOST_SITE}");
             plane.health.set_lost_site(true);
         }
+        inventory.started(&plane);
+        parts.inventory = Some(inventory);
         let users = admin.iter().map(|token| admin::user(token)).collect();
         match async { parts.start(&plane, file, options, standing?, broker, users).await }.await {
             Ok((services, addresses)) => Ok(Node { services, addresses, plane, parts }),
@@ -353,6 +366,10 @@ impl Parts {
         self.address = Some(releasing.clone().drop_guard());
         let tasks = CancellationToken::new();
         self.tasks = Some(tasks.clone().drop_guard());
+        if let Some(inventory) = self.inventory.clone() {
+            let watching = tasks.clone().run_until_cancelled_owned(inventory.watch(plane.clone()));
+            env.spawn(async { _ = watching.await });
+        }
         let upgrades = Arc::new(upgrade::Upgrades::new(plane, site.clone(), level));
         site.serve(upgrade::handlers().with(upgrades.clone()));
         let comparing = tasks.clone().run_until_cancelled_owned(upgrades.clone().watch(audit.clone()));
@@ -386,6 +403,7 @@ impl Parts {
             configuration: configuration.clone(),
             cloud: cloud.clone(),
             undecodable: undecodable.clone(),
+            inventory: self.inventory.clone(),
         });
         site.serve(services::handlers().with(combined.clone()));
         site.serve(configuration::handlers().with(configuration.clone()));
@@ -411,6 +429,7 @@ impl Parts {
             unheard,
             upgrades: upgrades.clone(),
             undecodable,
+            inventory: self.inventory.clone(),
             trail,
             configuration: configuration.clone(),
             renewal: renewal.clone(),

@@ -29,6 +29,7 @@ pub struct Combined {
     pub configuration: Arc<Configuration>,
     pub cloud: Option<Cloud>,
     pub undecodable: crate::undecodable::Undecodable,
+    pub inventory: Option<Arc<crate::inventory::Inventory>>,
 }
 
 const SERVICES: &str = "question/services";

@@ -1,6 +1,6 @@
 //! What a starting node finds on its disk about its site: who it is, and what the site has configured.
 
-use millpond_actors::{LOG_FILE, OpenJournal, STORE_FILE, StartError, device, settings::Ack};
+use millpond_actors::{EARLIER_LOG_FILE, LOG_FILE, OpenJournal, STORE_FILE, StartError, device, settings::Ack};
 use millpond_cluster::{
     identity::{self, IdentityError, Known, Newcomer, NodeIdentity, files},
     mesh::{self, MeshError, Stored},
@@ -80,6 +80,7 @@ impl Standing {
         let level = upgrade::find(journal, Start { site: identity.authority(), boots, has_peers })
             .await
             .map_err(MeshError::Journal)?;
+        upgrade::apply(env, journal.site(), level.level).await;
         Ok(Standing {
             identity,
             is_saved,
@@ -123,7 +124,10 @@ impl Found {
         let is_alone = files::is_alone(disk.as_ref())? && !files::expects_others(disk.as_ref());
         let identity = if is_alone { None } else { NodeIdentity::load(disk.as_ref())? };
         // The log is created after the journal, so this one was complete once.
-        if has(STORE_FILE) && has(LOG_FILE) && is_blank(&device(disk, STORE_FILE)).map_err(StartError::Store)? {
+        if has(STORE_FILE)
+            && (has(LOG_FILE) || has(EARLIER_LOG_FILE))
+            && is_blank(&device(disk, STORE_FILE)).map_err(StartError::Store)?
+        {
             set_aside(disk, identity.is_some() && site.replicas > 0)?;
         }
 

@@ -60,6 +60,7 @@ pub struct Status {
     pub floor: Arc<crate::plant::Floor>,
     pub unheard: Arc<crate::unheard::Unheard>,
     pub undecodable: crate::undecodable::Undecodable,
+    pub inventory: Option<Arc<crate::inventory::Inventory>>,
     pub upgrades: Arc<crate::upgrade::Upgrades>,
     pub configuration: Arc<Configuration>,
     pub renewal: Arc<Renewal>,
@@ -111,6 +112,7 @@ impl StatusApi for Status {
             .degraded_by(Topic::Uplink, self.plane.site.rows.refusals())
             .degraded_by(Topic::Configuration, self.unheard.problems.lock().clone())
             .degraded_by(Topic::Unreadable, self.undecodable.problems())
+            .degraded_by(Topic::Unreadable, self.inventory.iter().flat_map(|files| files.problems()))
             .degraded_by(Topic::Unreadable, self.configuration.auth.damage().map(str::to_owned))
     }
 

@@ -7,7 +7,7 @@ mod round;
 
 use std::sync::Arc;
 
-use millpond_actors::{DataPlaneHandle, OpenJournal};
+use millpond_actors::{DataPlaneHandle, LOG_FILE, OpenJournal, log_file, site::Site};
 use millpond_api::{
     audit::{APPLY, AuditApi, AuditRecord, Author},
     calls::{Call, Handlers},
@@ -20,6 +20,7 @@ use millpond_core::{
     record::Class,
     time::{Mono, Span},
 };
+use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use millpond_store::{LEVEL, ReadError};
@@ -51,6 +52,22 @@ pub async fn find(journal: &OpenJournal, start: Start) -> Result<Saved, ReadErro
         saved.level = saved.level.min(before.map_or(Level::PREVIOUS, |before| before.level));
     }
     Ok(saved)
+}
+
+/// Puts a level into effect that is on disk.
+pub async fn apply(env: &Env, site: &Site, level: Level) {
+    site.set_level(level);
+    if level < Level::EPOCHS {
+        return;
+    }
+    let disk = env.disk.clone();
+    let rename = move || match log_file(disk.as_ref())? {
+        LOG_FILE => Ok(()),
+        earlier => disk.rename(earlier, LOG_FILE),
+    };
+    if let Some(Err(error)) = env.unblock(rename).await {
+        tracing::warn!(%error, "the commit log could not be renamed; retrying at the next start");
+    }
 }
 
 pub struct Upgrades {
@@ -156,6 +173,7 @@ impl Upgrades {
         let mut saved = self.at(now);
         saved.level = saved.level.max(level);
         self.plane.write_rows(vec![LEVEL.put(b"", &saved)]).await?;
+        apply(&self.plane.env, &self.plane.site, saved.level).await;
         *self.saved.lock() = (saved, now);
         Ok(())
     }
@@ -216,7 +234,7 @@ mod tests {
         let memory = Memory::default();
         let node = upgraded(&memory, Span::ZERO).await;
         let shown = node.services.upgrade.upgrade().await.expect("a state");
-        assert!(shown.summary.ends_with("It confirms itself within 7 days."), "{shown:?}");
+        assert!(shown.summary.contains("It confirms itself within 7 days."), "{shown:?}");
         let health = node.services.status.health().await;
         assert_eq!((health.status, health.upgrade), ("ok", Some(shown.summary)));
         assert_eq!(node.services.upgrade.confirm_upgrade().await.expect("a state").level, Level::TOP.0);

@@ -24,6 +24,7 @@
 
 pub mod events;
 pub mod finality;
+pub mod own_past;
 pub mod round;
 pub mod timed;
 
@@ -41,6 +42,7 @@ use millpond_core::{
 use self::{
     events::Arrivals,
     finality::{Attendance, Attending, Finality},
+    own_past::{Branch, OwnPast},
 };
 use crate::{
     links::{LinkId, Peer},
@@ -73,6 +75,11 @@ pub struct Dedup {
     is_open: bool,
     /// The last record of each replica that excludes events from its node's windows.
     excluded: BTreeMap<JournalId, Seq>,
+    own_past: OwnPast,
+    /// How often events of its branches were found: at all, before the running round, and before the last one that was done.
+    branches_found: u64,
+    branches_comparing: u64,
+    branches_compared: u64,
 }
 
 #[derive(Debug, Default)]
@@ -150,6 +157,10 @@ impl Dedup {
             others: BTreeMap::new(),
             is_open: false,
             excluded: BTreeMap::new(),
+            own_past: OwnPast::new(now),
+            branches_found: 0,
+            branches_comparing: 0,
+            branches_compared: 0,
         }
     }
 
@@ -175,6 +186,43 @@ impl Dedup {
     /// The last such record; 0 for none.
     pub fn excluded(&self, journal_id: JournalId) -> Seq {
         self.excluded.get(&journal_id).copied().unwrap_or_default()
+    }
+
+    /// The numbers of a journal after `last` now stand for other records.
+    pub fn cut(&mut self, journal_id: JournalId, last: Seq) {
+        self.excluded.retain(|of, record| *of != journal_id || *record <= last);
+        if let Some(other) =
+            self.others.get_mut(&journal_id.origin).filter(|of| of.incarnation == journal_id.incarnation)
+        {
+            other.through = other.through.min(last);
+        }
+    }
+
+    pub fn own_past(&self) -> &OwnPast {
+        &self.own_past
+    }
+
+    /// See [`OwnPast::review`]. Returns whether a doubt has begun.
+    pub fn review_own_past(&mut self, now: Mono, has_unmet: bool, branches: &[Branch]) -> bool {
+        let has_doubted = self.own_past.is_doubted();
+        if self.own_past.review(now, has_unmet, branches) {
+            self.found_branch();
+        }
+        self.own_past.is_doubted() && !has_doubted
+    }
+
+    /// A branch of this node's journal has events, which devices may have sent again after the restore.
+    pub fn found_branch(&mut self) {
+        self.branches_found += 1;
+    }
+
+    /// Whether the next or the running round has to compare with this branch.
+    pub fn compares_with(&self, journal_id: JournalId) -> bool {
+        self.own_past.yields_to(journal_id) && (self.own_past.is_doubted() || self.has_new_branch())
+    }
+
+    fn has_new_branch(&self) -> bool {
+        self.branches_found > self.branches_compared
     }
 
     /// Whether a round may begin.
@@ -208,7 +256,10 @@ impl Dedup {
             Some((self.query(*origin, hello.incarnation), self.attendance.with(*origin, finality)))
         };
         let peers: Vec<_> = present.iter().filter_map(of_peer).collect();
-        let after = peers.iter().map(|(_, with)| with.compared).fold(finality.settled, Seq::min);
+        let is_complete = is_complete && !self.own_past.is_doubted();
+        let with_replicas = if self.has_new_branch() { finality.compared } else { finality.settled };
+        let after = peers.iter().map(|(_, with)| with.compared).fold(with_replicas, Seq::min);
+        self.branches_comparing = self.branches_found;
         self.tried_at = now;
         if last <= after && !is_complete {
             return Next::Wait;
@@ -238,7 +289,10 @@ impl Dedup {
         self.rebuilds = false;
         let Some((peers, through)) = self.round.take() else { return };
         match outcome {
-            Outcome::Done => self.attendance.attended(&peers, through),
+            Outcome::Done => {
+                self.attendance.attended(&peers, through);
+                self.branches_compared = self.branches_comparing;
+            }
             Outcome::Unanswered(peer) => self.attendance.failed(now, peer, self.tried_at),
             Outcome::Failed => {}
         }

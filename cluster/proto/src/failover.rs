@@ -57,12 +57,17 @@ pub struct Failover {
     /// Journals of which event records are on this node.
     held: BTreeSet<JournalId>,
     all: BTreeMap<JournalId, Journal>,
+    /// How often recovered panes have changed.
+    changes: u64,
 }
 
 #[derive(Debug, Default)]
 struct Journal {
     /// A recovery is running.
     busy: bool,
+    begun: Mono,
+    /// That of the last change of its panes.
+    change: u64,
     /// The event records that the replica had when it was last read.
     events: Ranges,
     recovered: Option<Recovered>,
@@ -105,6 +110,7 @@ impl Failover {
             return None;
         }
         journal.busy = true;
+        journal.begun = now;
         let through = read_through(results, Seq(events.last().map_or(0, |(_, last)| *last)));
         Some(Recovery { journal_id, events, through })
     }
@@ -118,6 +124,12 @@ impl Failover {
                 journal.next_end = next_end(&recovered.panes);
                 journal.events = events;
                 journal.recovered = Some(recovered);
+                self.changes += 1;
+                journal.change = self.changes;
+                // That of a clone keeps growing, and has no checkpoint.
+                if journal_id.incarnation.is_branch() {
+                    journal.rests_until = now.after(Span(10 * now.since(journal.begun).0));
+                }
             }
             None => journal.rests_until = now.after(TRY_AGAIN),
         }
@@ -155,6 +167,8 @@ impl Failover {
         for pane in recovered.panes.iter_mut().filter(|pane| pane.end <= until) {
             pane.open = false;
         }
+        self.changes += 1;
+        journal.change = self.changes;
         journal.next_end = next_end(&recovered.panes);
         true
     }
@@ -172,6 +186,33 @@ impl Failover {
             }
         }
         new
+    }
+
+    /// The recovered panes, with a number that rises when they change.
+    pub fn panes(&self, journal_id: JournalId) -> Option<(u64, &[Pane])> {
+        let journal = self.all.get(&journal_id)?;
+        Some((journal.change, &journal.recovered.as_ref()?.panes))
+    }
+
+    pub fn devices(&self, journal_id: JournalId) -> impl Iterator<Item = &Known> {
+        let recovered = self.all.get(&journal_id).and_then(|journal| journal.recovered.as_ref());
+        recovered.into_iter().flat_map(|recovered| recovered.devices.values())
+    }
+
+    /// The replica has to be read again, because it excludes some of its events now.
+    pub fn outdate(&mut self, journal_id: JournalId) {
+        self.all.entry(journal_id).and_modify(|journal| journal.events.clear());
+    }
+
+    /// Whether a replica with events has yet to be recovered.
+    pub fn is_unread(&self, journal_id: JournalId) -> bool {
+        self.held.contains(&journal_id) && self.all.get(&journal_id).is_none_or(|of| of.busy || of.recovered.is_none())
+    }
+
+    /// The replica gets other records.
+    pub fn forget(&mut self, journal_id: JournalId) {
+        self.held.remove(&journal_id);
+        self.all.remove(&journal_id);
     }
 
     /// The node is back and publishes its own partial panes.

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
+    epoch::{EpochId, Timeline},
     ids::{Origin, Seq},
     planted::{self, Bug},
     record::Track,
@@ -19,7 +20,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::replication::JournalId;
+use crate::{replication::JournalId, timelines::Part};
 
 /// Maximum number of pairs of a sink and a journal.
 const CURSORS_MAX: usize = 65_536;
@@ -33,6 +34,23 @@ pub struct Cursor {
     pub sink: String,
     pub journal_id: JournalId,
     pub done: [Seq; 2],
+    /// That of the later one, between nodes and on disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<EpochId>,
+}
+
+impl Cursor {
+    pub fn last(&self) -> Seq {
+        self.done.into_iter().fold(Seq(0), Seq::max)
+    }
+
+    /// Sets it back to where its epoch ends in a timeline, or to `otherwise` if that lacks the epoch.
+    pub fn fit(&mut self, timeline: &Timeline, otherwise: Seq) {
+        if let Some(epoch) = self.epoch.take().filter(|_| !timeline.is_blank()) {
+            let end = timeline.epochs.end_of(epoch).unwrap_or(otherwise);
+            self.done = self.done.map(|done| done.min(end));
+        }
+    }
 }
 
 /// A sink of this node.
@@ -103,6 +121,24 @@ impl Forwarding {
         }
     }
 
+    /// Records have moved from a journal to a branch, and each sink has as many of them as before.
+    pub fn inherit(&mut self, from: JournalId, to: Part) {
+        for cursor in
+            self.all().into_iter().filter(|cursor| cursor.journal_id == from && to.journal_id.incarnation.is_branch())
+        {
+            let done = cursor.done.map(|done| done.min(to.last));
+            self.delivered(Cursor { journal_id: to.journal_id, done, ..cursor });
+        }
+    }
+
+    /// The numbers of a journal after `last` now stand for other records.
+    pub fn cut(&mut self, journal_id: JournalId, last: Seq) {
+        for (_, done) in self.cursors.iter_mut().filter(|((_, of), _)| *of == journal_id) {
+            *done = done.map(|done| done.min(last));
+        }
+        self.begun.entry(journal_id).and_modify(|begun| *begun = last.min(*begun));
+    }
+
     /// A sink of this node begins with a backlog.
     pub fn begin(&mut self, journal_id: JournalId, backlog: Backlog) {
         let begun = self.begun.entry(journal_id).or_default();
@@ -124,7 +160,7 @@ impl Forwarding {
     pub fn verify(&mut self, compared: &[Origin]) {
         for ((peer, sink), done) in std::mem::take(&mut self.unverified) {
             if compared.contains(&peer) {
-                self.raise(Cursor { sink, journal_id: self.me, done });
+                self.raise(Cursor { sink, journal_id: self.me, done, epoch: None });
             } else {
                 self.unverified.insert((peer, sink), done);
             }
@@ -140,7 +176,7 @@ impl Forwarding {
         self.unverified.is_empty()
     }
 
-    fn raise(&mut self, Cursor { sink, journal_id, done }: Cursor) -> bool {
+    fn raise(&mut self, Cursor { sink, journal_id, done, .. }: Cursor) -> bool {
         let key = (sink, journal_id);
         let known = self.cursors.get(&key).copied();
         let raised = known.map_or(done, |known| [0, 1].map(|track| known[track].max(done[track])));
@@ -160,7 +196,12 @@ impl Forwarding {
     pub fn all(&self) -> Vec<Cursor> {
         self.cursors
             .iter()
-            .map(|((sink, journal_id), done)| Cursor { sink: sink.clone(), journal_id: *journal_id, done: *done })
+            .map(|((sink, journal_id), done)| Cursor {
+                sink: sink.clone(),
+                journal_id: *journal_id,
+                done: *done,
+                epoch: None,
+            })
             .collect()
     }
 
@@ -168,7 +209,9 @@ impl Forwarding {
     pub fn take_unsent(&mut self) -> Vec<Cursor> {
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         unsent
-            .filter_map(|(sink, journal_id)| Some(Cursor { done: self.done(&sink, journal_id)?, sink, journal_id }))
+            .filter_map(|(sink, journal_id)| {
+                Some(Cursor { done: self.done(&sink, journal_id)?, sink, journal_id, epoch: None })
+            })
             .collect()
     }
 
@@ -238,7 +281,7 @@ mod tests {
     const LOST: JournalId = JournalId { origin: Origin([2; 16]), incarnation: Incarnation(1) };
 
     fn cursor(journal_id: JournalId, events: u64) -> Vec<Cursor> {
-        vec![Cursor { sink: "db".into(), journal_id, done: [Seq(0), Seq(events)] }]
+        vec![Cursor { sink: "db".into(), journal_id, done: [Seq(0), Seq(events)], epoch: None }]
     }
 
     /// The events that a node forwards whose replica has the records 11 to 20.

@@ -29,6 +29,7 @@ pub mod shared;
 pub mod sites;
 #[cfg(test)]
 mod testing;
+pub mod timelines;
 pub mod troubles;
 pub mod twins;
 pub mod uplink;

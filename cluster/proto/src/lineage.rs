@@ -1,21 +1,19 @@
 //! Finds out whether a replica of a journal differs from the journal, and after which record.
 //!
-//! A node that was restored from an earlier state of its disk, or whose disk lost confirmed writes, reuses sequence
-//! numbers. Journal and replica agree up to some record and in none after it, so a binary search over the numbers finds
-//! that record. Two records are the same if their hybrid timestamps are equal.
+//! [Epochs](crate::timelines) tell that without a search, except after a snapshot with memory, which has no start, and for a
+//! replica from before the epochs. Journal and replica agree up to some record and in none after it, so a binary search over
+//! the numbers finds that record. The hybrid timestamp of a record serves as its hash.
 //!
 //! A replica can also cover numbers after its last record: it has learned that they are not of a track, and never fetches
 //! them for that track. If the journal has reused one of them for that track, the two differ as well.
 //!
 //! [`Search`] decides what to query next. The caller sends the queries.
 
-use millpond_core::{ids::Seq, record::Hlc};
+use millpond_core::{epoch::Epochs, ids::Seq, record::Hlc};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of sequence numbers in one query.
 pub const PROBES_MAX: usize = 16;
-/// Higher than the last record of any journal.
-const END: Seq = Seq(u64::MAX - 1);
 
 /// Distinguishes a record from others with the same sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +32,26 @@ pub enum Relation {
     Ahead(Seq),
     /// They have the same record at `after` and different ones at `before`. The replica has none between them.
     Parted { after: Seq, before: Seq },
+}
+
+/// A replica and its journal have parted after `same`, and not after `other`. The replica has no record in between.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fork {
+    pub same: Seq,
+    pub other: Seq,
+}
+
+impl Fork {
+    /// The last record that they have in common. A cloud deletes what it has archived, so for that `confirmed` is the last
+    /// record that this run of the node knows it to have.
+    pub fn last_common(self, epochs: &Epochs, confirmed: Option<Seq>) -> Seq {
+        let latest = Seq(self.other.0.saturating_sub(1));
+        let earliest = confirmed.map(|confirmed| confirmed.max(self.same).min(latest));
+        match epochs.next_after(earliest.unwrap_or(self.same)).filter(|start| start.first <= self.other) {
+            Some(start) => Seq(start.first.0 - 1),
+            None => earliest.unwrap_or(latest),
+        }
+    }
 }
 
 /// The search, run by the node that owns the journal.
@@ -62,7 +80,7 @@ impl Search {
     pub fn ask(&mut self) -> Vec<Seq> {
         if !self.begun {
             self.begun = true;
-            return vec![self.head, END];
+            return vec![self.head, Seq::END];
         }
         let Some(other) = self.other else { return Vec::new() };
         let from = self.same.max(self.empty_to).0;
@@ -123,6 +141,16 @@ mod tests {
     use super::*;
 
     type Journal = BTreeMap<u64, u64>;
+
+    #[test]
+    fn a_fork_lies_at_a_start_or_else_after_what_the_holder_has_confirmed() {
+        let fork = Fork { same: Seq(10), other: Seq(50) };
+        let started_after = |last| Epochs::default().begin(millpond_core::epoch::EpochId(1), Seq(last));
+        assert_eq!(fork.last_common(&started_after(20), None), Seq(20));
+        assert_eq!(fork.last_common(&started_after(20), Some(Seq(30))), Seq(30));
+        assert_eq!(fork.last_common(&started_after(5), None), Seq(49));
+        assert_eq!(fork.last_common(&started_after(70), Some(Seq(60))), Seq(49));
+    }
 
     fn relation(own: &Journal, copy: &Journal) -> (Relation, usize) {
         let mut search = Search::new(Seq(own.keys().last().copied().unwrap_or(0)));

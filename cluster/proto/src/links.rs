@@ -15,6 +15,7 @@
 //! Time is monotonic, except for the estimate of how far the wall clocks of peers differ. At most
 //! [`MEMBERS_MAX`](membership::MEMBERS_MAX) addresses are learned from peers.
 
+pub mod clones;
 pub mod connection;
 mod seeds;
 

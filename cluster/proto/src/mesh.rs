@@ -19,6 +19,7 @@
 //! 3. After a panic, the caller closes all links. Every machine accepts a peer that connects again.
 
 mod arrivals;
+mod branches;
 mod devices;
 mod duties;
 mod edits;
@@ -32,6 +33,7 @@ pub mod query_plan;
 mod records;
 #[cfg(test)]
 mod tests;
+mod timelines;
 mod troubles;
 
 use core::net::SocketAddr;
@@ -51,6 +53,7 @@ use rand::RngExt;
 
 pub use self::{
     arrivals::{Arrival, Asked, Seen},
+    branches::{InCloud, Refill, Refilled},
     devices::{CommandError, Placed},
     edits::{CloudEdit, EditError},
     effect::Effect,
@@ -300,6 +303,7 @@ pub struct MeshCore<R> {
     early: BTreeMap<Origin, Vec<Message>>,
     membership: Membership<R>,
     replication: Replication,
+    epochs: timelines::Epochs,
     documents: Documents,
     documents_ticked: Mono,
     /// Number of changes to the registry and to the shared configuration since the start.
@@ -373,6 +377,7 @@ impl<R: RngExt> MeshCore<R> {
             commands: Commands::new(saved.commands),
             dedup: Dedup::new(now, settings.forward_alone_after),
             failover: Failover::default(),
+            epochs: timelines::Epochs::default(),
             keys: saved.keys,
             entries: Arc::default(),
             entries_read: None,
@@ -417,7 +422,8 @@ impl<R: RngExt> MeshCore<R> {
             }
             Input::Own(records) => self.learn_own(&records, effects),
             Input::ReplicaOpened { journal_id, has_events } => {
-                if has_events {
+                // The panes of a branch need a total, even if it has no events.
+                if has_events || journal_id.incarnation.is_branch() {
                     self.failover.hold(journal_id);
                 }
             }
@@ -472,6 +478,7 @@ impl<R: RngExt> MeshCore<R> {
         let silent = self.links.silent(time.now).into_iter();
         effects.extend(silent.map(|peer| Effect::Close { peer, why: "nothing arrives on the link" }));
         self.review_history(time, effects);
+        self.tick_timelines(time, effects);
         self.replicate(time, replication::Input::Tick, effects);
         if self.links.dial_due(time.now) {
             if self.links.resolve_due(time.now) {

@@ -28,7 +28,7 @@
 //! 6. Everything has a limit: running fetches, pushed runs, and the journals and ranges that are stored per peer.
 //! 7. A peer gets no records of this node's journal, and its confirmations do not count, before its replica was
 //!    compared with the journal. After a restore, the same numbers stand for other records there
-//!    ([`lineage`](crate::lineage)).
+//!    ([`timelines`](crate::timelines)).
 //!
 //! # Time
 //! Only monotonic time, as passed by the caller. Delays and limits are in [`limits`].
@@ -48,6 +48,7 @@ use serde::{Deserialize, Serialize};
 use crate::wire::{Held, Run, Stored};
 
 mod announce;
+mod branches;
 mod confirm;
 mod coverage;
 pub mod history;
@@ -190,8 +191,7 @@ pub enum Effect {
     /// Acknowledgements up to `head` can be sent without that, because the node continues without some peers.
     Released { head: Seq },
     /// Compare the peer's replica of this node's journal with the journal. If they do not differ, pass
-    /// [`Input::Compared`]. Otherwise this node was restored from an earlier state of its disk, and must continue with
-    /// another incarnation.
+    /// [`Input::Compared`]. Otherwise this node was restored from an earlier state of its disk.
     Compare { with: Origin },
 }
 
@@ -250,6 +250,7 @@ pub struct Replication {
     rooms: BTreeMap<JournalId, Room>,
     /// The newest incarnation of this node that other nodes know.
     newest: Incarnation,
+    has_epochs: bool,
     /// Nothing is fetched before this time, because a write to the disk has failed.
     rests_until: Mono,
     jitter: StdRng,
@@ -277,6 +278,7 @@ impl Replication {
             infos: BTreeMap::new(),
             rooms: BTreeMap::new(),
             newest: settings.me.incarnation,
+            has_epochs: false,
             rests_until: Mono(0),
             jitter: StdRng::seed_from_u64(settings.seed),
         }

@@ -29,6 +29,7 @@ use crate::{
     RangeSet,
     lineage::Stamp,
     replication::JournalId,
+    timelines::{Extent, Told, cloud::Kept},
     uplink::{Brought, Lane, nodes::CloudNodes},
     wire::Run,
 };
@@ -57,6 +58,12 @@ pub enum Question {
         /// Nodes that the requesting site's authority has revoked, with its signature. Empty if there are none.
         #[serde(default)]
         revoked: Bytes,
+        /// How much of their timelines, if the requesting site has epochs.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timelines: Option<Extent>,
+        /// Journals of the other site that it has not listed, and so may have lost.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        branches: Option<Vec<Told>>,
     },
     /// Requests records. The response consists of runs from `first` on, without gaps among the offered records, and the
     /// end of the stream. They may end long before `last`. Records of other classes are omitted.
@@ -68,7 +75,15 @@ pub enum Question {
         /// [`Answer::Nodes`] instead.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         nodes: Option<u64>,
+        /// By this the cloud finds [clones](crate::links::clones).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        boot: Option<u64>,
     },
+    /// A frame with an [`Offer`](crate::timelines::cloud::Offer) follows. The response is [`Answer::Timelines`].
+    Timelines,
+    /// Requests records that the site has delivered, except for those older than `max_age_ms`. Each further frame has a number
+    /// of bytes, and gets one [`Answer::Run`] of about that size or one [`Answer::Lacks`].
+    Refill { journal_id: JournalId, track: Track, first: Seq, last: Seq, max_age_ms: i64 },
     /// Delivers a lane of a journal: frames of [`Delivery`](crate::uplink::Delivery) follow, and the responses are
     /// frames of [`Receipt`](crate::uplink::Receipt).
     Deliver {
@@ -127,6 +142,10 @@ pub enum Answer {
     Shifts(crate::uplink::shifts::Response),
     Wishes(crate::uplink::wishes::Response),
     Taken,
+    /// `None` when the cloud needs the site's timelines whole.
+    Timelines(Option<Vec<Kept>>),
+    /// The cloud does not have the next records up to this one as the site had them.
+    Lacks(Seq),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -138,6 +157,8 @@ pub struct Offers {
     /// As in [`Question::Offers`], for the responding site.
     #[serde(default)]
     pub revoked: Bytes,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timelines: Vec<Told>,
 }
 
 /// The available records of one track of a journal.

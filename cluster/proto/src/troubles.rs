@@ -38,6 +38,8 @@ pub enum Kind {
     Damage,
     /// A peer of version 0.3 does not share MQTT sessions and messages with this node.
     SeparateBroker,
+    /// Two running nodes have one identity.
+    Cloned,
 }
 
 impl Kind {
@@ -55,6 +57,7 @@ impl Kind {
             Kind::Alone => Some(("millpond-acknowledging-alone", Span::from_secs(30))),
             Kind::NetworkDown => Some(("millpond-network-down", Span::from_secs(30))),
             Kind::AtCapacity => Some(("millpond-replica-at-capacity", Span::from_secs(60))),
+            Kind::Cloned => Some(("millpond-node-cloned", Span::ZERO)),
             Kind::Certificate => Some(("millpond-certificate", Span::ZERO)),
             Kind::Damage => Some(("millpond-data-damaged", Span::from_secs(30))),
             Kind::TooFewPeers | Kind::StalledPeers | Kind::NoLink | Kind::HeldBack | Kind::SeparateBroker => None,
@@ -76,6 +79,7 @@ impl Kind {
             | Kind::HeldBack
             | Kind::Certificate
             | Kind::Damage
+            | Kind::Cloned
             | Kind::SeparateBroker => Span::ZERO,
         }
     }

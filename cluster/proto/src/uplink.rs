@@ -6,6 +6,8 @@
 //!
 //! - *Ledger*: requests which records the cloud has on disk, and which node is delivering the others. The requesting
 //!   node then delivers what is missing.
+//! - *Timelines*: both sides tell their [epochs](crate::timelines::cloud), before any record.
+//! - *Refill*: requests records that the site has lost.
 //! - *Deliver*: a [`Lane`] of a journal follows as [`Delivery`] frames, and the cloud acknowledges each one when it is
 //!   on disk. Several lanes of a journal run concurrently, so that a backlog does not delay new records.
 //! - *Obey*: the cloud sends the definitions for the site, and the node reports the result of applying them
@@ -44,6 +46,7 @@ pub mod wishes;
 
 use bytes::Bytes;
 use millpond_core::{
+    epoch::EpochId,
     ids::{Incarnation, Origin, Seq},
     record::{Track, Undecodable},
     summary::Summary,
@@ -128,6 +131,13 @@ pub struct Head {
     pub settled: Seq,
     /// The node's wall clock, in ms since 1970.
     pub wall_ms: i64,
+    /// By track, whether the sharing policy omits or changes events or panes. The site cannot get these back.
+    #[serde(default, skip_serializing_if = "is_none_of")]
+    pub is_filtered: [bool; 2],
+}
+
+fn is_none_of(flags: &[bool; 2]) -> bool {
+    *flags == [false; 2]
 }
 
 /// What the cloud has of a journal.
@@ -146,6 +156,9 @@ pub struct Brought {
     /// The [`beat`] for which the cloud asks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_ms: Option<u32>,
+    /// The last epoch of its [timeline](crate::timelines::cloud).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tip: Option<EpochId>,
 }
 
 impl Brought {

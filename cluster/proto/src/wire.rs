@@ -16,6 +16,7 @@ use core::net::SocketAddr;
 
 use bytes::Bytes;
 use millpond_core::{
+    epoch::EpochId,
     ids::{Incarnation, Origin, Seq},
     limits::RECORD_BYTES_MAX,
     record::{self, Hlc, Home, RecordKind, Track, Undecodable},
@@ -137,6 +138,9 @@ pub struct Hello {
     /// Its broker shares facts with those of its peers.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub shares_facts: bool,
+    /// It is at a format level with epochs, and so the site is.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub has_epochs: bool,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between
@@ -151,6 +155,19 @@ pub struct Held {
     /// Records up to here may have been deleted since, so they cannot be fetched.
     #[serde(default)]
     pub floor: u64,
+    /// That of the last number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<EpochId>,
+}
+
+impl Held {
+    pub fn journal_id(&self) -> JournalId {
+        JournalId { origin: self.origin, incarnation: self.incarnation }
+    }
+
+    pub fn last(&self) -> Seq {
+        Seq(self.ranges.last().map_or(0, |(_, last)| *last))
+    }
 }
 
 /// All records of a track from `first` to `last`, both inclusive, that their origin still has. A record is never split.
@@ -166,6 +183,9 @@ pub struct Run {
     /// In a response to a peer: how many hours old the records are at least, so that a new copy is deleted with the others.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub age_h: u32,
+    /// That of `last`, if the sender knows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<EpochId>,
 }
 
 fn is_zero(number: &u32) -> bool {

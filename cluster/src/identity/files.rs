@@ -48,6 +48,8 @@ use super::{
     trusted::{TRUSTED, remove_mirrored, trust_guest},
 };
 
+/// The names of the files that a node expects at its start. Some of them go with its identity.
+pub const INVENTORY: &str = "inventory.json";
 const SITE: &str = "identity/site.crt";
 const NODE: &str = "identity/node.crt";
 const NODE_KEY: &str = "identity/node.key";
@@ -496,7 +498,10 @@ pub(super) fn set_joining(disk: &dyn Disk, membership: Option<&[u8]>) -> Result<
 
 /// Deletes the membership, to replace it.
 pub(super) fn dissolve(disk: &dyn Disk) -> Result<(), IdentityError> {
-    remove(disk, &[NODE, AUTHORITY_KEY, MEMBERS, AUTHORITIES, SITE, REVOKED, REVOKED_SIGNED, SEEDS, ADDRESS, ALONE])
+    remove(
+        disk,
+        &[INVENTORY, NODE, AUTHORITY_KEY, MEMBERS, AUTHORITIES, SITE, REVOKED, REVOKED_SIGNED, SEEDS, ADDRESS, ALONE],
+    )
 }
 
 fn remove(disk: &dyn Disk, paths: &[&'static str]) -> Result<(), IdentityError> {

@@ -32,9 +32,11 @@ use super::{
     alerts::AlertRelay,
     api::{Arrivals, MeshApi},
     authority::AuthorityState,
+    branch_totals::Totals,
     calls::Served,
     commands::PendingCommands,
     credentials::Credentials,
+    discovery::Discovery,
     documents::PendingEdits,
     duties::SavedCursors,
     entries::Published,
@@ -163,6 +165,8 @@ pub(crate) struct Mesh {
     pub(super) aggregates: Aggregates,
     pub(super) repairs: Repairs,
     pub(super) restart: Restart,
+    pub(super) totals: Totals,
+    pub(super) discovery: Discovery,
     pub(super) outlook: Outlook,
     /// The peers whose broker is separate on purpose, or of version 0.2 or earlier.
     pub(super) separate_brokers: BTreeSet<Origin>,
@@ -249,6 +253,8 @@ impl Mesh {
             aggregates: Aggregates::default(),
             repairs: Repairs::default(),
             restart: Restart::default(),
+            totals: Totals::default(),
+            discovery: Discovery::default(),
             outlook: Outlook::default(),
             separate_brokers: BTreeSet::new(),
             alerts: AlertRelay::new(node.progress.head()),
@@ -279,7 +285,7 @@ impl Mesh {
             },
         };
         mesh.resolve_seeds();
-        mesh.discover();
+
         mesh.read_own(last)?;
         mesh.resume_finality()?;
         for (journal_id, open) in found {
@@ -348,6 +354,7 @@ impl Mesh {
                         self.input(Input::Message { from, link, message });
                         // One from a replaced link would start everything twice for the present one.
                         if is_hello && self.connections.link(from).is_some_and(|present| present.id() == link) {
+                            self.review_epochs();
                             self.link_broker(from);
                             rows::share_with(self, from);
                             self.review_site();
@@ -371,7 +378,10 @@ impl Mesh {
         for (peer, addr) in self.connections.addresses() {
             self.input(Input::Moved { peer, addr });
         }
+        self.review_epochs();
         self.input(Input::Tick);
+        self.review_discovery();
+        self.review_totals();
         if !self.context.node.progress.is_alone() {
             self.deduplicate();
             self.review_history();

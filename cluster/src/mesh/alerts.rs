@@ -9,6 +9,7 @@ use millpond_core::{
     content,
     ids::Seq,
     planted::{self, Bug},
+    record::Hlc,
     record::{Class, RecordKind, Track},
     time::Span,
 };
@@ -33,7 +34,7 @@ pub(super) struct AlertRelay {
     /// This node's records up to here need not be sent ahead any more.
     sent: Seq,
     /// The last records of peers that were published.
-    published: VecDeque<(JournalId, Seq)>,
+    published: VecDeque<(JournalId, Seq, Hlc)>,
 }
 
 impl AlertRelay {
@@ -66,6 +67,7 @@ impl AlertRelay {
                 last: row.seq,
                 records,
                 age_h: 0,
+                epoch: context.node.reader.epoch_of(row.seq),
             }));
             links.iter().for_each(|link| link.send_ahead(frame.clone()));
             ControlFlow::Continue(())
@@ -78,10 +80,10 @@ impl AlertRelay {
         let oldest = context.env.wall().saturating_sub(AGE_MAX);
         for record in run.records.iter().filter(|record| record.kind == RecordKind::Alerts) {
             let published = &mut self.published;
-            if record.hlc.wall_ms() < oldest.as_millis() || published.contains(&(journal_id, record.seq)) {
+            if record.hlc.wall_ms() < oldest.as_millis() || published.contains(&(journal_id, record.seq, record.hlc)) {
                 continue;
             }
-            published.push_front((journal_id, record.seq));
+            published.push_front((journal_id, record.seq, record.hlc));
             published.truncate(PUBLISHED_MAX);
             let node = core.name_of(run.origin);
             for alert in content::ALERTS.of_checked(record.kind, &record.payload) {

@@ -28,7 +28,7 @@ use super::{
     actor::Context,
     aggregates, authority, broker, commands, devices, edit_copies, outlook, panes,
     peer_requests::{concurrently, next_reply, respond},
-    promises, query_plan, resends, reservations, rows, survey,
+    promises, query_plan, resends, reservations, rows, survey, timelines,
 };
 use crate::{
     sites,
@@ -51,6 +51,7 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
         .and(reservations::handlers())
         .and(rows::handlers())
         .and(survey::handlers())
+        .and(timelines::handlers())
         .and(sites::handlers(|api| &api.sites))
 }
 

@@ -5,8 +5,9 @@ mod scan;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_actors::{DataPlaneHandle, journal::progress::JournalProgress};
+use millpond_actors::{DataPlaneHandle, journal::progress::JournalProgress, journal::saved::Saved, panes::skipped};
 use millpond_core::{
+    admission::Known,
     ids::{Incarnation, Origin, Seq},
     plant::Plant,
     planted::{self, Bug},
@@ -61,7 +62,10 @@ struct Task {
 struct Absent {
     journals: Vec<JournalId>,
     readers: Vec<Reader>,
-    /// The devices that have left this node.
+    /// The branches of this node's journal to which it yields, and the events of each.
+    branches: Vec<Reader>,
+    in_branches: Vec<Vec<Known>>,
+    /// The devices that have left this node, in the order of their names.
     devices: Vec<String>,
 }
 
@@ -75,6 +79,14 @@ impl Mesh {
         let Ok((head, last)) = heads(&self.context.node.reader) else { return };
         if self.read_own(last[Track::Results as usize]).is_err() {
             return;
+        }
+        if self.core.review_own_past(time, self.context.sites.has_unmet_cloud())
+            && let Ok(saved) = Saved::read(&self.context.node.reader)
+        {
+            self.context.node.progress.compare_again_after(saved.settled());
+        }
+        if let Some(fork) = self.core.take_new_fork() {
+            self.context.node.progress.compare_again_after(fork);
         }
         let before = finality_of(&self.context.node.progress);
         let plan = match self.core.deduplicate(time, (last[Track::Raw as usize], head), before) {
@@ -197,7 +209,7 @@ impl Mesh {
     pub(super) fn report_doubles_in(&self, journals: &[JournalId], request: Request, replies: Replies) {
         let readers: Vec<Reader> = journals.iter().filter_map(|id| self.replicas.reader(*id)).cloned().collect();
         let plant = self.context.node.settings.now().plant.now();
-        self.respond_with(replies, move || scan::compare_replicas(&readers, &plant, &request));
+        self.respond_with(replies, move || scan::compare_replicas(&readers, &plant, Finality::default(), &request));
     }
 
     fn respond_with(&self, replies: Replies, read: impl FnOnce() -> Option<Reply> + Send + 'static) {
@@ -211,7 +223,7 @@ impl Mesh {
     fn absent(&self, peers: &[(Link, HomesQuery)]) -> Absent {
         let me = self.context.me.origin;
         let takes_part = |id: &JournalId| {
-            let is_its_store = |query: &HomesQuery| query.incarnation.founding() == id.incarnation.founding();
+            let is_its_store = |query: &HomesQuery| query.incarnation.store() == id.incarnation.store();
             id.origin == me || peers.iter().any(|(_, query)| query.peer == id.origin && is_its_store(query))
         };
         let replicas =
@@ -220,7 +232,10 @@ impl Mesh {
         let arrivals = self.core.dedup().arrivals();
         let candidates = arrivals.keys().take_while(|_| !journals.is_empty());
         let devices = candidates.filter(|device| self.core.devices().home(device) != Some(me)).cloned().collect();
-        Absent { journals, readers, devices }
+        let prevailing = self.replicas.readers().filter(|(id, _)| self.core.dedup().compares_with(*id));
+        let (branches, in_branches) =
+            prevailing.map(|(id, reader)| (reader.clone(), self.core.events_of_branch(id))).unzip();
+        Absent { journals, readers, branches, in_branches, devices }
     }
 }
 
@@ -231,7 +246,8 @@ impl Task {
         for (link, query) in &self.peers {
             shared = homes_of(&self.env, &self.actor, link, *query).await.ok_or(Outcome::Unanswered(link.peer()))?;
         }
-        for device in &self.absent.devices {
+        let in_branches = self.absent.in_branches.iter().flatten().map(|known| &known.device);
+        for device in self.absent.devices.iter().chain(in_branches) {
             shared.entry(device.clone()).or_default().insert(REPLICAS);
         }
         let (mut round, records) = (Round::new(self.me, self.finality.clone(), shared), self.records);
@@ -264,16 +280,20 @@ impl Task {
     async fn ask_replicas(&self, request: Request) -> Result<Reply, Outcome> {
         if let Request::Known { claims } = &request {
             // They may have any event that this node's gate would recognize.
-            let known = self.node.known(claims.iter().map(|claim| claim.device.clone()).collect()).await;
-            return Ok(Reply::Known(events::known_claims(&known.map_err(|_| Outcome::Failed)?, claims)));
+            let devices = claims.iter().map(|claim| claim.device.clone());
+            let left = devices.filter(|device| self.absent.devices.binary_search(device).is_ok());
+            let known = self.node.known(left.collect()).await.map_err(|_| Outcome::Failed)?;
+            let all = self.absent.in_branches.iter().chain([&known]);
+            return Ok(Reply::Known(all.flat_map(|known| events::known_claims(known, claims)).collect()));
         }
         let (plant, readers, here) = (self.plant.clone(), self.absent.readers.clone(), request.clone());
-        let mut found = self
-            .env
-            .unblock(move || scan::compare_replicas(&readers, &plant, &here))
-            .await
-            .flatten()
-            .ok_or(Outcome::Failed)?;
+        let branches = self.absent.branches.clone();
+        let compare = move || {
+            // These do not exclude anything in favor of this node.
+            let in_branches = scan::compare_replicas(&branches, &plant, Finality::through(Seq::END), &here)?;
+            Some(round::joined(in_branches, scan::compare_replicas(&readers, &plant, Finality::default(), &here)?))
+        };
+        let mut found = self.env.unblock(compare).await.flatten().ok_or(Outcome::Failed)?;
         let request = Request::InReplicas { journals: self.absent.journals.clone(), request: Box::new(request) };
         for (link, _) in &self.peers {
             found = round::joined(
@@ -326,8 +346,10 @@ async fn homes_of(env: &Env, actor: &ActorRef<MeshMsg>, link: &Link, query: Home
 /// it would still contain them.
 async fn exclude(node: &DataPlaneHandle, excluded: &[LeftOut]) -> bool {
     node.checkpoints.suspend();
+    let all = excluded.to_vec();
+    let Ok(marks) = node.read(move |reader| skipped::marks_of_late(reader, &all)).await else { return false };
     let record = |excluded: &[LeftOut]| Append::new(RecordKind::LeftOut, record::encode(&excluded));
-    if !node.writer.write(Class::State, Append::split(excluded, record), Vec::new()).await {
+    if !node.writer.write(Class::State, Append::split(excluded, record), marks).await {
         return false;
     }
     let _ = node.rebuild().await;

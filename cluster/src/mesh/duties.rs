@@ -44,7 +44,7 @@ impl SavedCursors {
         let is_due = now.since(self.0) >= SAVE_EVERY || core.forwarding().must_be_saved();
         if is_due && let Some(cursors) = core.forwarding().take_unsaved() {
             self.0 = now;
-            journal.attempt(Job::put(CURSORS.put(b"", &cursors)));
+            journal.attempt(Job::put(CURSORS.put(b"", &core.cursors_with_epochs(cursors))));
         }
     }
 }
@@ -92,12 +92,33 @@ impl Mesh {
         own.done = self.core.forwarding().done(sink, self.context.me).unwrap_or_default();
         let backlogs = self.core.backlogs_to_forward(sink);
         let of_peer = |(journal_id, Backlog { done, ends: [results, raw] }): (JournalId, Backlog)| {
-            let (JournalId { origin, incarnation }, reader) = (journal_id, self.replicas.reader(journal_id)?.clone());
+            let JournalId { origin, incarnation } = self.alias_for_sinks(journal_id);
+            let reader = self.replicas.reader(journal_id)?.clone();
             let reported = self.core.forwarding().done(sink, journal_id).unwrap_or(done);
             let gone = done.iter().zip(reported).map(|(done, reported)| done.0.saturating_sub(reported.0)).max()?;
             Some(Ready { origin, incarnation, reader, results, raw, done, gone, ..own.clone() })
         };
         Some(backlogs.into_iter().filter_map(of_peer).chain([own.clone()]).collect())
+    }
+
+    /// A sink may have a cursor in a peer's journal from before a restore. So it gets that journal under a name for each epoch.
+    fn alias_for_sinks(&self, journal_id: JournalId) -> JournalId {
+        let family = self.core.timelines().map(|all| all.family(journal_id)).unwrap_or_default();
+        match &family[..] {
+            [trunk, _, ..] if journal_id != self.context.me => {
+                JournalId { incarnation: trunk.incarnation.branch(trunk.epochs.tip().0), ..journal_id }
+            }
+            _ => journal_id,
+        }
+    }
+
+    /// `None` for an alias that is out of date.
+    fn journal_with_alias(&self, alias: JournalId) -> Option<JournalId> {
+        let plain = Some(alias).filter(|alias| !alias.incarnation.is_branch());
+        plain
+            .into_iter()
+            .chain(self.core.replication().replicated())
+            .find(|journal_id| self.alias_for_sinks(*journal_id) == alias)
     }
 
     /// See [`FirmwareLinks::may_continue`](crate::sites::FirmwareLinks::may_continue).
@@ -172,11 +193,9 @@ impl Feed for SinkFeed {
             // Peers learn from this that the node has the sink.
             cursors.entry((mesh.context.me.origin, mesh.context.me.incarnation)).or_default();
             for ((origin, incarnation), done) in cursors {
-                mesh.core.forwarding().delivered(Cursor {
-                    sink: sink.clone(),
-                    journal_id: JournalId { origin, incarnation },
-                    done,
-                });
+                if let Some(journal_id) = mesh.journal_with_alias(JournalId { origin, incarnation }) {
+                    mesh.core.forwarding().delivered(Cursor { sink: sink.clone(), journal_id, done, epoch: None });
+                }
             }
         });
     }

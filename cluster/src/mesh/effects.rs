@@ -4,6 +4,7 @@ use millpond_env::Env;
 use millpond_proto::{
     membership::{Health, Member},
     mesh::{Effect, Input},
+    replication::RunKey,
 };
 use millpond_store::{Put, RowKind, Table};
 
@@ -62,11 +63,16 @@ impl Mesh {
             }
             Effect::Store(run) => {
                 self.context.metrics.kept(&run);
-                self.alerts.publish(&self.context, &self.core, &run);
-                self.merge_panes(&run);
+                if !self.core.is_recalled(RunKey::of(&run).journal_id) {
+                    self.alerts.publish(&self.context, &self.core, &run);
+                    self.merge_panes(&run);
+                }
                 self.replicas.keep(run);
             }
             Effect::StoreCheckpoint(checkpoint) => self.replicas.keep_checkpoint(checkpoint),
+            Effect::KeepTimelines(family) => self.replicas.keep_timelines(family),
+            Effect::Rearrange { trunk, family } => self.replicas.rearrange(trunk, family),
+            Effect::TellTimelines { to } => self.tell_timelines(to),
             Effect::Compare { with } => self.connections.cast(with, PeerMsg::Compare),
             Effect::Succeed { common, newest } => {
                 self.succeed(common.unwrap_or(self.context.node.progress.head()), newest);

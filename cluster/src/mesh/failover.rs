@@ -1,8 +1,15 @@
 //! Recovers the windows and devices of failed nodes from replicas, and publishes their partial panes.
 
-use millpond_actors::{DataPlaneHandle, pipeline::failover};
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use millpond_actors::{DataPlaneHandle, pipeline::failover, pipeline::recalled};
 use millpond_core::{
     ids::Seq,
+    ids::device_hash,
+    plant::{
+        clock::Date,
+        ledger::{Change, Mark, REACH, Row},
+    },
     record::Class,
     rule::Signal,
     time::Span,
@@ -13,6 +20,7 @@ use millpond_proto::{
     mesh::Input,
     replication::JournalId,
 };
+use millpond_store::Reader;
 
 use super::{MeshMsg, actor::Mesh};
 
@@ -25,13 +33,24 @@ impl Mesh {
         let Recovery { journal_id, events, through } = recovery;
         let (env, actor, node) = (self.context.env.clone(), self.context.actor.clone(), self.context.node.clone());
         let (settings, replica) = (self.context.node.settings.now(), self.replicas.reader(journal_id).cloned());
+        let is_recalled = self.core.is_recalled(journal_id);
+        let is_whole = self.core.has_all_events(journal_id);
+        let recalled = replica.clone().filter(|_| is_recalled);
         self.context.env.spawn(async move {
-            let of = Whose { origin: journal_id.origin, incarnation: journal_id.incarnation, through };
+            let of = Whose { origin: journal_id.origin, incarnation: journal_id.incarnation, through, has_branches: false };
             let first = events.last().map(|(first, _)| Seq(*first));
-            let recovered = env.unblock(move || Some(failover::recover(&settings, &replica?, of, first)));
+            let recovered = env.unblock(move || {
+                if is_recalled {
+                    return Some(recalled::recover(&settings, &replica?, of, is_whole));
+                }
+                Some(failover::recover(&settings, &replica?, of, first))
+            });
             let recovered = match recovered.await.flatten() {
                 Some(Ok(recovered)) => {
-                    env.spawn(repeat(node, recovered.signals));
+                    match recalled {
+Some(replica) => env.spawn(revise_shifts(node, journal_id, replica, recovered.last_seen.keys().cloned().collect())),
+None => env.spawn(repeat(node, recovered.signals)),
+}
                     Some(Recovered { panes: recovered.panes, devices: recovered.devices, last_seen: recovered.last_seen })
                 }
                 Some(Err(error)) => {
@@ -58,6 +77,40 @@ impl Mesh {
         self.context.env.spawn(async move {
             writer.write(Class::Pane, records, Vec::new()).await;
         });
+    }
+}
+
+/// Marks the events that the site has got back as late, so that shifts which were stored without them are computed again.
+async fn revise_shifts(node: DataPlaneHandle, journal_id: JournalId, replica: Reader, mut devices: Vec<String>) {
+    let plant = node.settings.now().plant.now();
+    devices.retain(|device| plant.machine(device).is_some_and(|machine| machine.has_figures()));
+    if devices.is_empty() {
+        return;
+    }
+    let count = move || {
+        let mut events: BTreeMap<Date, u64> = BTreeMap::new();
+        let scanned = replica.scan(Class::Raw, Seq(0), |row| {
+            let first = Date::in_utc(row.min_time.max(row.max_time.saturating_sub(REACH)));
+            for date in first.0..=Date::in_utc(row.max_time).0 {
+                *events.entry(Date(date)).or_default() += u64::from(row.rows);
+            }
+            ControlFlow::Continue(())
+        });
+        scanned.map(|()| events)
+    };
+    // The journal stands for the node, so that the same events give the same marks at any node and any start.
+    let writer = device_hash(&format!("{}/{}", journal_id.origin, journal_id.incarnation.0));
+    let marked = async {
+        for (date, count) in node.env.unblock(count).await?.ok()? {
+            let mark = |machine: &String| {
+                Row::Mark(Mark { machine: machine.clone(), change: Change::LateEvents, date, node: writer, count })
+            };
+            node.store_plant(devices.iter().map(mark).collect()).await.ok()?;
+        }
+        Some(())
+    };
+    if marked.await.is_none() {
+        tracing::warn!("shifts could not be marked for a revision; retrying at the next start");
     }
 }
 

@@ -164,27 +164,6 @@ impl Mesh {
             let _ = actor.cast(MeshMsg::Input(Input::Resolved { addrs, failed }));
         });
     }
-
-    /// Discovers nodes on the local network. Their certificates show whether they belong to this site.
-    pub(super) fn discover(&self) {
-        let config = &self.context.config;
-        if !config.seeds.iter().any(|seed| seed == SiteSettings::MDNS) {
-            return;
-        }
-        let (env, actor) = (self.context.env.clone(), self.context.actor.clone());
-        let name = self.context.me.origin.short();
-        let at = advertised(config, self.context.transport.local_addr());
-        self.context.env.spawn(async move {
-            match env.net.neighbours(&name, at).await {
-                Ok(mut neighbours) => {
-                    while let Some(found) = neighbours.next().await
-                        && actor.cast(MeshMsg::Input(Input::Discovered(found))).is_ok()
-                    {}
-                }
-                Err(error) => tracing::warn!(%error, "discovery on the local network failed"),
-            }
-        });
-    }
 }
 
 /// The redundant networks and the marks of a configuration that was checked.

@@ -95,7 +95,8 @@ impl MeshApi {
                     }
                 }
             }
-            let Selected { panes, unreadable } = here?;
+            let Selected { panes, unreadable, warning } = here?;
+            warnings.add(warning);
             warnings.add(self.lacking(lagging, Missing::Panes, "they have not reached this node yet").await?);
             warnings.add(self.lacking(unreadable, Missing::Panes, "this node cannot read its replica").await?);
             Ok(Listed { items: panes, warnings })

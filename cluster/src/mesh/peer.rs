@@ -3,13 +3,8 @@
 //! After a panic the link is closed. The core then handles that like any lost link: it dials again, and the two nodes
 //! exchange what each one lacks. The links to other peers stay as they are.
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
-use millpond_actors::{
-    journal::progress::JournalProgress,
-    supervision::{Child, Run, Scope},
-};
+use millpond_actors::supervision::{Child, Run, Scope};
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
@@ -22,7 +17,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::mpsc;
 
 use super::{
-    MeshMsg,
+    MeshApi, MeshMsg,
     actor::Context,
     replication::{self, Push, Repair},
     restored,
@@ -50,7 +45,7 @@ pub(super) struct PeerActor {
     /// This node's journal.
     me: JournalId,
     reader: Reader,
-    progress: Arc<JournalProgress>,
+    api: MeshApi,
 }
 
 pub(super) struct State {
@@ -67,7 +62,7 @@ struct Connection {
 impl PeerActor {
     pub fn new(context: &Context, peer: Origin) -> PeerActor {
         let Context { node, actor, me, .. } = context;
-        PeerActor { peer, mesh: actor.clone(), me: *me, reader: node.reader.clone(), progress: node.progress.clone() }
+        PeerActor { peer, mesh: actor.clone(), me: *me, reader: node.reader.clone(), api: context.api.clone() }
     }
 
     /// Passes inputs to the core.
@@ -124,9 +119,7 @@ impl Actor for PeerActor {
                 self.fetch(env.clone(), link.clone(), id, wanted, bytes_max);
             }
             (PeerMsg::Compare, Some(Connection { link, .. })) => {
-                let reader = self.reader.clone();
-                let progress = self.progress.clone();
-                env.spawn(restored::compare(env.clone(), reader, progress, self.me, link.clone(), self.reporter()));
+                env.spawn(restored::compare(self.api.clone(), self.me, link.clone(), self.reporter()));
             }
             (PeerMsg::Fetch { id, .. }, None) => self.reporter()(Input::FetchEnded { id, how: FetchEnd::Failed }),
             // The core repeats these over the next link.

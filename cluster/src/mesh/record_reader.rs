@@ -1,6 +1,6 @@
 //! Reads records from a journal or a replica.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{collections::BTreeMap, collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -73,7 +73,8 @@ pub(super) fn read_with_ages(
         for (record, age_h) in records.into_iter().zip(ages) {
             if age_h != part.age_h && !part.records.is_empty() {
                 let rest = Run { first: record.seq, ..run.clone() };
-                let older = Run { last: Seq(record.seq.0 - 1), ..std::mem::replace(&mut part, rest) };
+                let last = Seq(record.seq.0 - 1);
+                let older = Run { last, epoch: reader.epoch_of(last), ..std::mem::replace(&mut part, rest) };
                 if each(older).is_break() {
                     return Ok(());
                 }
@@ -96,7 +97,7 @@ pub fn read_one(reader: &Reader, source: Source, first: Seq, last: Seq, bytes_ma
     read_noting(reader, source, (first, last), bytes_max, |_| {})
 }
 
-fn read_noting(
+pub(crate) fn read_noting(
     reader: &Reader,
     source: Source,
     (first, last): (Seq, Seq),
@@ -132,7 +133,16 @@ fn read_noting(
     records.retain(|record| record.seq <= end);
     records.sort_by_key(|record| record.seq);
     let JournalId { origin, incarnation } = source.journal_id;
-    Ok(Run { origin, incarnation, track: source.track, first, last: end, records, age_h: 0 })
+    Ok(Run {
+        origin,
+        incarnation,
+        track: source.track,
+        first,
+        last: end,
+        records,
+        age_h: 0,
+        epoch: reader.epoch_of(end),
+    })
 }
 
 /// The last record of the journal, and the last record of each track.
@@ -152,10 +162,16 @@ pub(super) fn state_records(
     kinds: &[RecordKind],
 ) -> Result<(Vec<StateRecord>, Seq), ReadError> {
     let (mut records, mut last) = (Vec::new(), Seq(0));
+    // A node announces its devices again after each start.
+    let mut announced: BTreeSet<Bytes> = BTreeSet::new();
     reader.scan(Class::State, first, |row| {
-        if kinds.contains(&row.kind) {
+        let is_repeated = row.kind == RecordKind::Homes && announced.contains(row.payload);
+        if kinds.contains(&row.kind) && !is_repeated {
             check_record(reader, row.seq, row.kind, row.payload);
             let payload = Bytes::copy_from_slice(row.payload);
+            if row.kind == RecordKind::Homes {
+                announced.insert(payload.clone());
+            }
             records.push(StateRecord { seq: row.seq, kind: row.kind, payload });
         }
         last = row.seq;

@@ -1,6 +1,8 @@
 //! The replicas of other nodes' journals that this node stores. Each has its own file and worker, so that a large commit
 //! does not delay the other replicas. Small commits go through the log of the node's journal.
 
+mod moves;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -9,11 +11,13 @@ use std::{
 
 use bytes::Bytes;
 use millpond_actors::{
-    DataPlaneHandle, Fill, LOG_FILE,
+    DataPlaneHandle, Fill,
     journal::{ages::Ages, sealing::Sealing},
+    log_device, log_file,
     site::rows::is_shared,
 };
 use millpond_core::{
+    epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,
     record::{Class, DropReason, Track},
@@ -34,7 +38,7 @@ use millpond_store::{
 use parking_lot::Mutex;
 
 use super::{actor::Mesh, allotted::Share, record_reader::state_records};
-use crate::succession::device;
+use crate::{rearrange::RearrangeError, succession::device};
 
 /// The folder of the replicas on a node's disk.
 pub const FOLDER: &str = "replicas";
@@ -69,6 +73,10 @@ pub enum Done {
     },
     /// The file was removed. An empty one is opened next.
     Discarded(JournalId),
+    Rearranged {
+        trunk: JournalId,
+        result: Result<Vec<(JournalId, Open)>, RearrangeError>,
+    },
     /// Runs that were committed together.
     Stored {
         journal_id: JournalId,
@@ -107,6 +115,17 @@ impl Open {
         Ok(info)
     }
 
+    /// `None` for a branch that has not got its timeline yet, and so has no records.
+    pub fn timeline(&self, JournalId { origin, incarnation }: JournalId) -> Option<Timeline> {
+        self.reader.timeline().or(Some(Timeline::new(origin, incarnation)).filter(Timeline::is_sound))
+    }
+
+    /// Whether the file says as much about its records as this timeline.
+    pub fn has_stored(&self, timeline: &Timeline) -> bool {
+        let is_needless = timeline.is_blank() && !timeline.is_refilled;
+        self.reader.timeline().map_or(is_needless, |stored| stored.epochs.tip() == timeline.epochs.tip())
+    }
+
     fn has_events(&self) -> bool {
         self.copied.iter().any(|copied| copied.track == Track::Raw && copied.covered.last() > 0)
     }
@@ -121,6 +140,11 @@ pub struct Replicas {
     retention: Retention,
     tell: Arc<dyn Fn(Done) + Send + Sync>,
     all: BTreeMap<JournalId, Replica>,
+    own: JournalId,
+    /// Those of the replicas, also before they are on disk.
+    timelines: BTreeMap<JournalId, Timeline>,
+    /// By trunk.
+    moves: BTreeMap<JournalId, moves::Move>,
 }
 
 struct Replica {
@@ -130,6 +154,8 @@ struct Replica {
     /// Until they are known, it deletes nothing.
     limits: Option<Limits>,
     busy: bool,
+    /// Its last commit has failed.
+    has_failed: bool,
     committed_at: Mono,
     /// The next commit does not wait for records.
     is_due: bool,
@@ -152,6 +178,9 @@ impl Replicas {
             retention,
             tell,
             all: BTreeMap::new(),
+            own: JournalId { origin: node.opened.origin, incarnation: node.opened.incarnation },
+            timelines: BTreeMap::new(),
+            moves: BTreeMap::new(),
         }
     }
 
@@ -306,6 +335,7 @@ impl Replicas {
     pub fn done(&mut self, journal_id: JournalId, is_stored: bool) {
         if let Some(copy) = self.all.get_mut(&journal_id) {
             copy.busy = false;
+            copy.has_failed = !is_stored;
             copy.info.iter_mut().for_each(|(_, is_saved)| *is_saved &= is_stored);
         }
         self.work(journal_id);
@@ -318,6 +348,7 @@ impl Replicas {
             return;
         }
         copy.take_checkpoint(&replica);
+        copy.add_timeline(self.env.now(), self.timelines.get(&journal_id));
         if !std::mem::take(&mut copy.is_due) && copy.runs.is_empty() && copy.puts.is_empty() {
             return;
         }
@@ -346,6 +377,7 @@ impl Replicas {
         let tell = self.tell.clone();
         copy.worker.run(Box::new(move || {
             let result = replica.lock().commit(&commit);
+            drop(replica);
             tell(Done::Stored { journal_id, runs: keys, reclaimed: commit.reclaim, result });
         }));
     }
@@ -359,6 +391,7 @@ impl Replica {
             policy: None,
             limits: None,
             busy: false,
+            has_failed: false,
             committed_at: now,
             is_due: false,
             info: None,
@@ -401,6 +434,7 @@ fn puts_of(checkpoint: Checkpoint) -> impl Iterator<Item = Put> {
 }
 
 /// The records of a journal that this node has. The sharing policy is not applied yet.
+#[derive(Clone)]
 pub(crate) struct OnOffer {
     pub journal_id: JournalId,
     /// The name of the journal's node.
@@ -410,6 +444,22 @@ pub(crate) struct OnOffer {
     /// Ranges of records, by track.
     pub ranges: [RangeSet; 2],
     pub reader: Reader,
+    /// `None` until the format level has epochs.
+    pub timeline: Option<Timeline>,
+}
+
+impl OnOffer {
+    pub fn is_branch(&self) -> bool {
+        self.journal_id.incarnation.is_branch()
+    }
+
+    /// Whether it is a branch or has one. A receiver without epochs could count its records twice.
+    pub fn has_branch_among(&self, all: &[OnOffer]) -> bool {
+        self.is_branch()
+            || all
+                .iter()
+                .any(|other| other.is_branch() && crate::rearrange::may_be_of(self.journal_id, other.journal_id))
+    }
 }
 
 impl Mesh {
@@ -442,6 +492,12 @@ impl Mesh {
                 tracing::error!(origin = %journal_id.origin, %error, "a replica could not be opened");
                 for run in self.replicas.failed(journal_id) {
                     self.input(Input::Stored { run, is_stored: false });
+                }
+            }
+            Done::Rearranged { trunk, result } => {
+                self.replicas.move_ended(trunk, result.as_ref().err().map(ToString::to_string));
+                if let Ok(files) = result {
+                    self.rearranged(trunk, files);
                 }
             }
             Done::Discarded(journal_id) => self.input(Input::Discarded(journal_id)),
@@ -485,9 +541,12 @@ impl Mesh {
             let offered = |track| self.core.replication().offered(journal_id, track, Seq(1), Seq(u64::MAX - 1));
             let ranges = Track::ALL.map(|track| offered(track).into_iter().collect());
             let (name, is_abandoned) = (self.core.name_of(journal_id.origin), self.core.is_abandoned(journal_id));
-            OnOffer { journal_id, name, is_abandoned, ranges, reader: reader.clone() }
+            let timeline = self.core.timelines().and_then(|all| all.get(journal_id)).cloned();
+            OnOffer { journal_id, name, is_abandoned, ranges, reader: reader.clone(), timeline }
         };
-        own.chain(self.replicas.readers()).map(on_offer).collect()
+        own.chain(self.replicas.readers().filter(|(journal_id, _)| !self.core.is_moving(*journal_id)))
+            .map(on_offer)
+            .collect()
     }
 }
 
@@ -578,15 +637,16 @@ pub(crate) fn open_at(
 /// # Errors
 /// When the log cannot be removed.
 pub fn remove_log(disk: &Arc<dyn Disk>) -> io::Result<()> {
-    if !disk.list("")?.iter().any(|name| name == LOG_FILE) {
+    let log = log_file(disk.as_ref())?;
+    if !disk.list("")?.iter().any(|name| name == log) {
         return Ok(());
     }
     for journal_id in disk.list(FOLDER)?.iter().filter_map(|name| journal_of(name)) {
-        if let Err(error) = merge_log(device(disk, &path_of(journal_id)), &device(disk, LOG_FILE)) {
+        if let Err(error) = merge_log(device(disk, &path_of(journal_id)), &log_device(disk)) {
             tracing::warn!(origin = %journal_id.origin, %error, "a replica lacks its newest records; fetching them again");
         }
     }
-    disk.remove(LOG_FILE)
+    disk.remove(log)
 }
 
 /// The path of a replica's file.

@@ -1,35 +1,28 @@
 //! Detects that this node was restored from an earlier state of its disk: a backup, a snapshot, or a disk that lost
 //! confirmed writes.
 //!
-//! The journal of such a node reuses sequence numbers for which its peers have other records, and the peers would
-//! reject the new ones. Therefore each peer's replica is compared with the journal before records are sent there.
-//! `uplink.rs` does the same with a cloud. When they differ, the node stops accepting events and restarts with
-//! a new incarnation ([`Succession`]).
+//! The journal of such a node reuses sequence numbers for which its peers have other records. So before a peer gets records,
+//! the two exchange their [timelines](super::timelines), and compare the newest record of the replica. An uplink does the same
+//! with a cloud. At a format level without epochs, the node restarts with a new incarnation instead ([`Succession`]).
 
 use std::{
     collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
 };
 
-use millpond_actors::journal::progress::JournalProgress;
 use millpond_api::calls::CallError;
 use millpond_core::{
     ids::{Incarnation, Seq},
     record::Track,
     time::Span,
 };
-use millpond_env::Env;
 use millpond_proto::{
     mesh::Input,
     replication::{Coverage, JournalId},
     wire::{Reply, Request},
 };
-use millpond_store::Reader;
 
-use super::{actor::Mesh, calls, peer_requests::ask as request, survey::HOLDINGS};
+use super::{MeshApi, actor::Mesh, calls, peer_requests::ask as request, survey::HOLDINGS, timelines::Exchanged};
 use crate::{
     lineage::{self, Covered},
     succession::Succession,
@@ -37,24 +30,19 @@ use crate::{
 };
 
 const TIMEOUT: Span = Span::from_secs(5);
+const SOON: Span = Span::from_millis(100);
 const AGAIN: Span = Span::from_secs(1);
 
 /// Compares the peer's replica of this node's journal with the journal, and retries until the peer responds or the link
 /// closes.
-pub(super) async fn compare(
-    env: Env,
-    reader: Reader,
-    progress: Arc<JournalProgress>,
-    me: JournalId,
-    link: Link,
-    report: impl Fn(Input),
-) {
+pub(super) async fn compare(api: MeshApi, me: JournalId, link: Link, report: impl Fn(Input)) {
+    let MeshApi { env, node, .. } = &api;
     let JournalId { origin, incarnation } = me;
     // What a replica covers shows nothing about its records while they cannot be read.
     let is_unread = AtomicBool::new(false);
     let ask = async |at: Vec<Seq>| {
         let count = at.len();
-        match request(&env, &link, TIMEOUT, &Request::Stamps { origin, incarnation, at }).await? {
+        match request(env, &link, TIMEOUT, &Request::Stamps { origin, incarnation, at }).await? {
             Reply::Stamps(stamps) => Some(stamps),
             // The replica is not open or cannot be read, or the peer's version does not support this request.
             _ => {
@@ -63,7 +51,7 @@ pub(super) async fn compare(
             }
         }
     };
-    let covered = async || match calls::ask(&env, &link, HOLDINGS, &BTreeSet::new()).await {
+    let covered = async || match calls::ask(env, &link, HOLDINGS, &BTreeSet::new()).await {
         Ok(_) if is_unread.swap(false, Ordering::Relaxed) => Some(Covered::default()),
         Ok(holdings) => {
             let coverage = holdings.journals.into_iter().find(|coverage| coverage.journal_id == me);
@@ -78,12 +66,31 @@ pub(super) async fn compare(
         Err(CallError::Unknown) => Some(Covered::default()),
         Err(_) => None,
     };
+    let attempt = async || {
+        let term = match api.exchange_timelines(&link).await {
+            Exchanged::NotYet => return None,
+            Exchanged::Earlier => None,
+            Exchanged::Ready(term) => Some(term),
+        };
+        let Some(difference) = lineage::compare(node, ask, covered).await? else { return Some(None) };
+        // The level may have been raised meanwhile, or a clone may have written to the replica.
+        match api.exchange_timelines(&link).await {
+            Exchanged::Earlier => return lineage::earlier::last_common(node, Some(difference)).await.map(Some),
+            Exchanged::Ready(now) if term == Some(now) => {
+                lineage::declare_epoch(node, &api.actor, difference, None).await?
+            }
+            Exchanged::Ready(_) | Exchanged::NotYet => {}
+        }
+        None
+    };
+    let mut pause = SOON;
     while !link.is_closed() {
-        if let Some(common) = lineage::compare(&env, &reader, &progress, ask, covered).await {
-            progress.begin_sharing();
+        if let Some(common) = attempt().await {
+            node.progress.begin_sharing();
             return report(Input::Compared { with: link.peer(), link: link.id(), common });
         }
-        env.sleep(AGAIN).await;
+        env.sleep(pause).await;
+        pause = AGAIN.min(pause + pause);
     }
 }
 
@@ -106,7 +113,7 @@ impl Mesh {
             "this node was restored from an earlier state of its disk; restarting with a new incarnation"
         );
         let JournalId { origin, incarnation } = self.context.me;
-        let succession = Succession { origin, incarnation, common, newest, missing: Vec::new() };
+        let succession = Succession { origin, incarnation, common, newest, missing: Vec::new(), successor: None };
         let (env, node) = (self.context.env.clone(), self.context.node.clone());
         self.context.env.spawn(async move {
             let disk = env.disk.clone();

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use millpond_actors::settings::Ack;
-use millpond_core::schema::Pattern;
+use millpond_core::{ids::Seq, schema::Pattern};
 use millpond_proto::{
     identity::Known,
     links::{self, Versions},
@@ -76,11 +76,22 @@ pub(super) fn saved(
         documents.push((key.to_vec(), value.to_vec()));
         ControlFlow::Continue(())
     })?;
+    let mut cursors = duties::CURSORS.get(reader, b"")?.unwrap_or_default();
+    for cursor in &mut cursors {
+        let timelines = || replicas.iter().filter_map(|(_, open)| open.reader.timeline());
+        let Some(timeline) = timelines().find(|timeline| JournalId::of(timeline) == cursor.journal_id) else {
+            continue;
+        };
+        // Its epoch is either newer than the replica, or in a branch now.
+        let forks =
+            timelines().filter(|other| other.is_branch() && other.is_akin(&timeline)).map(|branch| branch.after);
+        cursor.fit(&timeline, forks.min().unwrap_or(Seq::END));
+    }
     let twins = REPORTED.list(reader)?.into_iter();
     Ok(Saved {
         keys,
         promises: promises::saved(reader)?,
-        cursors: duties::CURSORS.get(reader, b"")?.unwrap_or_default(),
+        cursors,
         head,
         last,
         replicas: replicas.iter().flat_map(|(_, open)| open.copied.clone()).collect(),

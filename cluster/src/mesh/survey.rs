@@ -214,6 +214,15 @@ impl Mesh {
                 .saturating_add(self.context.node.settings.now().ingest.future_limit)
     }
 
+    /// Whether a cloud has records from `start` on that this node cannot get back without epochs.
+    fn awaits_refill(&self, start: Timestamp) -> bool {
+        let precedes_journal = || match self.context.node.reader.stamp_from(Class::Raw, Seq(0)) {
+            Ok(Some((_, first))) => start.as_millis() <= first.wall_ms(),
+            Ok(None) | Err(_) => true,
+        };
+        self.context.sites.has_parted_from_cloud() || self.context.sites.has_lost_records() && precedes_journal()
+    }
+
     /// The gaps that matter from `start` on, for a response with events or panes.
     pub(super) fn warnings(&self, gaps: &[Gap], missing: Missing, start: Timestamp) -> Warnings {
         let is_wanted = |gap: &&Gap| missing == Missing::Events || !matches!(gap.cause, Cause::Deleted { .. });
@@ -223,7 +232,13 @@ impl Mesh {
             Some(member) if self.core.name_of(origin) == origin.short() => member.node.clone(),
             _ => self.core.name_of(origin),
         };
-        gaps.map(|gap| warning(name_of(gap.store.origin), missing, gap.cause)).collect()
+        let of_restore = self.awaits_refill(start).then(|| {
+            let node = name_of(self.context.me.origin);
+            let message =
+                format!("{} of {node} may be missing: it was restored, and only its cloud has them", noun(missing));
+            Warning::new(node, missing, message)
+        });
+        gaps.map(|gap| warning(name_of(gap.store.origin), missing, gap.cause)).chain(of_restore).collect()
     }
 }
 
@@ -246,6 +261,13 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
         Cause::Deleted { before_ms } => (None, before_ms, "its replicas were at capacity"),
         Cause::Unconfirmed { before_ms } => {
             (None, before_ms, "it acknowledged without its peers, so its last ones may be lost with its disk")
+        }
+        Cause::Rearranging => {
+            let message = format!(
+                "{} may be missing or count twice: {node} is sorting the records of a restored node",
+                noun(missing)
+            );
+            return Warning::new(node, missing, message);
         }
         Cause::Isolated => {
             let message =

@@ -48,13 +48,21 @@ impl Mesh {
             copied_since: self.history.copied_since(),
             without_aggregates: self.aggregates.without_room().collect(),
             uncopied_aggregates: self.uncopied_aggregates(),
+            clones: self.context.transport.clones(),
             dead_paths: self.context.transport.dead_paths(&self.connections.addresses()),
         };
         let condition = self.core.condition(time, &facts);
         self.context.metrics.show(&condition);
         let shown = || condition.troubles.iter().filter(|trouble| trouble.level >= Level::Health);
         let is_held_up = shown().any(|trouble| trouble.kind.stops_acknowledgements());
-        let of_node = [self.reports.port.clone(), self.context.sites.problem()].into_iter().flatten();
+        let of_node = [
+            self.reports.port.clone(),
+            self.context.sites.problem(),
+            self.context.sites.held_back(),
+            self.replicas.problem(),
+        ]
+        .into_iter()
+        .flatten();
         let topic = |trouble: &Trouble| trouble.kind.alert().map_or(Topic::Site, |(rule, _)| Topic::OfMesh(rule));
         let reasons = shown().map(|trouble| topic(trouble).reason(&trouble.text));
         node.health

@@ -38,7 +38,12 @@ pub(super) fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Ques
         }
         Question::Panes { window, key, start, end, limit } => {
             let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
-            Ok(listed_panes(&shares(copies, windows, &asked)?, asked, Warnings::default()))
+            let shares = shares(copies, windows, &asked)?;
+            let mut warnings = Warnings::default();
+            for branch in copies.iter().filter(|copy| copy.incarnation.is_branch()) {
+                warnings.add(shares.warning_of_end(branch, &asked)?);
+            }
+            Ok(listed_panes(&shares, asked, warnings))
         }
         Question::Alerts { state, rule, limit } => {
             let asked = AlertQuery { state, rule, limit, ..AlertQuery::default() };
@@ -47,7 +52,8 @@ pub(super) fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Ques
     }
 }
 
-pub fn listed_panes(shares: &Shares, asked: PaneQuery, warnings: Warnings) -> Json {
+pub fn listed_panes(shares: &Shares, asked: PaneQuery, mut warnings: Warnings) -> Json {
+    warnings.add(shares.warning(asked.limit));
     let panes = shares.merged(asked.limit).iter().map(api::windows::Pane::from).collect();
     json!(Panes { panes, warnings, window: asked.window })
 }

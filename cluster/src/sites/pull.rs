@@ -1,23 +1,26 @@
 //! Carries out the effects of [`Pull`]. There is one actor for each site from which records are fetched.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, collections::BTreeSet, sync::Arc};
 
 use millpond_actors::supervision::Work;
-use millpond_core::{duty::Duty, ids::Origin, time::Span};
+use millpond_core::{duty::Duty, epoch::Timeline, ids::Origin, ids::Seq, level::Level, time::Span};
 use millpond_env::{Env, Mono};
 use millpond_macros::boxed_async;
 use millpond_proto::{
+    replication::JournalId,
     replication::{FetchEnd, RunKey},
     sites::{
         Answer, Offers, Question, VERSION, WINDOWS_MAX,
         policy::class_of,
         pull::{Pull, Step},
     },
+    sites::{JOURNALS_MAX, QUESTION_BYTES_MAX},
+    timelines::{Extent, Teller, Timelines, Told},
     wire,
 };
 use rand::RngExt;
 
-use super::{Inner, Row};
+use super::{Inner, Row, SiteReplicas};
 use crate::{
     identity::Trusted,
     transport::{ReplyFrames, SiteLink},
@@ -42,6 +45,11 @@ struct Taker {
     names: BTreeMap<Origin, String>,
     /// When a node of the site last responded.
     heard_at: Mono,
+    timelines: Timelines,
+    /// The trunks whose files do not follow their timelines yet, and take no records.
+    unsettled: BTreeSet<JournalId>,
+    /// The journals here that the site has not listed last time.
+    unlisted: Vec<Told>,
 }
 
 #[boxed_async]
@@ -66,7 +74,24 @@ impl SiteActor {
         let links = (0..addresses).map(|_| None).collect();
         let heard_at = env.now();
         let taking = Pull::new(addresses, held, env.rng(&format!("pull/{}", trusted.site)).random());
-        let mut taker = Taker { sites, trusted, taking, links, names: BTreeMap::new(), heard_at };
+        let mut taker = Taker {
+            sites,
+            trusted,
+            taking,
+            links,
+            names: BTreeMap::new(),
+            heard_at,
+            timelines: Timelines::default(),
+            unsettled: BTreeSet::new(),
+            unlisted: Vec::new(),
+        };
+        if let Err(why) = taker.learn(None, Vec::new()).await {
+            tracing::warn!(
+                site = self.trusted.site,
+                why,
+                "the records of a restored node could not be moved; retrying"
+            );
+        }
         taker.show();
         loop {
             taker.next().await;
@@ -115,11 +140,98 @@ impl Taker {
     }
 
     async fn look(&mut self, address: usize) -> Result<Offers, String> {
+        if self.sites.own.node.site.level() < Level::EPOCHS {
+            return self.ask_offers(address, None).await;
+        }
+        for extent in [Extent::Recent, Extent::Whole] {
+            let offers = self.ask_offers(address, Some(extent)).await?;
+            if let Some(told) = Told::complete_all(&offers.timelines, self.timelines.iter()) {
+                self.learn(self.links[address].as_ref().map(|link| link.peer), told).await?;
+                return Ok(offers);
+            }
+        }
+        Err("the node has sent malformed timelines".to_owned())
+    }
+
+    /// Has the replicas follow the timelines that a node has told.
+    async fn learn(&mut self, teller: Option<Origin>, mut told: Vec<Timeline>) -> Result<(), String> {
+        told.truncate(JOURNALS_MAX);
+        let mut changed = self.learn_of_files(&told).await?;
+        for trunk in BTreeSet::from_iter(told.iter().map(JournalId::trunk_of)) {
+            let family = told.iter().filter(|timeline| JournalId::trunk_of(timeline) == trunk).cloned().collect();
+            let teller = if teller == Some(trunk.origin) { Teller::Writer(trunk) } else { Teller::Holder };
+            if self.timelines.iter().count() < JOURNALS_MAX || self.timelines.get(trunk).is_some() {
+                changed.extend(self.timelines.learn(family, teller).into_iter().map(|(trunk, _)| trunk));
+            }
+        }
+        self.unsettled.extend(changed);
+        let is_listed = |here: &Timeline| {
+            told.iter().any(|there| {
+                JournalId::of(there) == JournalId::of(here) && (!here.is_branch() || there.last() >= here.last())
+            })
+        };
+        let unlisted = self
+            .timelines
+            .iter()
+            .filter(|here| !told.is_empty() && !here.is_blank() && here.last() > Seq(0) && !is_listed(here));
+        self.unlisted = unlisted.map(Told::from_fork).collect();
+        while wire::encode(&self.unlisted).len() > QUESTION_BYTES_MAX / 2 {
+            self.unlisted.pop();
+        }
+        while let Some(&trunk) = self.unsettled.first() {
+            let family = self.timelines.family(trunk);
+            let conform = move |replicas: &SiteReplicas, site: &str| {
+                let has_moved = replicas.conform(site, trunk, &family).map_err(|error| error.to_string())?;
+                Ok(has_moved.then(|| replicas.held(site)))
+            };
+            if let Some(held) = self.with_replicas(conform).await? {
+                self.taking.rearranged(held);
+            }
+            self.unsettled.remove(&trunk);
+        }
+        Ok(())
+    }
+
+    /// Notes how far the files have come, and which have a witness of a told timeline. Returns the trunks that this changes.
+    async fn learn_of_files(&mut self, told: &[Timeline]) -> Result<Vec<JournalId>, String> {
+        let is_in_doubt = |told: &&Timeline| {
+            self.timelines.get(JournalId::of(told)).is_some_and(|known| known.differs_at_witness_of(told))
+        };
+        for timeline in Vec::from_iter(told.iter().filter(is_in_doubt)) {
+            let theirs = timeline.clone();
+            let relabel = move |replicas: &SiteReplicas, site: &str| {
+                let open = replicas.copy(site, JournalId::of(&theirs))?;
+                let has_witness = open.reader.has_witness_of(&theirs).map_err(|error| error.to_string())?;
+                if has_witness {
+                    open.replica.lock().turn_to(&theirs, Seq::END).map_err(|error| error.to_string())?;
+                }
+                Ok(has_witness)
+            };
+            if self.with_replicas(relabel).await? {
+                self.timelines.relabel(JournalId::of(timeline), timeline);
+            }
+        }
+        let files = self.with_replicas(|replicas, site| Ok(replicas.timelines(site))).await?;
+        Ok(self.timelines.learn(files, Teller::Holder).into_iter().map(|(trunk, _)| trunk).collect())
+    }
+
+    async fn with_replicas<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&SiteReplicas, &str) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let replicas = self.sites.replicas.clone();
+        let site = self.trusted.site.clone();
+        self.sites.env.unblock(move || work(&replicas, &site)).await.ok_or("the node is stopping")?
+    }
+
+    async fn ask_offers(&mut self, address: usize, timelines: Option<Extent>) -> Result<Offers, String> {
         if self.links[address].as_ref().is_none_or(SiteLink::is_over) {
             self.links[address] = Some(self.connect(address).await?);
         }
         let revoked = self.sites.revoked();
-        let mut answers = self.ask(address, &Question::Offers { version: VERSION, revoked }).await?;
+        let branches = Some(self.unlisted.clone()).filter(|unlisted| !unlisted.is_empty());
+        let mut answers =
+            self.ask(address, &Question::Offers { version: VERSION, revoked, timelines, branches }).await?;
         match self.sites.env.timeout(TIMEOUT, answers.next()).await {
             Ok(Ok(Some(frame))) => match wire::decode::<Answer>(&frame) {
                 Ok(Answer::Offers(offers)) => Ok(offers),
@@ -147,7 +259,7 @@ impl Taker {
     }
 
     async fn offered(&mut self, address: usize, offers: Offers) {
-        let Offers { offers, mut windows, revoked } = offers;
+        let Offers { offers, mut windows, revoked, .. } = offers;
         self.heard_at = self.sites.env.now();
         self.sites.told_of_revocations(&self.trusted.site, &revoked);
         self.names.extend(offers.iter().map(|offer| (offer.origin, offer.name.clone())));
@@ -187,6 +299,8 @@ impl Taker {
                     | Answer::Shifts(_)
                     | Answer::Wishes(_)
                     | Answer::Taken
+                    | Answer::Timelines(_)
+                    | Answer::Lacks(_)
                     | Answer::Instructions(_)
                     | Answer::Nodes(_),
                 )
@@ -198,6 +312,9 @@ impl Taker {
             let asked = (key.journal_id, key.track) == (journal_id, track) && first <= key.first && key.last <= last;
             if !asked || !run.is_sound() {
                 return FetchEnd::Failed;
+            }
+            if !self.unsettled.is_empty() || !self.timelines.takes(journal_id, run.last, run.epoch) {
+                return FetchEnd::Unknown;
             }
             first = key.last.next();
             run.records.retain(|record| self.trusted.take.contains(&class_of(record.kind)));

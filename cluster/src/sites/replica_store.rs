@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    collections::BTreeSet,
     io,
     sync::{
         Arc,
@@ -13,11 +14,12 @@ use std::{
 };
 
 use millpond_actors::journal::{ages::Ages, replica::Replica, sealing::Sealing};
-use millpond_core::{record::RecordKind, window::WindowSpec};
+use millpond_core::{epoch::Timeline, ids::Seq, record::RecordKind, record::Track, window::WindowSpec};
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_proto::{
     RangeSet,
     replication::{JournalId, RunKey},
+    timelines::kept,
     wire::Run,
 };
 use millpond_store::{NodeLog, OpenError, Options, Reader, ReplicaCommit, Retention};
@@ -28,6 +30,7 @@ use super::open_files::OpenFiles;
 use crate::{
     identity::is_file_name,
     mesh::{journal_of, replicas},
+    rearrange::{Folder, RearrangeError, may_be_of, rearrange},
 };
 
 /// The folder of these replicas on a node's disk.
@@ -54,6 +57,8 @@ pub struct SiteReplicas {
 struct Held {
     copies: BTreeMap<JournalId, replicas::Open>,
     windows: Vec<WindowSpec>,
+    /// The trunks whose files are closed, because records move between them.
+    moving: BTreeSet<JournalId>,
 }
 
 impl SiteReplicas {
@@ -152,15 +157,71 @@ impl SiteReplicas {
     }
 
     /// The ranges of a site's records that are on disk. Blocks.
-    pub fn held(&self, site: &str) -> Vec<(JournalId, millpond_core::record::Track, RangeSet)> {
+    pub fn held(&self, site: &str) -> Vec<(JournalId, Track, RangeSet)> {
         let sites = self.sites.lock();
         let copies = sites.get(site).into_iter().flat_map(|held| &held.copies);
         let tracks = copies.flat_map(|(journal_id, open)| {
             let replica = open.replica.lock();
             let held = replica.held();
-            millpond_core::record::Track::ALL.map(|track| (*journal_id, track, held.track(track).clone()))
+            Track::ALL.map(|track| (*journal_id, track, held.track(track).clone()))
         });
         tracks.collect()
+    }
+
+    /// Those of the replicas of a site, with how far they have come. Blocks.
+    pub fn timelines(&self, site: &str) -> Vec<Timeline> {
+        let copies = self.sites.lock().get(site).map(|held| held.copies.clone()).unwrap_or_default();
+        let timeline = |(journal_id, open): (JournalId, replicas::Open)| {
+            let mut timeline = open.timeline(journal_id)?;
+            timeline.raise(Track::ALL.map(|track| Seq(open.replica.lock().held().track(track).last())));
+            Some(timeline)
+        };
+        copies.into_iter().filter_map(timeline).collect()
+    }
+
+    /// Brings the files of a family into its order. Returns whether that has changed what they cover. Blocks.
+    pub(super) fn conform(&self, site: &str, trunk: JournalId, family: &[Timeline]) -> Result<bool, RearrangeError> {
+        let mut files = self.timelines(site);
+        files.retain(|file| JournalId::trunk_of(file) == trunk);
+        let stays = |file: &Timeline| kept(file, family) >= file.last();
+        if files.len() == family.len() && files.iter().all(stays) {
+            for timeline in family {
+                let open = self.copy(site, JournalId::of(timeline)).map_err(io::Error::other)?;
+                if !open.has_stored(timeline) {
+                    open.replica.lock().turn_to(timeline, Seq::END)?;
+                }
+            }
+            return Ok(false);
+        }
+        let mut present =
+            Vec::from_iter(self.env.disk.list(&format!("{FOLDER}/{site}"))?.iter().filter_map(|name| journal_of(name)));
+        let closing = {
+            let mut sites = self.sites.lock();
+            let held = sites.entry(site.to_owned()).or_default();
+            if !files.is_empty() {
+                held.moving.insert(trunk);
+            }
+            let akin = files.iter().chain(family).map(JournalId::of);
+            let closing = Vec::from_iter(akin.filter_map(|journal_id| held.copies.remove(&journal_id)));
+            present.retain(|file| may_be_of(trunk, *file) && !held.copies.contains_key(file));
+            closing
+        };
+        drop(closing);
+        let open = |journal_id| {
+            self.files.retire(&path_of(site, journal_id));
+            self.open_file(site, journal_id)
+        };
+        let remove = |journal_id| self.env.disk.remove(&path_of(site, journal_id));
+        let opened = rearrange(&Folder { present, own: None, open: &open, remove: &remove }, family)?;
+        let mut sites = self.sites.lock();
+        let held = sites.entry(site.to_owned()).or_default();
+        held.copies.extend(opened);
+        held.moving.remove(&trunk);
+        Ok(true)
+    }
+
+    pub fn is_moving(&self, site: &str) -> bool {
+        self.sites.lock().get(site).is_some_and(|held| !held.moving.is_empty())
     }
 
     /// The replicas of a site and the definitions of its windows. `None` if there are none.
@@ -172,7 +233,7 @@ impl SiteReplicas {
             incarnation: journal_id.incarnation,
             reader: open.reader.clone(),
             // The reader determines it.
-            left_out: millpond_core::ids::Seq(0),
+            left_out: Seq(0),
         };
         Some((held.copies.iter().map(copy).collect(), held.windows.clone()))
     }

@@ -9,17 +9,19 @@ use millpond_core::{
 };
 use millpond_proto::{
     RangeSet,
+    mesh::InCloud,
     replication::JournalId,
     sites::{
-        Answer, Offer, Offers, Question, RANGES_MAX, WINDOWS_MAX,
+        Answer, JOURNALS_MAX, Offer, Offers, Question, RANGES_MAX, WINDOWS_MAX,
         policy::{ByDevice, Filter},
     },
+    timelines::{Extent, Told},
     wire,
 };
 use millpond_store::{ReadError, Reader};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::Inner;
+use super::{HeldBack, Inner};
 use crate::{
     identity::Trusted,
     mesh::{
@@ -79,11 +81,22 @@ impl Inner {
     }
 
     async fn answers(&self, trusted: &Trusted, question: Question, permit: OwnedSemaphorePermit) -> Vec<Bytes> {
-        let on_offer = self.on_offer().await.unwrap_or_default();
+        let mut on_offer = self.on_offer().await.unwrap_or_default();
         let answers = match question {
-            Question::Offers { revoked, .. } => {
+            Question::Offers { revoked, timelines: extent, branches, .. } => {
                 self.told_of_revocations(&trusted.site, &revoked);
-                vec![wire::encode(&Answer::Offers(self.offers(trusted, &on_offer)))]
+                let is_held_back = extent.is_none() && on_offer.iter().any(OnOffer::is_branch);
+                self.set_held_back(&trusted.site, is_held_back.then_some(HeldBack::Branch));
+                let mut timelines = Vec::new();
+                match extent {
+                    Some(extent) => {
+                        timelines = self.exchange_timelines(&trusted.site, extent, branches.unwrap_or_default()).await
+                    }
+                    None => {
+                        on_offer = on_offer.iter().filter(|offer| !offer.has_branch_among(&on_offer)).cloned().collect()
+                    }
+                }
+                vec![wire::encode(&Answer::Offers(Offers { timelines, ..self.offers(trusted, &on_offer) }))]
             }
             Question::Range { origin, incarnation, track, first, last, classes } => {
                 let source = Source {
@@ -103,6 +116,8 @@ impl Inner {
             | Question::Deliver { .. }
             | Question::Obey { .. }
             | Question::Stamps { .. }
+            | Question::Timelines
+            | Question::Refill { .. }
             | Question::Firmware(_)
             | Question::Audit(_)
             | Question::Corrections(_)
@@ -113,6 +128,25 @@ impl Inner {
         };
         drop(permit);
         answers
+    }
+
+    /// What only another site has of this one becomes a known gap.
+    async fn exchange_timelines(&self, site: &str, extent: Extent, theirs: Vec<Told>) -> Vec<Told> {
+        let site = site.to_owned();
+        let told = self.ask_mesh(move |mesh, reply| {
+            if let Some(known) = mesh.timelines().filter(|_| !theirs.is_empty()) {
+                let theirs = theirs
+                    .iter()
+                    .take(JOURNALS_MAX.saturating_sub(known.len()))
+                    .filter_map(|told| told.complete(&known));
+                mesh.compare_with_cloud(
+                    &site,
+                    theirs.map(|timeline| InCloud { timeline, offered: Default::default(), heard_ms: None }).collect(),
+                );
+            }
+            let _ = reply.send(Told::all(&mesh.timelines().unwrap_or_default(), extent));
+        });
+        told.await.unwrap_or_default()
     }
 
     fn offers(&self, trusted: &Trusted, on_offer: &[OnOffer]) -> Offers {
@@ -130,7 +164,7 @@ impl Inner {
         }
         let settings = self.settings.now();
         let windows = settings.windows.iter().filter(|spec| terms.has_window(spec)).take(WINDOWS_MAX);
-        Offers { offers, windows: windows.cloned().collect(), revoked: self.revoked() }
+        Offers { offers, windows: windows.cloned().collect(), revoked: self.revoked(), timelines: Vec::new() }
     }
 
     pub(super) fn revoked(&self) -> Bytes {

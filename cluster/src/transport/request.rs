@@ -21,6 +21,10 @@ pub struct ReplyFrames {
 }
 
 impl ReplyFrames {
+    pub(super) fn remote(&self) -> std::net::SocketAddr {
+        self.connection.remote_address()
+    }
+
     pub(super) async fn ask(connection: &Connection, class: Class, frame: Bytes) -> Result<ReplyFrames, LinkError> {
         let (asking, replies) = ReplyFrames::open(connection, class, frame).await?;
         asking.finish();

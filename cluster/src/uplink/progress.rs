@@ -3,16 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{ids::Origin, record::Track};
-use millpond_proto::{
-    replication::JournalId,
-    uplink::{Brought, Lane},
-};
+use millpond_proto::uplink::{Brought, Lane};
 
-use super::Feeding;
-use crate::{
-    mesh::OnOffer,
-    sites::{Inner, Upward},
-};
+use super::{Feeding, Route, placement::Placed};
+use crate::sites::{Inner, Upward};
 
 impl Inner {
     pub(crate) fn show_upward(&self, cloud: &str, change: impl FnOnce(&mut Upward)) {
@@ -22,9 +16,9 @@ impl Inner {
         self.metrics.connected.with_label_values(&[cloud]).set(i64::from(connected));
     }
 
-    pub(crate) fn show_progress(&self, cloud: &str, feeding: &BTreeMap<JournalId, Arc<Feeding>>) {
+    pub(crate) fn show_progress(&self, cloud: &str, feeding: &BTreeMap<Route, Arc<Feeding>>) {
         let own = &self.own;
-        let own_left = feeding.get(&own.journal_id).map_or([0, 0], |feed| feed.left());
+        let own_left = feeding.values().find(|feed| feed.is_live).map_or([0, 0], |feed| feed.left());
         let all = feeding.values().map(|feed| feed.left()).fold([0, 0], |a, b| [a[0] + b[0], a[1] + b[1]]);
         self.show_undelivered(cloud, all);
         self.show_upward(cloud, |upward| {
@@ -47,12 +41,14 @@ impl Inner {
     }
 
     /// Notes which records the cloud has of the journals that are known here.
-    pub(crate) fn show_journals(&self, cloud: &str, on_offer: &[OnOffer], brought: &[Brought]) {
-        let name =
-            |origin: Origin| on_offer.iter().find(|offer| offer.journal_id.origin == origin).map(|o| o.name.clone());
+    pub(super) fn show_journals(&self, cloud: &str, placed: &[Placed], brought: &[Brought]) {
+        let name = |origin: Origin| {
+            placed.iter().find(|of| of.part.journal_id.origin == origin).map(|of| of.offer.name.clone())
+        };
         let row = |brought: &Brought| {
-            let offer = on_offer.iter().find(|offer| offer.journal_id == brought.journal_id());
-            let left = offer.map_or([0, 0], |offer| brought.lacks(&offer.ranges));
+            let parts = placed.iter().filter(|placed| placed.part.journal_id == brought.journal_id());
+            let left =
+                parts.map(|placed| brought.lacks(&placed.offer.ranges)).fold([0, 0], |a, b| [a[0] + b[0], a[1] + b[1]]);
             (brought.journal_id(), name(brought.origin).unwrap_or_else(|| brought.origin.short()), brought.by, left)
         };
         self.show_upward(cloud, |upward| upward.journals = brought.iter().map(row).collect());

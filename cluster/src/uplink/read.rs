@@ -8,7 +8,8 @@ use millpond_core::{
     summary::Head,
 };
 use millpond_proto::{
-    RangeSet, replication::JournalId, sites::policy::Filter, uplink::Sent, wire, wire::FRAME_BYTES_MAX,
+    RangeSet, replication::JournalId, replication::RunKey, sites::policy::Filter, uplink::Sent, wire,
+    wire::FRAME_BYTES_MAX, wire::Run,
 };
 use millpond_store::{ReadError, Reader};
 
@@ -33,6 +34,7 @@ pub(super) fn next(
     {
         // The numbers before the summary are delivered separately, so that the next delivery can cover all of it.
         run.last = Seq(if first.0 < from { from - 1 } else { to.min(deleted_until) });
+        run.epoch = reader.epoch_of(run.last);
         run.records.clear();
         if first.0 >= from && head.kept_bytes() < FRAME_BYTES_MAX as u64 / 2 {
             summary = filter.summary(reader.summary(head)?).map(Box::new);
@@ -69,6 +71,21 @@ pub fn read_copy(
     let floors = reader.floors()?;
     let is_partial = track == Track::Results && Class::RESULTS.iter().any(|class| first <= floors[*class as usize]);
     Ok(Sent { run, passed: Vec::new(), traces: Vec::new(), summary, is_partial })
+}
+
+/// The first run of a range in a cloud's replica, with its age, for the site that has lost it. Blocks.
+///
+/// # Errors
+/// When the replica cannot be read.
+pub fn read_back(reader: &Reader, wanted: RunKey, bytes_max: usize, now_ms: i64) -> Result<Run, ReadError> {
+    let RunKey { journal_id, track, first, last } = wanted;
+    let source = Source { journal_id, track, version: wire::VERSION, reads_columns: true };
+    let mut newest_ms = None;
+    let run = record_reader::read_noting(reader, source, (first, last), bytes_max, |row| {
+        newest_ms = newest_ms.max(Some(row.written_ms))
+    })?;
+    let age_ms = newest_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
+    Ok(Run { age_h: u32::try_from(age_ms / 3_600_000).unwrap_or(0), ..run })
 }
 
 /// The first summary that ends with this record or later.

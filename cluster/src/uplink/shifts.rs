@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use millpond_core::{
+    plant::ledger::{Packed, Row},
     record::{self, Class},
     time::Span,
 };
@@ -14,7 +15,7 @@ use millpond_proto::{
     },
     uplink::{
         budget::Lane,
-        shifts::{BYTES_MAX, Request, Response, Sender, wanted},
+        shifts::{BYTES_MAX, Request, Response, Sender, compare, wanted},
     },
     wire,
 };
@@ -93,6 +94,45 @@ async fn send_all(sites: &Inner, trusted: &Trusted, link: &SiteLink, sender: &mu
         }
         sender.delivered(blocks);
     }
+}
+
+/// Gets back the days that the site has lost. `None` when that must be repeated.
+pub(super) async fn fetch(sites: &Inner, trusted: &Trusted, link: &SiteLink) -> Option<()> {
+    // A cloud that refuses them says so in health, and must not hold up the events.
+    (!matches!(fetch_all(sites, trusted, link).await, Err(Failure::NoResponse))).then_some(())
+}
+
+async fn fetch_all(sites: &Inner, trusted: &Trusted, link: &SiteLink) -> Result<(), Failure> {
+    // The cloud completes the days that were stored from less.
+    send_all(sites, trusted, link, &mut Sender::default()).await?;
+    let node = &sites.own.node;
+    let mut after = None;
+    while let Response::Blocks(blocks) = ask(sites, trusted, link, &Request::List(after)).await?
+        && !blocks.is_empty()
+    {
+        loop {
+            let Response::Differs(differing) = compare(node.site.rows.ledger().stamps(""), &blocks) else { break };
+            if differing.is_empty() {
+                break;
+            }
+            let Response::Days(days) = ask(sites, trusted, link, &Request::Fetch(blocks.clone(), differing)).await?
+            else {
+                break;
+            };
+            sites.afford(trusted, Lane::Backlog, days.iter().map(|day| day.bytes.len()).sum()).await;
+            let returned = |day: Packed| {
+                let marks = node.site.rows.ledger().marks(&day.machine);
+                day.returned(&marks).map(Row::Day)
+            };
+            let rows = Vec::from_iter(days.into_iter().filter_map(returned));
+            if rows.is_empty() {
+                break;
+            }
+            node.store_plant(rows).await.map_err(|_| Failure::NoResponse)?;
+        }
+        after = blocks.last().cloned();
+    }
+    Ok(())
 }
 
 async fn ask(sites: &Inner, trusted: &Trusted, link: &SiteLink, request: &Request) -> Result<Response, Failure> {

@@ -31,6 +31,8 @@ use millpond_store::Held;
 use self::lake::Archived;
 use super::{
     JournalCounts,
+    names::Names,
+    site::JournalIndex,
     site::{Reading, Replica, Site, short},
     tally::{Findings, true_time},
 };
@@ -52,6 +54,8 @@ struct Delivered<'a> {
     name: &'a str,
     site: Site<'a>,
     copies: BTreeMap<JournalId, Replica>,
+    names_at_site: Names,
+    names_in_cloud: Names,
     /// `None`: the cloud archives nothing.
     lake: Option<Rc<Archived>>,
     /// Whether each member delivers, by member index.
@@ -151,7 +155,19 @@ impl<'a> Delivered<'a> {
             copies.insert(copy.journal_id, Replica::read(replica, evidence)?);
         }
         let until = true_time(Instant(evidence.stopped().0)).as_millis() - ON_ITS_WAY_MS;
-        Ok(Some(Delivered { cloud, name, site, copies, lake: lake.clone(), delivers, until }))
+        let names_at_site = site.names_of_journals();
+        let names_in_cloud = Names::of(copies.values().map(|copy| &copy.reader));
+        Ok(Some(Delivered {
+            cloud,
+            name,
+            site,
+            copies,
+            names_at_site,
+            names_in_cloud,
+            lake: lake.clone(),
+            delivers,
+            until,
+        }))
     }
 
     fn check(&self, found: &mut JournalCounts, verdicts: &mut Verdicts) {
@@ -177,6 +193,27 @@ impl<'a> Delivered<'a> {
             }
             said.finish(verdicts);
         }
+    }
+
+    /// The cloud's journal for a record of the site.
+    fn in_cloud(&self, journal_id: JournalId, seq: u64) -> Option<JournalId> {
+        self.names_at_site.at(&self.names_in_cloud, journal_id, seq)
+    }
+
+    /// The site's journal for a record of the cloud.
+    fn at_site(&self, journal_id: JournalId, seq: u64) -> Option<JournalId> {
+        self.names_in_cloud.at(&self.names_at_site, journal_id, seq)
+    }
+
+    /// The journal in which a record of the cloud was written, unless its node has lost it.
+    fn original(&self, journal_id: JournalId, seq: u64) -> Option<&JournalIndex> {
+        self.site.journals.get(&self.at_site(journal_id, seq)?).map(|(_, journal)| journal)
+    }
+
+    /// By journal of the cloud and class, the records in its archive.
+    fn archived(&self) -> BTreeMap<JournalId, [RangeSet; 4]> {
+        let of = |journal_id| Class::ALL.map(|class| self.cloud.archived(class, self.name, journal_id));
+        self.copies.keys().map(|journal_id| (*journal_id, of(*journal_id))).collect()
     }
 
     /// Whether a record of events is archived and deleted from the replica.

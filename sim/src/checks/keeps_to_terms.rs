@@ -28,6 +28,7 @@ use millpond_store::{Reader, RecordRef};
 
 use super::{
     cloud,
+    names::Names,
     site::book::each,
     tally::{Findings, Tally},
 };
@@ -87,6 +88,7 @@ fn of_node(
         .into_iter()
         .filter(|trust| !trust.from.is_empty() || is_brought(&trust.site))
         .collect();
+    let rolled_out = rolled_out(evidence);
     let mut compared = 0;
     for copy in &node.others {
         if let Err(why) = &copy.replica {
@@ -106,18 +108,24 @@ fn of_node(
             asked.find_map(|name| evidence.scenario.trusts_of(name).into_iter().find(|trust| trust.site == own_site));
         for giver in givers {
             let Ok(journal) = giver.reader() else { continue };
-            let gate = Gate::new(terms, giver);
-            let copies =
-                node.others.iter().filter(|copy| copy.site == trust.site && copy.journal_id == giver.journal_id);
-            let readers: Vec<Reader> =
-                copies.filter_map(|copy| copy.replica.as_ref().ok()).map(|replica| replica.reader()).collect();
+            let gate = Gate::new(terms, giver, &rolled_out);
+            let is_akin = |of: JournalId| of == giver.journal_id || of.0 == giver.journal_id.0 && of.1.is_branch();
+            let copies = node.others.iter().filter(|copy| copy.site == trust.site && is_akin(copy.journal_id));
+            let readers: BTreeMap<JournalId, Reader> =
+                copies.filter_map(|copy| Some((copy.journal_id, copy.replica.as_ref().ok()?.reader()))).collect();
+            let names = Names::of([&journal]);
+            let names_here = Names::of(readers.values());
             // Archived records may have been deleted from a cloud's replicas.
             let early = EPOCH.as_millis() + (evidence.stopped().0 / 1_000_000) as i64 - ARRIVES_MS;
-            let archived = Class::ALL.map(|class| node.archived(class, &trust.site, giver.journal_id));
+            let archived_of = |of: &JournalId| (*of, Class::ALL.map(|class| node.archived(class, &trust.site, *of)));
+            let archived = BTreeMap::from_iter(readers.keys().chain([&giver.journal_id]).map(archived_of));
             let is_excused = |row: &RecordRef<'_>| {
                 let is_aged =
                     !is_cloud && row.kind.class() == Class::Raw && row.committed_at() <= evidence.aged_until(node);
-                is_aged || row.hlc.wall_ms() > early || archived[row.kind.class() as usize].contains(row.seq.0)
+                let archived = names.at(&names_here, giver.journal_id, row.seq.0).and_then(|here| archived.get(&here));
+                is_aged
+                    || row.hlc.wall_ms() > early
+                    || archived.is_some_and(|of| of[row.kind.class() as usize].contains(row.seq.0))
             };
             let counted = compare(giver.journal_id, &journal, &readers, &gate, is_excused, missing, &mut more);
             compared += counted.unwrap_or_else(|why| {
@@ -133,6 +141,12 @@ fn of_node(
     compared
 }
 
+/// The rules that a cloud gives its sites.
+fn rolled_out(evidence: &Evidence) -> Vec<RuleSpec> {
+    let rules = evidence.scenario.rollouts.iter().flat_map(|rollout| &rollout.rules);
+    rules.filter_map(|(name, rule)| toml::from_str(&format!("name = {name:?}\n{rule}")).ok()).collect()
+}
+
 /// The sharing policy of a site.
 struct Gate {
     classes: Vec<Class>,
@@ -142,14 +156,15 @@ struct Gate {
 }
 
 impl Gate {
-    fn new(terms: Option<&TrustSpec>, giver: &NodeEvidence) -> Gate {
+    fn new(terms: Option<&TrustSpec>, giver: &NodeEvidence, rolled_out: &[RuleSpec]) -> Gate {
         let windows = giver.config.windows.iter().filter(|window| window.by == GroupBy::Device);
         let windows: Vec<String> = windows.map(|window| format!("window {}", window.name)).collect();
         let of_device = |rule: &&RuleSpec| match &rule.when {
             Condition::Window { window, .. } => windows.contains(&format!("window {window}")),
             _ => true,
         };
-        let rules = giver.config.rules.iter().filter(of_device).map(|rule| format!("rule {}", rule.name));
+        let rules =
+            giver.config.rules.iter().chain(rolled_out).filter(of_device).map(|rule| format!("rule {}", rule.name));
         let rules: Vec<String> = rules.collect();
         Gate {
             classes: terms.map(|terms| terms.classes.clone()).unwrap_or_default(),
@@ -171,7 +186,7 @@ impl Gate {
 fn compare(
     journal_id: JournalId,
     journal: &Reader,
-    copies: &[Reader],
+    copies: &BTreeMap<JournalId, Reader>,
     gate: &Gate,
     is_excused: impl Fn(&RecordRef<'_>) -> bool,
     missing: &mut Tally,
@@ -191,12 +206,16 @@ fn compare(
         });
     })?;
     let mut found = Parts::new();
-    for copy in copies {
+    let names = Names::of([journal]);
+    let names_here = Names::of(copies.values());
+    for (here, copy) in copies {
         each(copy, |row| {
+            // The other site may have lost it in a restore.
+            let is_of_journal = names_here.at(&names, *here, row.seq.0) == Some(journal_id);
             parts(row, gate, |device, digest| {
-                *found.entry((row.seq.0, digest)).or_default() += 1;
+                *found.entry((row.seq.0, digest)).or_default() += u64::from(is_of_journal);
                 let may = gate.allows(class_of(row.kind), device) || row.kind == RecordKind::DropRange;
-                if !known.contains(&row.seq.0) && !may {
+                if !(may || is_of_journal && known.contains(&row.seq.0)) {
                     more.add(|| format!("record {} of {}", row.seq.0, journal_id.0.short()));
                 }
             });

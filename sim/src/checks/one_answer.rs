@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     evidence::Evidence,
+    excuse::Excuse,
     promise::Promise,
     verdict::Verdicts,
     witness::plant::{Look, Question, Vantage},
@@ -34,7 +35,11 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
             let looks = all.iter().copied().filter(|look| look.site == spec.site && look.machine == machine.name);
             let looks = Vec::from_iter(looks);
             let published = plants.published.get(&(spec.site.clone(), machine.name)).map(Vec::as_slice);
-            let lost = |node: &str, acked| faults::event_lost_with_disk(evidence, node, acked);
+            let lost = |node: &str, acked| {
+                let is_unseen = node.starts_with("clone-") && !evidence.scenario.nodes.iter().any(|node| node.cloud);
+                faults::event_lost_with_disk(evidence, node, acked)
+                    .or(is_unseen.then(|| Excuse::CloneUnseen.by("clone")))
+            };
             lists::check(&looks, published, &lost, &mut found);
             for look in looks {
                 ways::check(look, published, &all, &mut found);

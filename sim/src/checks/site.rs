@@ -41,7 +41,7 @@ pub(super) use self::{
     doubts::Doubts,
     panes::{Name, describe, with_totals},
 };
-use super::{JournalCounts, tally::Findings};
+use super::{JournalCounts, names::Names, tally::Findings};
 use crate::{
     evidence::{Destroyed, Evidence, JournalId, NodeEvidence},
     promise::Promise,
@@ -191,6 +191,11 @@ impl<'a> Site<'a> {
         aged.max().unwrap_or(Timestamp::MIN)
     }
 
+    pub fn names_of_journals(&self) -> Names {
+        let copies = self.members.iter().flat_map(|member| member.copies.values()).map(|copy| &copy.reader);
+        Names::of(copies.chain(self.members.iter().map(|member| &member.reader)))
+    }
+
     /// Each journal once.
     pub fn books(&self) -> impl Iterator<Item = (JournalId, &JournalIndex)> {
         let lost = self.lost.iter().map(|(journal_id, book)| (*journal_id, book));
@@ -198,8 +203,11 @@ impl<'a> Site<'a> {
     }
 
     /// Whether a replica has a reading. A sink does not pass a hole in a replica while the missing records may still come.
+    /// It gets no refilled records, and the only node of a site has no others.
     pub fn can_forward(&self, reading: Reading) -> bool {
-        self.members.iter().flat_map(|member| member.copies.values()).any(|copy| {
+        let is_refilled = |reader: &Reader| reader.timeline().is_some_and(|timeline| timeline.is_refilled);
+        let copies = self.members.iter().flat_map(|member| member.copies.values());
+        copies.filter(|copy| self.members.len() + self.destroyed.len() > 1 && !is_refilled(&copy.reader)).any(|copy| {
             let whole_until = copy.held.track(Track::Raw).prefix_end();
             copy.book.readings.get(&reading).is_some_and(|record| *record <= whole_until)
         })

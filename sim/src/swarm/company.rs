@@ -114,7 +114,7 @@ impl Plant<'_> {
             "wipe" if self.chance(0.5) => self.at(at_s, "wipe", toml! { node = node before = before }),
             "wipe" => self.at(at_s, "wipe", toml! { node = node }),
             "delete_files" => {
-                let files = self.pick(&["*.log", "*.log", "replicas/*", "sites/*"]);
+                let files = self.pick(&["*.log", "*.commits", "replicas/*", "sites/*"]);
                 self.at(at_s, "delete_files", toml! { node = node files = files });
                 self.at(later_s, "power_loss", toml! { node = node });
             }

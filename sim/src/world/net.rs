@@ -217,12 +217,16 @@ impl State {
         self.next_id
     }
 
-    /// The addresses announced by the hosts that can reach this host.
-    fn heard_by(&self, host: HostId) -> Vec<SocketAddr> {
+    /// The names and addresses announced by the hosts that can reach this host.
+    fn heard_by(&self, host: HostId) -> Vec<(String, SocketAddr)> {
         let ids = (0..self.machines.len() as u32).map(HostId);
         let heard = ids.filter(|from| *from != host && self.links.is_open(*from, host));
         let machines = heard.map(|from| &self.machines[from.0 as usize]);
-        machines.filter_map(|machine| Some(SocketAddr::new(machine.address, machine.says?))).collect()
+        machines
+            .filter_map(|machine| {
+                machine.says.clone().map(|(name, port)| (name, SocketAddr::new(machine.address, port)))
+            })
+            .collect()
     }
 
     /// Which host has an address, as `from` sees it.
@@ -270,8 +274,8 @@ impl Net for HostNet {
         Ok(vec![SocketAddr::new(address, port)])
     }
 
-    async fn neighbours(&self, _name: &str, at: SocketAddr) -> io::Result<Box<dyn Neighbours>> {
-        Ok(Box::new(neighbours::look(&self.shared, self.place, at)?))
+    async fn neighbours(&self, name: &str, at: SocketAddr) -> io::Result<Box<dyn Neighbours>> {
+        Ok(Box::new(neighbours::look(&self.shared, self.place, name, at)?))
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {

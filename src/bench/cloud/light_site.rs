@@ -143,7 +143,7 @@ impl LightSite {
     }
 
     async fn ledger(&self, link: &SiteLink, beat: &Mutex<Beat>) -> Result<Option<Brought>> {
-        let question = wire::encode(&Question::Ledger { version: VERSION, nodes: None });
+        let question = wire::encode(&Question::Ledger { version: VERSION, nodes: None, boot: None });
         let asked = async { next(&mut link.ask(question).await?).await };
         let Ok(Ok(Answer::Ledger(mut all))) = self.env.timeout(TIMEOUT, asked).await else { bail!("no ledger") };
         beat.lock().pause_ms = all.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
@@ -158,13 +158,14 @@ impl LightSite {
         loop {
             let (first, last) = (Seq(held + 1), Seq(self.head()));
             if lane == Lane::Results {
-                let head = Head { head: last, settled: last, wall_ms: self.env.wall().as_millis() };
+                let head =
+                    Head { head: last, settled: last, wall_ms: self.env.wall().as_millis(), is_filtered: [false; 2] };
                 out.send(wire::encode(&Delivery::Head(head))).await?;
             }
             if first <= last {
                 let records =
                     (first.0..=last.0).filter(|_| track == self.track()).map(|seq| self.record(seq)).collect();
-                let run = Run { origin, incarnation, track, first, last, records, age_h: 0 };
+                let run = Run { origin, incarnation, track, first, last, records, age_h: 0, epoch: None };
                 let sent = Sent { run, passed: Vec::new(), traces: Vec::new(), summary: None, is_partial: false };
                 out.send(wire::encode(&sent.into_delivery())).await?;
                 let Receipt::Stored(stored) = next(&mut receipts).await? else { bail!("refused") };

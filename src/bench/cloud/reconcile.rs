@@ -128,7 +128,7 @@ async fn deliver(
                 })
                 .collect();
             let (first, last) = (Seq(seq + 1), Seq(seq + records.len() as u64));
-            let run = Run { origin, incarnation, track: Track::Raw, first, last, records, age_h: 0 };
+            let run = Run { origin, incarnation, track: Track::Raw, first, last, records, age_h: 0, epoch: None };
             out.send(wire::encode(&Delivery::Sent(Sent {
                 run,
                 passed: Vec::new(),

@@ -1,10 +1,16 @@
 //! How far a sink is, and the file in which that is saved.
 
+use crate::Node;
 use anyhow::Result;
 pub use millpond_actors::journal::feed::Cursors;
 use millpond_actors::journal::feed::Ready;
-use millpond_core::ids::{RecordId, Seq};
+use millpond_core::{
+    epoch::EpochId,
+    ids::Seq,
+    ids::{Incarnation, Origin},
+};
 use millpond_env::{Encoding, Env, StateFile};
+use serde::{Deserialize, Serialize};
 
 pub fn of(cursors: &Cursors, journal: &Ready) -> [Seq; 2] {
     cursors.get(&(journal.origin, journal.incarnation)).copied().unwrap_or_default()
@@ -44,23 +50,51 @@ pub fn limit(mut journals: Vec<Ready>, ends: &Cursors) -> Vec<Ready> {
     journals
 }
 
-/// Each row has the last result and the last event of a journal.
-fn file(env: &Env, path: &str) -> StateFile<Vec<(RecordId, RecordId)>> {
+/// No position in the node's own journal is in a later epoch.
+pub fn epoch(node: &Node) -> Option<EpochId> {
+    node.journal.epoch_of(node.progress.head())
+}
+
+/// Sets cursors that were saved in an epoch back to its end. The journal may have lost its last records, or may be older than
+/// the file.
+pub fn fit(node: &Node, cursors: &mut Cursors, epoch: Option<EpochId>) {
+    let Some(own) = node.journal.timeline() else { return };
+    let end = epoch.and_then(|epoch| own.epochs.end_of(epoch)).unwrap_or(node.progress.started_with());
+    cursors.entry((own.origin, own.incarnation)).and_modify(|seqs| *seqs = seqs.map(|seq| seq.min(end)));
+}
+
+#[derive(Serialize, Deserialize)]
+struct Position {
+    origin: Origin,
+    incarnation: Incarnation,
+    seq: Seq,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    epoch: Option<EpochId>,
+}
+
+/// Each row has the last result and the last event of a journal. The first one has the [`epoch`].
+fn file(env: &Env, path: &str) -> StateFile<Vec<[Position; 2]>> {
     StateFile::new(env, path, Encoding::MessagePack)
 }
 
 /// After damage they are empty, so that all records are resent.
-pub async fn load(env: &Env, path: &str) -> Result<Cursors> {
-    let rows = file(env, path).load().await?.unwrap_or_default();
-    Ok(rows.iter().map(|(results, raw)| ((results.origin, results.incarnation), [results.seq, raw.seq])).collect())
+pub async fn load(node: &Node, path: &str) -> Result<Cursors> {
+    let rows = file(&node.env, path).load().await?.unwrap_or_default();
+    let mut cursors =
+        rows.iter().map(|[results, raw]| ((results.origin, results.incarnation), [results.seq, raw.seq])).collect();
+    fit(node, &mut cursors, rows.first().and_then(|[results, _]| results.epoch));
+    Ok(cursors)
 }
 
-pub async fn save(env: &Env, path: &str, cursors: &Cursors) -> Result<()> {
+pub async fn save(node: &Node, path: &str, cursors: &Cursors) -> Result<()> {
+    let mut epoch = epoch(node);
     let rows = cursors
         .iter()
-        .map(|(&(origin, incarnation), seqs)| seqs.map(|seq| RecordId { origin, incarnation, seq }).into())
+        .map(|(&(origin, incarnation), seqs)| {
+            seqs.map(|seq| Position { origin, incarnation, seq, epoch: epoch.take() })
+        })
         .collect();
-    Ok(file(env, path).save(rows).await?)
+    Ok(file(&node.env, path).save(rows).await?)
 }
 
 #[cfg(test)]

@@ -115,6 +115,10 @@ impl Lanes {
             .for_each(|lane| cursors::raise(&mut lane.from, floor));
     }
 
+    pub fn cursors_mut(&mut self) -> impl Iterator<Item = &mut Cursors> {
+        self.all.values_mut().flat_map(|lane| lane.until.iter_mut().chain([&mut lane.from]))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (LaneId, &Lane)> {
         self.all.iter().map(|(id, lane)| (*id, lane))
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write, ops::ControlFlow, sync::Arc};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use millpond_actors::journal::feed::{Forgotten, Forwarded, Ready};
 use millpond_core::{
     alert::Alert,
@@ -16,14 +16,16 @@ use millpond_core::{
     value::{Quality, Value},
     window::Pane,
 };
-use millpond_lake::Lakes;
+use millpond_lake::{
+    Lakes, Source,
+    records::{self, Archived, Content, Wanted},
+};
 use millpond_query::Json;
 use millpond_store::{FirstNumbers, RecordRef};
 use serde_json::json;
 
 use super::{
     Scope,
-    archive::{self, Archived, Content},
     cursors::{self, Cursors},
     format::Encode,
     item::Item,
@@ -130,7 +132,11 @@ impl Reader {
             let last = floors[class as usize].min([journal.results, journal.raw][track]);
             let key = (journal.origin, journal.incarnation, class);
             if after < last && self.archived.get(&key).is_none_or(|archived| archived.last <= after) {
-                let archived = archive::read(lakes.of(class), class, journal, after, last).await?;
+                let wanted = Wanted { source: source_of(journal), class, after, last, since: Timestamp::MIN };
+                let archived = records::read(lakes.of(class), wanted, millpond_env::yield_now).await?;
+                let archived = archived.with_context(|| {
+                    format!("the archive does not have the next records of {} at present (MP0406)", journal.site)
+                })?;
                 let lost = &mut self.items.load.lost;
                 lost.add(if after > Seq(0) { archived.gone } else { 0 }, 0, "`cloud.cold` has deleted them");
                 lost.add(archived.lost, 0, "the archive has lost them");
@@ -346,7 +352,7 @@ impl Reader {
     }
 
     /// A node that was restored from a backup uses numbers again, so its own keys have the time of the commit. They stay
-    /// the same when it notices that and continues with a new incarnation. A cloud gets such records only after that.
+    /// the same when a record moves to a branch. A cloud never gives two records one name.
     fn key(&self, journal: &Ready, row: &RecordRef<'_>) -> String {
         if self.scope != Scope::Own {
             return format!("{}/{}/{}", journal.origin, journal.incarnation.0, row.seq.0);
@@ -355,6 +361,10 @@ impl Reader {
         let seq = notes.and_then(|notes| notes.first_numbers.as_ref()).map_or(row.seq, |numbers| numbers.of(row.seq));
         format!("{}/{}/{}", journal.origin, row.hlc.wall_ms(), seq.0)
     }
+}
+
+pub fn source_of(journal: &Ready) -> Source {
+    Source { site: journal.site.as_str().into(), origin: journal.origin, incarnation: journal.incarnation }
 }
 
 /// Splits records into the selected items.

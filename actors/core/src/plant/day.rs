@@ -6,6 +6,7 @@
 //! Invariants
 //! 1. The figures of a shift change only with a revision, which has a cause.
 //! 2. Deleted events and an absent node change nothing.
+//! 3. A shift that was computed from less, without knowing one from more, does not replace that.
 
 use std::ops::Range;
 
@@ -259,7 +260,46 @@ impl Day {
             let doubts = day.shifts.iter().filter(|worked| worked.start < self.end()).flat_map(|worked| &worked.doubts);
             doubts.flat_map(|(_, doubts)| doubts.iter()).any(|doubt| doubt.reason == Reason::Deleted)
         };
-        !may_be_undone && self.inputs.iter().any(has_lost) || rests_on_aggregates(fresh) && !rests_on_aggregates(self)
+        self.unapplied.contains(&Cause::Entry)
+            || !may_be_undone && self.inputs.iter().any(has_lost)
+            || rests_on_aggregates(fresh) && !rests_on_aggregates(self)
+    }
+
+    /// This day with the shifts of an `earlier` version that it must not replace (invariant 3). `None` if there are none.
+    pub fn completed_by(&self, earlier: &Day) -> Option<Day> {
+        let is_same = |one: &Worked, other: &Worked| one.start == other.start && one.end == other.end;
+        let mut day = Day { standings: Vec::new(), shifts: Vec::new(), ..self.clone() };
+        for worked in &self.shifts {
+            match earlier.shifts.iter().find(|other| is_same(worked, other) && worked.falls_short_of(other)) {
+                Some(other) => day.push(other.clone(), &earlier.standings[other.standing], Vec::new()),
+                None => day.push(worked.clone(), &self.standings[worked.standing], Vec::new()),
+            }
+        }
+        if self.shifts.iter().zip(&earlier.shifts).all(|(one, other)| is_same(one, other)) {
+            for other in earlier.shifts.iter().skip(self.shifts.len()) {
+                day.push(other.clone(), &earlier.standings[other.standing], Vec::new());
+            }
+        }
+        if day.shifts == self.shifts {
+            return None;
+        }
+        for input in &earlier.inputs {
+            let Some(own) = day.inputs.iter_mut().find(|own| own.metric == input.metric) else { continue };
+            own.before = own.before.max(input.before);
+            own.first = own.first.into_iter().chain(input.first).min();
+        }
+        day.basis.entries = day.basis.entries.max(earlier.basis.entries);
+        Some(day)
+    }
+
+    /// For a site that gets the day back from its cloud, which has neither its stops nor the entries of operators.
+    pub fn returned(&mut self, marks: &Marks) {
+        self.has_stops = false;
+        self.is_provisional = true;
+        let lacks_entries = marks.sum(Change::Entry, self.start(), self.end()) < self.basis.entries;
+        if lacks_entries && !self.unapplied.contains(&Cause::Entry) {
+            self.unapplied.push(Cause::Entry);
+        }
     }
 
     /// Sets the basis of a day that has just been computed.

@@ -173,6 +173,27 @@ impl Packed {
         Packed { site: String::new(), machine: machine.to_owned(), date, stamp, bytes: bytes.into() }
     }
 
+    /// What a cloud stores when this version follows the one that it has.
+    #[must_use]
+    pub fn replacing(self, stored: &Packed, now: Timestamp) -> Packed {
+        let earlier = stored.day().filter(|day| stored.stamp < self.stamp && day.end() <= now);
+        match self.day().zip(earlier).and_then(|(day, earlier)| day.completed_by(&earlier)) {
+            // Its stamp is only just higher, so that the site's next version follows it.
+            Some(day) => Packed {
+                site: self.site,
+                ..Packed::after(&self.machine, self.date, encode(&day), self.stamp, Timestamp(0))
+            },
+            None => self,
+        }
+    }
+
+    /// See [`Day::returned`]. `None` when it is erased or malformed.
+    pub fn returned(self, marks: &Marks) -> Option<Packed> {
+        let mut day = self.day()?;
+        day.returned(marks);
+        Some(Packed { site: String::new(), bytes: encode(&day).into(), ..self })
+    }
+
     /// No later version replaces it.
     pub fn erased(site: &str, machine: &str, date: Date) -> Packed {
         Packed { site: site.to_owned(), machine: machine.to_owned(), date, stamp: Stamp::ERASED, bytes: Bytes::new() }

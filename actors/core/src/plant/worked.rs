@@ -200,6 +200,18 @@ impl Part {
 }
 
 impl Worked {
+    /// Whether it has less of the same shift than `other`, and is no revision of that.
+    pub(super) fn falls_short_of(&self, other: &Worked) -> bool {
+        let since = self.revision.saturating_sub(other.revision) as usize;
+        let is_revision =
+            since > self.revisions.len() || since > 0 && self.revisions.iter().any(|of| of.before == other.headline());
+        let extent = |worked: &Worked| {
+            let no_data_s: f64 = worked.parts.iter().map(|part| part.totals.no_data_s).sum();
+            (worked.headline().pieces, -no_data_s)
+        };
+        !is_revision && extent(self) < extent(other)
+    }
+
     pub fn totals(&self) -> Totals {
         let mut all = Totals::default();
         self.parts.iter().for_each(|part| all.add(&part.totals));

@@ -50,6 +50,9 @@ pub struct Whose {
     pub incarnation: Incarnation,
     /// Events that the node excluded up to this record are not in the pane.
     pub through: Seq,
+    /// The pane has the events of the journal and of all its branches.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_branches: bool,
 }
 
 /// The aggregates of one metric. Those that the window does not compute are `None`.

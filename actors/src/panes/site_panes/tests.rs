@@ -1,8 +1,4 @@
-use millpond_core::{
-    batch::{BatchBuilder, DeviceRef},
-    value::Value,
-    window::{Panes, Slicer, Whose, WindowEffect},
-};
+use millpond_core::window::Whose;
 
 use super::*;
 
@@ -17,24 +13,7 @@ fn spec() -> Arc<WindowSpec> {
 
 /// The closed partial pane of a node that has seen 40 in this second.
 fn part(second: i64) -> Pane {
-    let (mut slicer, mut builder) = (Slicer::new(spec(), &[]).expect("a window"), BatchBuilder::default());
-    for at in [second, second + 1] {
-        builder.begin("press");
-        builder.time(Timestamp(at * SECOND));
-        builder.cell("power", Value::F64(40.0));
-        builder.end();
-    }
-    let (mut deltas, mut effects, mut panes) = (Vec::new(), Vec::new(), Panes::new(spec(), 1).with_shares(true));
-    let device = DeviceRef { index: 0, device_type: DeviceRef::UNTYPED };
-    slicer.apply(&builder.finish()[0], &[device], None, Timestamp(9_000 * SECOND), &mut deltas);
-    slicer.tick(Timestamp(9_000 * SECOND), &mut deltas);
-    panes.apply(0, deltas, &mut effects);
-    let fired = effects.into_iter().flat_map(|effect| match effect {
-        WindowEffect::Fire(pane) => vec![pane],
-        WindowEffect::Complete { windows, shares } => windows.panes(&spec(), shares).collect(),
-        _ => Vec::new(),
-    });
-    fired.into_iter().find(|pane| !pane.open).expect("a closed pane")
+    crate::panes::branch_totals::tests::pane(second, &[40.0])
 }
 
 /// Adds the parts of these nodes to the pane of a second. Returns the ends and sums of the news.
@@ -79,7 +58,7 @@ fn a_node_without_devices_delays_only_the_first_panes() {
 
 #[test]
 fn two_parts_for_a_failed_node_give_the_same_pane_in_any_order() {
-    let of = Whose { origin: Origin([1; 16]), incarnation: Incarnation(1), through: Seq(9) };
+    let of = Whose { origin: Origin([1; 16]), incarnation: Incarnation(1), through: Seq(9), has_branches: false };
     let merged = |revisions: [u32; 2]| {
         let mut shares = PaneShares::default();
         for revision in revisions {

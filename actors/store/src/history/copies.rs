@@ -174,6 +174,15 @@ impl Reader {
     }
 }
 
+impl Listing {
+    /// Only the rollups that have no other records than these.
+    pub(crate) fn within(mut self, first: Seq, last: Seq) -> Listing {
+        self.rollups.retain(|rollup| rollup.records.iter().all(|range| first.0 <= range.0 && range.1 <= last.0));
+        self.gaps.clear();
+        self
+    }
+}
+
 fn is_sound(rollup: &Rollup) -> bool {
     let ranges: RangeSet = rollup.records.iter().copied().filter(|(_, last)| *last < u64::MAX).collect();
     (rollup.length == HOUR || MINUTES.contains(&rollup.length))

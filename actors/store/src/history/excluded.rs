@@ -64,8 +64,17 @@ pub(super) fn keep_payload(txn: &WriteTransaction, record: Seq, payload: &[u8]) 
 
 /// All events up to record `last` are deleted.
 pub(crate) fn forget(txn: &WriteTransaction, last: u64) -> Result<(), Fault> {
+    remove(txn, 0, last)
+}
+
+/// All records after `last` are deleted.
+pub(crate) fn end_at(txn: &WriteTransaction, last: Seq) -> Result<(), Fault> {
+    remove(txn, last.next().0, u64::MAX)
+}
+
+fn remove(txn: &WriteTransaction, first: u64, last: u64) -> Result<(), Fault> {
     let mut keys = Vec::new();
-    for entry in txn.open_table(Table::History.definition())?.range(key(0).as_slice()..=key(last).as_slice())? {
+    for entry in txn.open_table(Table::History.definition())?.range(key(first).as_slice()..=key(last).as_slice())? {
         keys.push(entry?.0.value().to_vec());
     }
     keys.iter().try_for_each(|key| entries::replace(txn, Table::History, key, None).map(drop))

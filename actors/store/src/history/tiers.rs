@@ -254,6 +254,19 @@ pub(crate) fn has_gaps(txn: &redb::ReadTransaction, oldest: Seq) -> Result<bool,
     Ok(tiers.gaps.iter().any(|(_, last)| *last >= oldest.0))
 }
 
+/// The numbers after `last` will stand for other records.
+pub(crate) fn end_at(txn: &WriteTransaction, last: u64) -> Result<(), Fault> {
+    let later = [(last + 1, u64::MAX - 1)];
+    Tiers::change(txn, |tiers| {
+        tiers.delete(txn, true, |rollup| rollup.overlaps(last + 1, u64::MAX - 1))?;
+        tiers.mark(Tier::Hours, &later, false);
+        tiers.mark(Tier::Minutes, &later, false);
+        tiers.gaps =
+            RangeSet::from_iter(tiers.gaps.iter().copied()).without(&RangeSet::from_iter(later)).iter().collect();
+        Ok(())
+    })
+}
+
 /// The records from `first` to `last` are no longer those that were rolled up.
 pub(crate) fn records_replaced(txn: &WriteTransaction, first: u64, last: u64) -> Result<(), Fault> {
     let is_hit = |rollup: &Rollup| rollup.overlaps(first, last);

@@ -20,7 +20,7 @@ use crate::{
     layout::Author,
     packing,
     retention::{self, Oldest, Receipts},
-    transaction,
+    succession, transaction,
     usage::Usage,
 };
 
@@ -112,6 +112,25 @@ pub(super) fn inherit(txn: &WriteTransaction, state: &mut State, floors: [Seq; 4
     now.save(txn, &before)?;
     state.held = Some(now);
     Ok(())
+}
+
+pub(super) fn end_at(
+    txn: &WriteTransaction,
+    state: &mut State,
+    author: Author,
+    last: Seq,
+    puts: &[Put],
+) -> Result<(), Fault> {
+    let before = held(state)?.clone();
+    if last < before.last() {
+        succession::delete_after(txn, state, author, last)?;
+        let mut now = before.clone();
+        now.end_at(last);
+        now.save(txn, &before)?;
+        state.usage.next_seq = now.last().next();
+        state.held = Some(now);
+    }
+    entries::apply(txn, puts)
 }
 
 fn held(state: &State) -> Result<&Held, Fault> {

@@ -60,7 +60,7 @@ fn journal() -> Disk {
 fn a_journal_continues_with_its_state_and_the_records_after_the_last_common_one() {
     let (old, new) = (journal(), Disk::default());
     let keeps = |table: Table, _: &[u8]| table != Table::Checkpoints;
-    assert_eq!(succeed(old.opener(), new.opener(), (Seq(13), NEXT), keeps).unwrap(), 8);
+    assert_eq!(succeed(old.opener(), new.opener(), (Seq(13), NEXT), None, keeps).unwrap(), 8);
     let (store, opened) = Store::open(new.opener(), small_options(), Origin::default()).unwrap();
     assert_eq!((opened.origin, opened.incarnation, opened.next_seq), (ORIGIN, NEXT, Seq(9)));
     let events: Vec<String> = payloads(&store.reader(), Class::Raw).into_values().collect();
@@ -108,13 +108,13 @@ fn continued_records_remember_their_first_numbers_through_two_successions() {
         Vec::from_iter((1..=9).map(|seq| numbers.of(Seq(seq)).0))
     };
     let second = Disk::default();
-    succeed(journal().opener(), second.opener(), (Seq(13), NEXT), |_, _| true).unwrap();
+    succeed(journal().opener(), second.opener(), (Seq(13), NEXT), None, |_, _| true).unwrap();
     assert_eq!(first_numbers(&second), [14, 15, 17, 18, 19, 20, 21, 22, 9], "record 16 was a pane");
     let numbers =
         FirstNumbers::read(&Store::open(second.opener(), small_options(), ORIGIN).unwrap().0.reader()).unwrap();
     assert_eq!([13, 14, 16, 17, 99].map(|first| numbers.last_until(Seq(first)).0), [0, 1, 2, 3, 8]);
     let third = Disk::default();
-    succeed(second.opener(), third.opener(), (Seq(1), Incarnation(0x3_0001)), |_, _| true).unwrap();
+    succeed(second.opener(), third.opener(), (Seq(1), Incarnation(0x3_0001)), None, |_, _| true).unwrap();
     assert_eq!(first_numbers(&third), [15, 17, 18, 19, 20, 21, 22, 8, 9]);
 }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use millpond_core::{
     batch::BatchBuilder,
     block,
+    epoch::{EpochId, Timeline},
     ids::{Incarnation, device_hash},
     record::{DropReason, Hlc, Track},
     time::Timestamp,
@@ -412,4 +413,34 @@ fn a_run_that_is_not_what_it_says_is_refused() {
         assert!(matches!(copy.commit(&commit), Err(CommitError::Refused { .. })));
     }
     assert!(copy.held().track(Track::Results).is_empty());
+}
+
+#[test]
+fn the_records_after_a_fork_move_to_their_branch() {
+    for seed in 0..12 {
+        let mut dice = Dice(seed);
+        let journal = journal(&mut dice, 100, &[10, 300, 30_000]);
+        let after = Seq(1 + dice.below(99));
+        let disk = Disk::default();
+        let (mut trunk, _) = open_copy(&disk);
+        let runs = Track::ALL.map(|track| run_of(&journal, track, 1, 100)).into();
+        trunk.commit(&ReplicaCommit { runs, ..ReplicaCommit::default() }).expect("committed");
+        let (earlier, later): (Vec<_>, Vec<_>) =
+            everything(&trunk.reader()).into_iter().partition(|(seq, ..)| *seq <= after.0);
+
+        let (mut branch, _) = open_copy(&Disk::default());
+        // As after a crash.
+        for _ in 0..2 {
+            branch.take_from(&trunk, after.next(), Seq::END).expect("copied");
+        }
+        let mut timeline = Timeline::new(ORIGIN, INCARNATION);
+        timeline.epochs = timeline.epochs.begin(EpochId(9), after);
+        trunk.turn_to(&timeline, after).expect("turned");
+        drop(trunk);
+
+        let (trunk, _) = open_copy(&disk);
+        assert!(everything(&trunk.reader()) == earlier && everything(&branch.reader()) == later, "seed {seed}");
+        assert_eq!(Track::ALL.map(|track| trunk.held().track(track).last()), [after.0; 2]);
+        assert_eq!(trunk.reader().timeline(), Some(timeline));
+    }
 }

@@ -87,6 +87,9 @@ impl Combined {
             warnings.add(cloud.warnings_of_loss(question));
             warnings.add(cloud.warning_of_move(question.tenant.as_deref().unwrap_or(query::DEFAULT_TENANT)));
         }
+        warnings.add(self.inventory.iter().flat_map(|files| {
+            files.warnings(&self.plane.settings.now().name, Missing::Events, question.start, question.end)
+        }));
         warnings.add(self.undecodable.warnings(Missing::Events, question.tenant.as_deref()));
         Ok((found, warnings))
     }

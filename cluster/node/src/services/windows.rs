@@ -8,7 +8,7 @@ use millpond_api::{
     self as api,
     windows::{PaneQuery, WindowApi},
 };
-use millpond_core::{content, problem::did_you_mean, window::WindowSpec};
+use millpond_core::{content, problem::did_you_mean, time::Timestamp, window::WindowSpec};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, DEFAULT_TENANT,
@@ -34,6 +34,12 @@ impl WindowApi for Combined {
             cloud.complete_totals(&spec, &asked, &mut listed).await?;
         }
         let Listed { items, mut warnings } = listed;
+        let start = asked.start.unwrap_or(Timestamp::MIN);
+        warnings.add(
+            self.inventory.iter().flat_map(|files| {
+                files.warnings(&self.plane.settings.now().name, Missing::Panes, start, Timestamp::MAX)
+            }),
+        );
         warnings.add(self.undecodable.warnings(Missing::Panes, asked.tenant.as_deref()));
         if asked.tenant.as_deref().is_none_or(|tenant| tenant == DEFAULT_TENANT) {
             warnings.add(skipped::warnings(&self.plane.read(skipped::read).await?, spec.by, &asked, &items));

@@ -114,8 +114,8 @@ mod tests {
 
     #[test]
     fn the_member_that_was_upgraded_last_ends_the_trial() {
-        assert!(with(Ok(after(2))).shown(after(9)).summary.ends_with("within 5 days."));
-        assert!(with(Ok(after(9))).shown(after(6)).summary.ends_with("within 24 hours."));
+        assert!(with(Ok(after(2))).shown(after(9)).summary.contains("within 5 days."));
+        assert!(with(Ok(after(9))).shown(after(6)).summary.contains("within 24 hours."));
         assert_eq!(with(Ok(after(7))).left(after(7)), Some(Span::ZERO));
     }
 

@@ -54,6 +54,11 @@ impl Extent {
         self.times = Some(self.times.map_or((time, time), |(first, last)| (first.min(time), last.max(time))));
     }
 
+    fn merge(&mut self, other: &Extent) {
+        self.seqs.merge(&other.seqs);
+        other.times.into_iter().flat_map(<[_; 2]>::from).for_each(|time| self.add_time(time));
+    }
+
     pub fn has_time(&self, time: Timestamp) -> bool {
         self.times.is_some_and(|(first, last)| (first..=last).contains(&time))
     }
@@ -163,7 +168,7 @@ impl Round {
             (Query::Known(_), Reply::Known(both)) => {
                 let known = self.known.entry(peer).or_default();
                 for Claim { device, seqs, times } in both {
-                    known.insert(device, Extent { seqs: seqs.into_iter().collect(), times });
+                    known.entry(device).or_default().merge(&Extent { seqs: seqs.into_iter().collect(), times });
                 }
                 if self.queries.is_empty() {
                     self.next = self.read_events();
@@ -183,9 +188,7 @@ impl Round {
     fn read_events(&self) -> Option<Step> {
         let mut wanted: BTreeMap<String, Extent> = BTreeMap::new();
         for (device, known) in self.known.values().flatten() {
-            let wanted = wanted.entry(device.clone()).or_default();
-            wanted.seqs.merge(&known.seqs);
-            known.times.into_iter().flat_map(<[_; 2]>::from).for_each(|time| wanted.add_time(time));
+            wanted.entry(device.clone()).or_default().merge(known);
         }
         (!wanted.is_empty()).then_some(Step::ReadEvents(wanted))
     }

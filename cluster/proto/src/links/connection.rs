@@ -12,7 +12,7 @@ use millpond_core::ids::Origin;
 pub struct Mark {
     /// The node that dialed.
     pub dialler: Origin,
-    /// A random number that the dialing node draws when its transport opens.
+    /// A number that the dialing node draws when its transport opens. With right clocks, a later one is higher.
     pub boot: u64,
     /// The number of the dial since then.
     pub dial: u64,
@@ -32,7 +32,7 @@ impl Mark {
         self.boot != other.boot || self.dial > other.dial
     }
 
-    fn boot_of(&self, peer: Origin) -> u64 {
+    pub fn boot_of(&self, peer: Origin) -> u64 {
         if self.dialler == peer { self.boot } else { self.answered }
     }
 }

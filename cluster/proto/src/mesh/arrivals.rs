@@ -89,10 +89,13 @@ impl<R: RngExt> MeshCore<R> {
             let here: Vec<JournalId> = self.failover.held(origin).filter(|journal_id| is_wanted(*journal_id)).collect();
             // Each holder may have records that no other one has, because the holders change when nodes go down or
             // return.
-            let mut peers = self.reachable(self.replication.who_offers(Track::Raw, is_wanted));
+            let mut peers =
+                self.reachable(self.replication.who_offers(Track::Raw, |of| is_wanted(of) && !self.is_recalled(of)));
             let known = self.known_of(&here, &devices);
             let mut needed = peers.len() + usize::from(known.is_none());
-            if !is_there && needed == 0 && here.is_empty() {
+            let is_refilled =
+                || self.epochs.timelines.iter().any(|of| of.origin == origin && of.is_refilled && !of.is_branch());
+            if !is_there && needed == 0 && here.is_empty() && !is_refilled() {
                 peers = self.reachable(self.replication.holders(origin));
                 needed = 1;
             }
@@ -112,8 +115,9 @@ impl<R: RngExt> MeshCore<R> {
     fn known_of(&self, journal_ids: &[JournalId], devices: &[String]) -> Option<Vec<Known>> {
         let mut known = Vec::new();
         for journal_id in journal_ids {
-            // The peer with the better replica is queried too.
-            let elsewhere = || self.replication.has_better_replica(*journal_id).then(Vec::new);
+            // The peer with the better replica is queried too. No device waits for a refill.
+            let elsewhere =
+                || (self.replication.has_better_replica(*journal_id) || self.is_recalled(*journal_id)).then(Vec::new);
             let here = self.failover.known(*journal_id, &self.records_of(*journal_id, Track::Raw), devices);
             known.extend(here.or_else(elsewhere)?);
         }

@@ -113,7 +113,14 @@ impl<R: RngExt> MeshCore<R> {
     }
 
     fn backlogs(&self, sink: &str) -> impl Iterator<Item = (JournalId, Backlog)> {
-        let is_wanted = |journal_id| self.is_abandoned(journal_id) && !planted::is(Bug::ForgetLostSinks);
+        // A sink has got refilled records when they were new, unless a cursor says otherwise.
+        let has_all = move |journal_id| {
+            self.epochs.timelines.get(journal_id).is_some_and(|of| of.is_refilled)
+                && self.forwarding.done(sink, journal_id).is_none()
+        };
+        let is_wanted = move |journal_id| {
+            self.is_abandoned(journal_id) && !has_all(journal_id) && !planted::is(Bug::ForgetLostSinks)
+        };
         self.replication.replicated().filter(move |journal_id| is_wanted(*journal_id)).filter_map(move |journal_id| {
             let here = |track, after: Seq| {
                 self.replication.offered(journal_id, track, after.next(), Seq(u64::MAX)).first().copied()
@@ -152,7 +159,8 @@ impl<R: RngExt> MeshCore<R> {
         }
         let linked = self.links.peers().map(|(peer, _)| peer).filter(|peer| *peer != to);
         let reports = linked.chain([self.me.origin]).filter_map(|node| self.duties.report(node)).map(Message::Duties);
-        let messages = std::iter::once(Message::Cursors(self.forwarding.all())).chain(reports);
+        let messages =
+            std::iter::once(Message::Cursors(self.cursors_with_epochs(self.forwarding.all()))).chain(reports);
         effects.extend(messages.map(|message| Effect::Send { to, class: Class::State, message }));
     }
 
@@ -169,7 +177,7 @@ impl<R: RngExt> MeshCore<R> {
     pub(super) fn send_cursors(&mut self, effects: &mut Vec<Effect>) {
         let cursors = self.forwarding.take_unsent();
         if !cursors.is_empty() {
-            self.tell_all(None, Message::Cursors(cursors), effects);
+            self.tell_all(None, Message::Cursors(self.cursors_with_epochs(cursors)), effects);
         }
     }
 

@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use bytes::Bytes;
 use millpond_core::{
     definitions::DefinitionSet,
+    epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
     record::{Class, Track},
     time::{Mono, Span},
@@ -115,6 +116,17 @@ pub enum Effect {
     /// Store the run in a replica. Then pass [`Input::Stored`](super::Input::Stored).
     Store(Run),
     StoreCheckpoint(Checkpoint),
+    /// Store these with the next records of their journals. Those of a family with branches need a file at once.
+    KeepTimelines(Vec<Timeline>),
+    /// Close the replicas of a family, move their records, and call [`rearranged`](super::MeshCore::rearranged).
+    Rearrange {
+        trunk: JournalId,
+        family: Vec<Timeline>,
+    },
+    /// Exchange timelines with a peer.
+    TellTimelines {
+        to: Origin,
+    },
     /// Compare the peer's replica of this node's journal with the journal. Then pass
     /// [`Input::Compared`](super::Input::Compared).
     Compare {

@@ -23,13 +23,15 @@ impl<R: RngExt> MeshCore<R> {
 
         if self.has_met && !has_met_none {
             let writers = Vec::from_iter(self.writers().map(StoreId::of));
+            let recalled =
+                Vec::from_iter(self.replication.infos().map(|(of, _)| of).filter(|of| self.is_recalled(*of)));
             let links = &self.links;
             self.replication.review_writers(time.wall, &members, |journal_id| {
                 let store = StoreId::of(journal_id);
                 match writers.iter().find(|writer| writer.origin == store.origin) {
                     Some(writer) if *writer == store => Writer::Linked,
-                    Some(writer) if *writer > store => Writer::Ended,
-                    _ if links.is_revoked(store.origin) => Writer::Ended,
+                    Some(_) => Writer::Ended,
+                    _ if links.is_revoked(store.origin) || recalled.contains(&journal_id) => Writer::Ended,
                     _ => Writer::Away,
                 }
             });

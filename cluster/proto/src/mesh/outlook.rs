@@ -63,7 +63,8 @@ impl<R: RngExt> MeshCore<R> {
             let is_current = |journal_id: &JournalId| {
                 !self.has_outdated_replicas && !self.replication.has_better_replica(*journal_id)
             };
-            let replica = self.failover.held(home).last().filter(is_current);
+            let replica =
+                self.failover.held(home).filter(|journal_id| !self.is_recalled(*journal_id)).last().filter(is_current);
             (device, replica.map_or(Remains::Unknown, |journal_id| self.failover.remains(journal_id, device)))
         })
     }

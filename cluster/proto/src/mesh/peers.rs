@@ -49,6 +49,7 @@ impl<R: RngExt> MeshCore<R> {
             keeps_history: true,
             shares_broker: false,
             shares_facts: self.shares_broker,
+            has_epochs: self.epochs.are_used,
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });
         if !self.links.is_unlike(addr) {
@@ -117,13 +118,18 @@ impl<R: RngExt> MeshCore<R> {
         }
         match message {
             Message::Hello(_) => {}
-            Message::Held(held) => self.replicate(time, replication::Input::Heard { from, held }, effects),
+            Message::Held(mut held) => {
+                held.retain(|held| self.epochs.timelines.takes(held.journal_id(), held.last(), held.epoch));
+                self.replicate(time, replication::Input::Heard { from, held }, effects);
+            }
             Message::Run(run) => self.arrived(time, from, run, true, effects),
             Message::Stored(stored) => {
                 self.replicate(time, replication::Input::PeerStored { from, stored }, effects);
             }
             Message::Checkpoint(checkpoint) => {
-                if checkpoint.origin == from {
+                if checkpoint.origin == from
+                    && !self.is_moving(JournalId { origin: from, incarnation: checkpoint.incarnation })
+                {
                     effects.push(Effect::StoreCheckpoint(checkpoint));
                 }
             }
@@ -144,11 +150,12 @@ impl<R: RngExt> MeshCore<R> {
             Message::Known { known, has_authority } => effects.push(Effect::LearnKnown { from, known, has_authority }),
             Message::Authority(key) => effects.push(Effect::TakeAuthority(key)),
             Message::Duties(report) => self.duties_reported(from, report, effects),
-            Message::Cursors(cursors) => self.forwarding.heard(from, cursors),
+            Message::Cursors(cursors) => self.cursors_heard(from, cursors),
             Message::Forwarded { incarnation, through } => {
                 self.forwarding.heard_of_begin(JournalId { origin: self.me.origin, incarnation }, through);
             }
-            Message::Journals(all) => {
+            Message::Journals(mut all) => {
+                all.retain(|described| !self.is_moving(described.journal_id));
                 if let Some(incarnation) = self.incarnation_of(from) {
                     let by = JournalId { origin: from, incarnation };
                     self.replicate(time, replication::Input::Described { by, all }, effects);

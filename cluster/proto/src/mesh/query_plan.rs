@@ -40,12 +40,17 @@ use crate::replication::{Coverage, JournalId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StoreId {
     pub origin: Origin,
-    pub founding: u16,
+    /// See [`Incarnation::store`].
+    pub founding: u32,
 }
 
 impl StoreId {
+    pub fn is_branch(self) -> bool {
+        Incarnation(self.founding).is_branch()
+    }
+
     pub fn of(journal_id: JournalId) -> StoreId {
-        StoreId { origin: journal_id.origin, founding: journal_id.incarnation.founding() }
+        StoreId { origin: journal_id.origin, founding: journal_id.incarnation.store() }
     }
 }
 
@@ -55,16 +60,16 @@ impl StoreId {
 #[serde(rename_all = "snake_case")]
 pub enum Stores {
     All,
-    Only(u16),
-    But(u16),
+    Only(u32),
+    But(u32),
 }
 
 impl Stores {
     pub fn has(self, incarnation: Incarnation) -> bool {
         match self {
             Stores::All => true,
-            Stores::Only(founding) => incarnation.founding() == founding,
-            Stores::But(founding) => incarnation.founding() != founding,
+            Stores::Only(founding) => incarnation.store() == founding,
+            Stores::But(founding) => incarnation.store() != founding,
         }
     }
 }
@@ -81,6 +86,9 @@ pub struct Holdings {
     pub copies: Vec<(Origin, u8)>,
     /// The journals that it knows, except for those that their own nodes search.
     pub journals: Vec<Coverage>,
+    /// A digest of the branches that it knows, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub branches: Option<u64>,
     /// The node is of version 0.2 or earlier, and this is what it has announced. It only searches whole replicas.
     #[serde(skip)]
     pub is_outdated: bool,
@@ -103,6 +111,7 @@ impl<R: RngExt> MeshCore<R> {
             members: self.other_nodes(),
             copies: self.copies.iter().map(|(origin, copies)| (*origin, *copies)).collect(),
             journals: self.replication.coverage(|journal_id| !live.contains(&StoreId::of(journal_id))),
+            branches: Some(self.branches_digest().unwrap_or(u64::MAX)).filter(|digest| *digest > 0),
             is_outdated: false,
         }
     }
@@ -119,6 +128,7 @@ impl<R: RngExt> MeshCore<R> {
             members: BTreeSet::new(),
             copies: Vec::new(),
             journals,
+            branches: None,
             is_outdated: true,
         }
     }
@@ -130,6 +140,10 @@ impl<R: RngExt> MeshCore<R> {
         let is_unverified = !self.has_compared && self.listed().next().is_some() && plan.gaps.is_empty();
         if self.is_isolated() || is_unverified {
             plan.gaps.push(Gap { store: StoreId::of(self.me), cause: Cause::Isolated });
+        }
+        let digest = self.branches_digest();
+        if let Some(differing) = survey.responses.values().find(|of| Some(of.branches.unwrap_or(0)) != digest) {
+            plan.gaps.push(Gap { store: StoreId::of(differing.journal_id), cause: Cause::Rearranging });
         }
         plan
     }

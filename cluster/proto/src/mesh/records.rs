@@ -32,7 +32,9 @@ impl<R: RngExt> MeshCore<R> {
     fn replicated(&self, effect: replication::Effect) -> Option<Effect> {
         let send = |to, message| Effect::Send { to, class: Class::State, message };
         Some(match effect {
-            replication::Effect::Announce { to, held } => send(to, Message::Held(held)),
+            replication::Effect::Announce { to, held } => {
+                send(to, Message::Held(held.into_iter().map(|held| self.held_with_epoch(held)).collect()))
+            }
             replication::Effect::Acknowledge { to, stored } => send(to, Message::Stored(stored)),
             replication::Effect::Push { to, track, first, last } => {
                 let version = self.version_of(to);
@@ -58,21 +60,35 @@ impl<R: RngExt> MeshCore<R> {
         if !run.is_sound() {
             return effects.push(Effect::Malformed);
         }
+        if !self.takes(&run) {
+            return effects.push(Effect::Ignored);
+        }
         let (key, mut out) = (RunKey::of(&run), Vec::new());
         self.replication.handle(time.now, replication::Input::Arrived { from, run: key, live }, &mut out);
         let is_kept = out.contains(&replication::Effect::Keep(key));
         effects.extend(out.into_iter().filter_map(|effect| self.replicated(effect)));
         if is_kept {
-            self.learn(
-                key.journal_id,
-                run.records.iter().map(|record| (record.seq, record.kind, &record.payload)),
-                effects,
-            );
-            effects.push(Effect::Store(run));
+            self.keep(run, effects);
         }
     }
 
+    /// Whether the run has the records that its numbers stand for here.
+    pub(super) fn takes(&self, run: &Run) -> bool {
+        let journal_id = RunKey::of(run).journal_id;
+        self.epochs.timelines.takes(journal_id, run.last, run.epoch) && !self.is_moving(journal_id)
+    }
+
+    pub(super) fn keep(&mut self, run: Run, effects: &mut Vec<Effect>) {
+        let records = run.records.iter().map(|record| (record.seq, record.kind, &record.payload));
+        self.learn(RunKey::of(&run).journal_id, records, effects);
+        effects.push(Effect::Store(run));
+    }
+
     pub(super) fn stored(&mut self, time: Time, run: RunKey, is_stored: bool, effects: &mut Vec<Effect>) {
+        // The file tells what it has when it is open again.
+        if self.is_moving(run.journal_id) {
+            return;
+        }
         if !is_stored {
             return self.replicate(time, replication::Input::NotPersisted(run), effects);
         }
@@ -113,6 +129,9 @@ impl<R: RngExt> MeshCore<R> {
         for (seq, kind, payload) in records {
             if kind == RecordKind::LeftOut {
                 self.dedup.excludes(journal_id, seq);
+                if journal_id.incarnation.is_branch() {
+                    self.failover.outdate(journal_id);
+                }
             }
             homes.extend(content::HOMES.of_checked(kind, payload));
             twins.extend(REPORTS.of_checked(kind, payload));
@@ -163,9 +182,10 @@ impl<R: RngExt> MeshCore<R> {
         }
     }
 
-    /// Whether the store with this journal is lost: its node has a newer one.
+    /// Whether the store with this journal is lost: its node writes to another one.
     pub(super) fn is_lost(&self, journal_id: JournalId) -> bool {
-        self.incarnation_of(journal_id.origin).is_some_and(|now| journal_id.incarnation.founding() < now.founding())
+        let JournalId { origin, incarnation } = journal_id;
+        incarnation.is_branch() || self.incarnation_of(origin).is_some_and(|now| incarnation.store() != now.store())
     }
 
     /// Whether the node of a journal can no longer serve it, because it is down or has lost it.
@@ -182,7 +202,9 @@ impl<R: RngExt> MeshCore<R> {
     /// of receipt and that of the event.
     pub fn orphaned_activity(&self) -> impl Iterator<Item = (&str, Timestamp, Timestamp)> {
         let orphans = self.failover.origins().into_iter().flat_map(|origin| self.orphans(origin));
-        orphans.flat_map(|journal_id| self.failover.activity(journal_id))
+        orphans
+            .filter(|journal_id| !self.is_recalled(*journal_id))
+            .flat_map(|journal_id| self.failover.activity(journal_id))
     }
 
     /// The records of a track of a journal that this node has.
@@ -194,7 +216,10 @@ impl<R: RngExt> MeshCore<R> {
     /// records arrive.
     pub(super) fn recover(&mut self, time: Time, effects: &mut Vec<Effect>) {
         let orphans = self.failover.origins().into_iter().flat_map(|origin| self.orphans(origin));
-        let orphans = orphans.filter(|journal_id| !self.replication.has_better_replica(*journal_id));
+        let orphans = orphans.filter(|journal_id| match self.is_recalled(*journal_id) {
+            true => self.may_recall(time, *journal_id),
+            false => !self.replication.has_better_replica(*journal_id),
+        });
         for journal_id in orphans.collect::<Vec<_>>() {
             let (events, results) =
                 (self.records_of(journal_id, Track::Raw), self.records_of(journal_id, Track::Results));
@@ -214,21 +239,31 @@ impl<R: RngExt> MeshCore<R> {
         effects: &mut Vec<Effect>,
     ) {
         self.failover.recovered(time.now, journal_id, events, recovered);
+        if journal_id.incarnation.is_branch() {
+            self.branch_recovered(time, journal_id, effects);
+        }
         self.close_panes(time, journal_id);
         self.publish_panes(journal_id, effects);
     }
 
     /// No event will close the panes of a store that is lost or removed. Returns whether some were closed now.
     fn close_panes(&mut self, time: Time, journal_id: JournalId) -> bool {
-        let has_ended = self.is_lost(journal_id) || self.links.is_revoked(journal_id.origin);
+        let has_ended =
+            self.is_lost(journal_id) || self.links.is_revoked(journal_id.origin) || self.is_recalled(journal_id);
         has_ended && self.failover.close(journal_id, time.wall.saturating_sub(RESENT_WITHIN))
     }
 
     /// Only the first holder publishes the panes of a failed node. If there is no holder
-    /// and the node itself has a new store, it publishes the panes of the lost one.
+    /// and the node itself has a new store, it publishes the panes of the lost one. Those of a branch become parts of
+    /// [others](Self::trunks_to_total).
     fn publish_panes(&mut self, journal_id: JournalId, effects: &mut Vec<Effect>) {
         let publisher = self.replication.holders(journal_id.origin).first().copied().unwrap_or(journal_id.origin);
-        if publisher != self.me.origin || !self.is_abandoned(journal_id) {
+        let publishes = if self.is_recalled(journal_id) {
+            !journal_id.incarnation.is_branch()
+        } else {
+            publisher == self.me.origin
+        };
+        if !publishes || !self.is_abandoned(journal_id) {
             return;
         }
         let panes = self.failover.publish(journal_id);

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use super::{MeshCore, Time};
 use crate::{
+    links::clones::Cloned,
     membership::Health,
     placement,
     replication::{JournalId, Shortage},
@@ -38,6 +39,7 @@ pub struct Facts {
     pub uncopied_aggregates: Vec<(Origin, u64)>,
     /// Peers from which a redundant network brings nothing, with this node's address in it.
     pub dead_paths: Vec<(Origin, IpAddr)>,
+    pub clones: Vec<Cloned>,
 }
 
 /// How the site is.
@@ -79,6 +81,13 @@ impl<R: RngExt> MeshCore<R> {
             found.push((Kind::NetworkDown, me, Some(text)));
         }
 
+        for Cloned { identity: (site, origin), addresses: [one, other] } in &facts.clones {
+            let name = site.as_ref().map_or_else(|| self.name_of(*origin), |site| format!("a node of the site {site}"));
+            let text = format!(
+                "{name} has a clone: its identity runs at {one} and at {other}. Stop the copy, and run `millpond node separate` on it"
+            );
+            found.push((Kind::Cloned, *origin, Some(text)));
+        }
         let held_back = self.troubles.held_back(time.now, last, facts.settled);
         if held_back > HELD_BACK_MAX {
             let text =
@@ -99,7 +108,9 @@ impl<R: RngExt> MeshCore<R> {
         let up = self.members().filter(|(_, health)| *health != Health::Down).map(|(member, _)| member.origin);
         let up: Vec<Origin> = up.chain([me]).collect();
         let finding = |(kind, origin, text)| {
-            let is_mine = origin == me || placement::holders(origin, &up, 1) == [me];
+            // Of the nodes of a cloud, only one may see the clone in a site.
+            let is_of_other_site = kind == Kind::Cloned && self.roster.get(origin).is_none();
+            let is_mine = origin == me || is_of_other_site || placement::holders(origin, &up, 1) == [me];
             Finding { kind, origin, name: self.name_of(origin), text, is_mine }
         };
         let findings = found.into_iter().map(finding).collect();
@@ -163,7 +174,9 @@ impl<R: RngExt> MeshCore<R> {
     fn trouble_of(&self, origin: Origin) -> Option<(Kind, Origin, Option<String>)> {
         let name = self.name_of(origin);
         if self.is_down(origin) {
-            let text = format!("the node {name} is down; if it does not return, run `millpond node remove {name}`");
+            let text = format!(
+                "the node {name} is down; if it runs at another address, name that in `site.seeds`; if it does not return, run `millpond node remove {name}`"
+            );
             return Some((Kind::NodeDown, origin, Some(text)));
         }
         if self.membership.health(origin).is_none() {

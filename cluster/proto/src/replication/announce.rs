@@ -88,11 +88,11 @@ impl Replication {
         let JournalId { origin, incarnation } = journal_id;
         if journal_id == self.settings.me {
             let ranges = if self.head.0 > 0 { vec![(1, self.head.0)] } else { Vec::new() };
-            return Some(Held { origin, incarnation, track, ranges, floor: 0 });
+            return Some(Held { origin, incarnation, track, ranges, floor: 0, epoch: None });
         }
         // An empty one replaces what peers knew of a replica that was discarded.
         let copy = self.copies.one(journal_id, track)?;
         let ranges = copy.covered.iter().skip(copy.covered.len().saturating_sub(HELD_RANGES_MAX)).collect();
-        Some(Held { origin, incarnation, track, ranges, floor: copy.floor })
+        Some(Held { origin, incarnation, track, ranges, floor: copy.floor, epoch: None })
     }
 }

@@ -100,6 +100,9 @@ impl Replication {
 
     /// A peer has records of this node up to `last`.
     pub(super) fn known_of_me(&mut self, by: Origin, incarnation: Incarnation, last: u64, effects: &mut Vec<Effect>) {
+        if self.has_epochs && incarnation.store() != self.settings.me.incarnation.store() {
+            return;
+        }
         self.newest = self.newest.max(incarnation);
         let is_more = (incarnation, Seq(last)) > (self.settings.me.incarnation, self.head);
         if is_more && let Some(peer) = self.peers.get_mut(&by).filter(|peer| peer.is_compared()) {

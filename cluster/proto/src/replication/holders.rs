@@ -78,7 +78,7 @@ impl Replication {
             return self.is_for(me.origin, journal_id.origin, track);
         }
         // After a repair, the node's own store has the records of earlier incarnations.
-        let is_lost = journal_id.incarnation.founding() < me.incarnation.founding() && !planted::is(Bug::NoSecondCopy);
+        let is_lost = journal_id.incarnation.store() != me.incarnation.store() && !planted::is(Bug::NoSecondCopy);
         is_lost || journal_id != me && self.copies.one(journal_id, track).is_some()
     }
 

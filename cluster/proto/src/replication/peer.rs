@@ -127,8 +127,10 @@ impl Peer {
         let mut offered = covered.clone();
         offered.remove(0, held.floor);
         // Records of earlier journals are never pushed.
-        let newest = self.held.keys().all(|(known, _)| known.origin != journal_id.origin || *known <= journal_id);
-        if own && newest {
+        let is_later = |known: &JournalId| {
+            known.origin == journal_id.origin && *known > journal_id && !known.incarnation.is_branch()
+        };
+        if own && !journal_id.incarnation.is_branch() && !self.held.keys().any(|(known, _)| is_later(known)) {
             let last = covered.last();
             match &mut self.settled[held.track as usize] {
                 Some(settled) => settled.see(last, now),

@@ -143,7 +143,12 @@ impl Replication {
 
 /// Whether this is the newest journal of the origin. Only records of that one are pushed.
 fn is_newest(peer: &super::Peer, journal_id: JournalId) -> bool {
-    let newest = peer.held.keys().filter(|(of, _)| of.origin == journal_id.origin).map(|(of, _)| of.incarnation).max();
+    let newest = peer
+        .held
+        .keys()
+        .filter(|(of, _)| of.origin == journal_id.origin && !of.incarnation.is_branch())
+        .map(|(of, _)| of.incarnation)
+        .max();
     newest == Some(journal_id.incarnation)
 }
 

@@ -125,6 +125,14 @@ impl Replicas {
         }
     }
 
+    pub fn replace(&mut self, journal_id: JournalId, copied: Vec<Copied>) {
+        self.tracks.retain(|(of, _), _| *of != journal_id);
+        self.journal_ids.remove(&journal_id);
+        let mut new = Replicas::new(copied);
+        self.tracks.append(&mut new.tracks);
+        self.journal_ids.append(&mut new.journal_ids);
+    }
+
     pub fn reclaim(&mut self, journal_id: JournalId, floor: Seq) {
         if let Some(copy) = self.tracks.get_mut(&(journal_id, Track::Raw)) {
             copy.covered.remove(floor.next().0, copy.floor);

@@ -72,6 +72,11 @@ impl SharingPolicy {
         self.classes.iter().any(|class| class.track() == track)
     }
 
+    /// By track, whether it omits or changes panes or events.
+    pub fn filters(&self) -> [bool; 2] {
+        [Class::Pane, Class::Raw].map(|class| !self.has(class) || !self.has_all_devices() || !self.masks.is_empty())
+    }
+
     pub fn has_all_devices(&self) -> bool {
         self.devices.iter().any(|pattern| pattern == ALL_DEVICES)
     }

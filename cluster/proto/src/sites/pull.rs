@@ -132,6 +132,15 @@ impl Pull {
         (address.look_at, address.failures) = (now.after(LOOK_EVERY), 0);
     }
 
+    /// Records have moved between journals.
+    pub fn rearranged(&mut self, held: impl IntoIterator<Item = (JournalId, Track, RangeSet)>) {
+        self.held = held.into_iter().map(|(journal_id, track, ranges)| ((track, journal_id), ranges)).collect();
+        for address in &mut self.addresses {
+            address.offers.clear();
+            address.heard.clear();
+        }
+    }
+
     /// A run is on disk.
     pub fn stored(&mut self, run: RunKey) {
         self.progress = true;

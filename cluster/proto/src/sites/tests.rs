@@ -328,7 +328,12 @@ fn question() -> impl Strategy<Value = Question> {
     let classes = vec(prop::sample::select(Class::ALL.to_vec()), 0..5);
     let revoked = vec(any::<u8>(), 0..50).prop_map(Bytes::from);
     prop_oneof![
-        (any::<u16>(), revoked).prop_map(|(version, revoked)| Question::Offers { version, revoked }),
+        (any::<u16>(), revoked).prop_map(|(version, revoked)| Question::Offers {
+            version,
+            revoked,
+            timelines: None,
+            branches: None
+        }),
         (any::<u8>(), any::<bool>(), any::<(u64, u64)>(), classes).prop_map(|(origin, raw, (first, last), classes)| {
             let JournalId { origin, incarnation } = journal_id(origin);
             let track = if raw { Track::Raw } else { Track::Results };
@@ -345,7 +350,7 @@ fn answer() -> impl Strategy<Value = Answer> {
             ..offer(journal_id(origin), Track::Raw, &ranges)
         };
         let offers = all.into_iter().map(one).collect();
-        Offers { offers, windows: windows(), revoked: Bytes::from_static(b"r") }
+        Offers { offers, windows: windows(), revoked: Bytes::from_static(b"r"), timelines: Vec::new() }
     });
     prop_oneof![
         offers.prop_map(Answer::Offers),

@@ -52,6 +52,12 @@ pub struct Account {
     /// What `dropped` is at the peers. They may have deleted the drop ranges before this node could copy them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dropped_at_peers: BTreeMap<String, u64>,
+    /// The numbers up to here are accounted for in the journals from which this branch has parted.
+    #[serde(default)]
+    pub after: Seq,
+    /// By track, the records up to here may not be all that the site had.
+    #[serde(default)]
+    pub filtered: [Seq; 2],
 }
 
 /// A line of the ledger. The parts add up to `records`.
@@ -104,6 +110,10 @@ impl Account {
         if self.settles.is_none() && head.settled > self.settled {
             self.settles = Some((head.settled, head.head));
         }
+        for track in (0..2).filter(|track| head.is_filtered[*track] || self.head.is_filtered[*track]) {
+            self.filtered[track] = self.head.head;
+        }
+        self.head.is_filtered = head.is_filtered;
         self.head.wall_ms = head.wall_ms;
         self.clock_ahead_ms = head.wall_ms.saturating_sub(wall_ms);
     }
@@ -135,6 +145,8 @@ impl Account {
         let head = self.head.head.0.max(covered[0].last()).max(covered[1].last());
         let both = covered[0].intersection(covered[1]).count();
         let open = head - both;
+        let earlier = self.after.0.min(both);
+        let both = both - earlier;
         // While one track is behind, records of the other one are beyond the numbers that both cover.
         let early = delivered.saturating_sub(both).min(open);
         let closed = both.saturating_sub(delivered);
@@ -153,7 +165,7 @@ impl Account {
             }
         }
         Balance {
-            records: head,
+            records: head - earlier,
             delivered,
             aggregated,
             quarantined: self.quarantined,

@@ -48,8 +48,13 @@ fn has_to_wait(record: &Record, applied: &BTreeMap<JournalId, Seq>) -> bool {
     }
     let panes = content::PANES.of_checked(record.kind, &record.payload);
     panes.iter().filter_map(|pane| pane.of.as_ref()).any(|of| {
-        let journal_id = JournalId { origin: of.origin, incarnation: of.incarnation };
-        applied.get(&journal_id).is_none_or(|applied| *applied < of.through)
+        // After a restore, the cloud can have that record in a branch.
+        let may_have = |other: &JournalId| {
+            let is_its_branch =
+                other.incarnation.is_branch() && other.incarnation.founding() == of.incarnation.founding();
+            other.origin == of.origin && (other.incarnation == of.incarnation || is_its_branch)
+        };
+        !of.has_branches && !applied.iter().any(|(journal_id, applied)| may_have(journal_id) && *applied >= of.through)
     })
 }
 
@@ -76,7 +81,7 @@ mod tests {
             open: false,
             metrics: Vec::new(),
             share: None,
-            of: Some(Whose { origin, incarnation, through: Seq(40) }),
+            of: Some(Whose { origin, incarnation, through: Seq(40), has_branches: false }),
             merged: false,
             version: Vec::new(),
         };

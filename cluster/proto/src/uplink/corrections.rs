@@ -17,6 +17,8 @@ pub enum Request {
     /// The [`digest`] of the entries that the site shares.
     Compare(u64),
     Store(Vec<Entry>),
+    /// For a site that has lost entries: requests the first of those with these fingerprints.
+    Fetch(BTreeSet<u64>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,6 +29,7 @@ pub enum Response {
     /// The fingerprints of the cloud's entries.
     Differs(Vec<u64>),
     Refused(String),
+    Entries(Vec<Entry>),
 }
 
 /// What one connection knows of the cloud.
@@ -46,21 +49,27 @@ pub fn compare(book: &Book, theirs: u64) -> Response {
     if digest(own.iter().copied()) == theirs { Response::Has } else { Response::Differs(own) }
 }
 
+/// As many as fit into one message.
+pub fn first_batch(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for entry in entries {
+        bytes += record::encode(&entry).len();
+        if bytes > BYTES_MAX && !batch.is_empty() {
+            break;
+        }
+        batch.push(entry);
+    }
+    batch
+}
+
 impl Sender {
     /// `None` when the cloud has all of the shared entries.
     pub fn next(&self, shared: &[Entry]) -> Option<Request> {
         let Some(known) = &self.known else {
             return (!shared.is_empty()).then(|| Request::Compare(digest(shared.iter().map(Entry::fingerprint))));
         };
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        for entry in shared.iter().filter(|entry| !known.contains(&entry.fingerprint())) {
-            bytes += record::encode(entry).len();
-            if bytes > BYTES_MAX && !batch.is_empty() {
-                break;
-            }
-            batch.push(entry.clone());
-        }
+        let batch = first_batch(shared.iter().filter(|entry| !known.contains(&entry.fingerprint())).cloned());
         (!batch.is_empty()).then_some(Request::Store(batch))
     }
 
@@ -74,7 +83,7 @@ impl Sender {
             (Request::Compare(_), Response::Differs(known)) => known,
             (Request::Compare(_), Response::Has) => shared.iter().map(Entry::fingerprint).collect(),
             (Request::Store(sent), Response::Has) => sent.iter().map(Entry::fingerprint).collect(),
-            (Request::Store(_), Response::Differs(_)) => return Err("the response does not fit".to_owned()),
+            _ => return Err("the response does not fit".to_owned()),
         };
         self.known.get_or_insert_default().extend(more);
         Ok(())
@@ -95,6 +104,7 @@ mod tests {
             assert!(record::encode(&request).len() < crate::sites::QUESTION_BYTES_MAX);
             let response = match request.clone() {
                 Request::Compare(theirs) => compare(cloud, theirs),
+                Request::Fetch(_) => panic!("a sender fetches nothing"),
                 Request::Store(entries) => {
                     sent += entries.len();
                     entries.into_iter().for_each(|entry| cloud.add(entry));

@@ -26,6 +26,7 @@ use crate::{
     RangeSet,
     replication::{JournalId, RunKey},
     sites::policy::class_of,
+    timelines::Told,
     wire::{Run, Stored},
 };
 
@@ -83,6 +84,10 @@ pub struct Holding {
     passed: BTreeMap<Origin, u64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     dropped: BTreeMap<String, u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<Told>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    filtered: Option<[Seq; 2]>,
 }
 
 /// The sender of a delivery, and its acknowledgement. Only deliveries with a run get one.
@@ -206,6 +211,8 @@ impl<S> Intake<S> {
             settled,
             passed: all,
             dropped: self.account.all_dropped(),
+            timeline: None,
+            filtered: Some(self.account.filtered).filter(|filtered| *filtered != [Seq(0); 2]),
         }
     }
 
@@ -224,6 +231,9 @@ impl<S> Intake<S> {
         account.head.head = account.head.head.max(theirs.head);
         if theirs.settled > account.settled {
             account.settles = Some((theirs.settled, Seq(theirs.covered[Track::Results as usize].prefix_end())));
+        }
+        for (own, theirs) in account.filtered.iter_mut().zip(theirs.filtered.into_iter().flatten()) {
+            *own = theirs.max(*own);
         }
         for (reason, records) in theirs.dropped {
             let known = account.dropped_at_peers.entry(reason).or_default();
@@ -285,6 +295,29 @@ impl<S> Intake<S> {
     pub fn committed(&mut self, covered: [RangeSet; 2]) -> Vec<Waiting<S>> {
         self.covered = covered;
         self.committing.take().map(|commit| commit.waiting).unwrap_or_default()
+    }
+
+    /// The journal is a branch, whose records follow this number.
+    pub fn begin_after(&mut self, after: Seq) {
+        self.account.after = after;
+    }
+
+    /// What the site has told of later numbers was about other records.
+    pub fn cut(&mut self, last: Seq) {
+        let account = &mut self.account;
+        account.head.head = account.head.head.min(last);
+        account.head.settled = account.head.settled.min(last);
+        account.settled = account.settled.min(last);
+        account.settles.take_if(|(_, needs)| *needs > last);
+    }
+
+    /// Its node continues in a branch, and will exclude none of these events any more.
+    pub fn close(&mut self) {
+        let [results, raw] = self.covered.each_ref().map(|covered| Seq(covered.last()));
+        if raw > self.account.settled {
+            self.account.settles = Some((raw, results));
+            self.unsaved = true;
+        }
     }
 
     /// Causes a commit, even if nothing is delivered.
@@ -370,7 +403,15 @@ impl<S> Intake<S> {
         let newest = |covered: &RangeSet| covered.iter().skip(covered.len().saturating_sub(RANGES_MAX)).collect();
         let (JournalId { origin, incarnation }, by) = (self.journal_id, self.delivered_by());
         let idle_ms = now.since(self.idle_since).as_millis() as u64;
-        Brought { origin, incarnation, ranges: self.covered.each_ref().map(newest), by, idle_ms, pause_ms: None }
+        Brought {
+            origin,
+            incarnation,
+            ranges: self.covered.each_ref().map(newest),
+            by,
+            idle_ms,
+            pause_ms: None,
+            tip: None,
+        }
     }
 
     fn rename(&mut self, name: String) {

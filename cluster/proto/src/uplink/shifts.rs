@@ -17,18 +17,26 @@ pub const BYTES_MAX: usize = 64 << 10;
 pub const BLOCKS_MAX: usize = 200;
 const BLOCK_DAYS: i32 = 32;
 
+pub type Differing = Vec<(usize, Vec<(Date, Stamp)>)>;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
     Offer(Vec<Block>),
     Store(Vec<Packed>),
+    /// For a site that has lost days: requests the cloud's blocks, from after one on.
+    List(Option<Block>),
+    /// Requests the first of the days that are newer than those in the site's response to these blocks.
+    Fetch(Vec<Block>, Differing),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Response {
     /// The indexes of the offered blocks that differ, each with the cloud's days.
-    Differs(Vec<(usize, Vec<(Date, Stamp)>)>),
+    Differs(Differing),
+    Blocks(Vec<Block>),
+    Days(Vec<Packed>),
     Stored,
     Refused(String),
 }
@@ -66,7 +74,30 @@ pub fn compare(stamps: &Stamps, offered: &[Block]) -> Response {
     Response::Differs(differing.map(|(at, block)| (at, block.days(stamps).collect())).collect())
 }
 
-/// The days that the cloud lacks, or has in an earlier version.
+fn blocks_of(stamps: &Stamps, machine: &str) -> impl Iterator<Item = Block> {
+    let days = &stamps[machine];
+    let first_of = |date: &Date| date.plus(-date.0.rem_euclid(BLOCK_DAYS));
+    let next = move |date: &&Date| {
+        days.range(first_of(date).plus(BLOCK_DAYS)..).map(|(later, _)| later).find(|later| later > date)
+    };
+    std::iter::successors(days.keys().next(), next).map(move |date| {
+        let mut block = Block { machine: machine.to_owned(), first: first_of(date), digest: 0 };
+        block.digest = digest(block.days(stamps));
+        block
+    })
+}
+
+/// The cloud's response to [`Request::List`].
+pub fn list(stamps: &Stamps, after: Option<&Block>) -> Response {
+    let machines = stamps.keys().filter(|machine| after.is_none_or(|after| **machine >= after.machine));
+    let is_later =
+        |block: &Block| after.is_none_or(|after| (&block.machine, block.first) > (&after.machine, after.first));
+    Response::Blocks(
+        machines.flat_map(|machine| blocks_of(stamps, machine)).filter(is_later).take(BLOCKS_MAX).collect(),
+    )
+}
+
+/// The days that the other side lacks, or has in an earlier version.
 pub fn wanted(stamps: &Stamps, offered: &[Block], differing: &[(usize, Vec<(Date, Stamp)>)]) -> Vec<(String, Date)> {
     let mut wanted = Vec::new();
     for (at, known) in differing {
@@ -80,20 +111,11 @@ pub fn wanted(stamps: &Stamps, offered: &[Block], differing: &[(usize, Vec<(Date
 impl Sender {
     /// The next blocks that have changed since they were delivered.
     pub fn offer(&self, stamps: &Stamps, is_permitted: impl Fn(&str) -> bool) -> Vec<Block> {
-        let mut blocks = Vec::new();
-        for (machine, days) in stamps.iter().filter(|(machine, _)| is_permitted(machine)) {
-            let mut next = days.keys().next();
-            while let Some(date) = next.filter(|_| blocks.len() < BLOCKS_MAX) {
-                let first = date.plus(-date.0.rem_euclid(BLOCK_DAYS));
-                let mut block = Block { machine: machine.clone(), first, digest: 0 };
-                block.digest = digest(block.days(stamps));
-                if self.delivered.get(machine).and_then(|known| known.get(&first)) != Some(&block.digest) {
-                    blocks.push(block);
-                }
-                next = days.range(first.plus(BLOCK_DAYS)..).map(|(later, _)| later).find(|later| *later > date);
-            }
-        }
-        blocks
+        let is_new = |block: &Block| {
+            self.delivered.get(&block.machine).and_then(|known| known.get(&block.first)) != Some(&block.digest)
+        };
+        let machines = stamps.keys().filter(|machine| is_permitted(machine));
+        machines.flat_map(|machine| blocks_of(stamps, machine)).filter(is_new).take(BLOCKS_MAX).collect()
     }
 
     /// The cloud has all that it wanted of these blocks.

@@ -19,7 +19,10 @@ pub const TAKEN_OVER_MAX: usize = 3;
 /// Whether no node delivers a journal, while the cloud lacks records of it that are `here`. `is_abandoned`: the
 /// journal's node is down or has lost it, although the cloud may not have noticed.
 pub fn is_orphan(here: &[RangeSet; 2], brought: Option<&Brought>, is_abandoned: bool) -> bool {
-    let Some(brought) = brought else { return true };
+    let is_begun = |brought: &&Brought| {
+        brought.by.is_some() || brought.tip.is_none() || brought.ranges.iter().any(|of| !of.is_empty())
+    };
+    let Some(brought) = brought.filter(is_begun) else { return true };
     (brought.by.is_none() || is_abandoned)
         && brought.idle_ms >= TAKE_OVER.as_millis() as u64
         && brought.lacks(here) != [0, 0]
@@ -56,7 +59,15 @@ mod tests {
     #[test]
     fn a_journal_is_taken_over_when_it_is_idle_and_incomplete() {
         let (origin, ranges) = (Origin([1; 16]), [vec![(1, 9)], vec![(1, 5)]]);
-        let idle = Brought { origin, incarnation: Incarnation(1), ranges, by: None, idle_ms: 10_000, pause_ms: None };
+        let idle = Brought {
+            origin,
+            incarnation: Incarnation(1),
+            ranges,
+            by: None,
+            idle_ms: 10_000,
+            pause_ms: None,
+            tip: None,
+        };
         let here = |last| [[(1, 9)].into_iter().collect(), [(1, last)].into_iter().collect()];
         assert!(super::is_orphan(&here(6), Some(&Brought { by: Some(origin), ..idle.clone() }), true));
         let is_orphan = |here: &[RangeSet; 2], brought: Option<&Brought>| is_orphan(here, brought, false);

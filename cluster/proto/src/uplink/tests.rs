@@ -121,6 +121,7 @@ fn results_are_packed_and_come_out_as_they_were() {
         last: Seq(9),
         records: (1..=9).map(record).collect(),
         age_h: 0,
+        epoch: None,
     };
     let sent =
         Sent { run: run(Track::Results), passed: vec![(10, 12)], traces: Vec::new(), summary: None, is_partial: false };

@@ -80,7 +80,16 @@ mod tests {
 
     fn run() -> Run {
         let (first, last) = (Seq(1), Seq(9));
-        Run { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, first, last, records: Vec::new(), age_h: 0 }
+        Run {
+            origin: ORIGIN,
+            incarnation: INCARNATION,
+            track: Track::Raw,
+            first,
+            last,
+            records: Vec::new(),
+            age_h: 0,
+            epoch: None,
+        }
     }
 
     #[test]
@@ -99,8 +108,16 @@ mod tests {
             has_births: true,
             keeps_history: true,
             shares_facts: true,
+            has_epochs: false,
         };
-        let held = Held { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, ranges: vec![(1, 2)], floor: 0 };
+        let held = Held {
+            origin: ORIGIN,
+            incarnation: INCARNATION,
+            track: Track::Raw,
+            ranges: vec![(1, 2)],
+            floor: 0,
+            epoch: None,
+        };
         let stored =
             Stored { origin: ORIGIN, incarnation: INCARNATION, track: Track::Raw, first: Seq(1), last: Seq(2) };
         let messages = [

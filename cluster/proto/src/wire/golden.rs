@@ -26,9 +26,16 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         reads_columns: false,
         has_births: false,
         keeps_history: false,
+        has_epochs: false,
     };
-    let held =
-        Held { origin: origin(1), incarnation, track: Track::Results, ranges: vec![(1, 7), (9, u64::MAX)], floor: 3 };
+    let held = Held {
+        origin: origin(1),
+        incarnation,
+        track: Track::Results,
+        ranges: vec![(1, 7), (9, u64::MAX)],
+        floor: 3,
+        epoch: None,
+    };
     let record = Record {
         seq: Seq(8),
         kind: RecordKind::Events,
@@ -38,8 +45,16 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         max_time: Timestamp(1 << 60),
         payload: Bytes::from_static(b"\xc1MPB\x01"),
     };
-    let run =
-        Run { origin: origin(1), incarnation, track, first: Seq(7), last: Seq(9), records: vec![record], age_h: 0 };
+    let run = Run {
+        origin: origin(1),
+        incarnation,
+        track,
+        first: Seq(7),
+        last: Seq(9),
+        records: vec![record],
+        age_h: 0,
+        epoch: None,
+    };
     let stored = Stored { origin: origin(2), incarnation, track, first: Seq(7), last: Seq(9) };
     let rows = vec![(3, Bytes::from_static(b"current"), Bytes::from_static(b"state"))];
     let checkpoint = Checkpoint { origin: origin(1), incarnation, cursor: Seq(9), rows };

@@ -37,14 +37,15 @@ fn run() -> impl Strategy<Value = Run> {
     (journal_id(), track(), any::<u64>(), any::<u64>(), vec(record(), 0..5)).prop_map(
         |((origin, incarnation), track, first, last, records)| {
             let (first, last) = (Seq(first), Seq(last));
-            Run { origin, incarnation, track, first, last, records, age_h: 0 }
+            Run { origin, incarnation, track, first, last, records, age_h: 0, epoch: None }
         },
     )
 }
 
 fn held() -> impl Strategy<Value = Held> {
-    (journal_id(), track(), vec(any::<(u64, u64)>(), 0..5), any::<u64>())
-        .prop_map(|((origin, incarnation), track, ranges, floor)| Held { origin, incarnation, track, ranges, floor })
+    (journal_id(), track(), vec(any::<(u64, u64)>(), 0..5), any::<u64>()).prop_map(
+        |((origin, incarnation), track, ranges, floor)| Held { origin, incarnation, track, ranges, floor, epoch: None },
+    )
 }
 
 fn stored() -> impl Strategy<Value = Stored> {
@@ -77,6 +78,7 @@ fn message() -> impl Strategy<Value = Message> {
         }],
         name,
         wall_ms,
+        has_epochs: false,
     });
     let checkpoint = (journal_id(), any::<u64>(), vec((any::<u8>(), bytes(), bytes()), 0..5));
     let checkpoint = checkpoint.prop_map(|((origin, incarnation), cursor, rows)| Checkpoint {
@@ -220,7 +222,7 @@ fn what_was_added_has_a_default() {
     }
     let (origin, incarnation, track, ranges) = (Origin([1; 16]), Incarnation(2), Track::Raw, vec![(1, 9)]);
     let earlier = encode(&Earlier { origin, incarnation, track, ranges: ranges.clone() });
-    assert_eq!(decode::<Held>(&earlier), Ok(Held { origin, incarnation, track, ranges, floor: 0 }));
+    assert_eq!(decode::<Held>(&earlier), Ok(Held { origin, incarnation, track, ranges, floor: 0, epoch: None }));
 }
 
 #[test]
@@ -241,7 +243,7 @@ fn a_run_with_a_record_that_no_journal_takes_is_not_sound() {
             payload: vec![0; bytes].into(),
         };
         let (origin, incarnation, track) = (Origin([1; 16]), Incarnation(2), Track::Raw);
-        Run { origin, incarnation, track, first: Seq(1), last: Seq(1), records: vec![record], age_h: 0 }
+        Run { origin, incarnation, track, first: Seq(1), last: Seq(1), records: vec![record], age_h: 0, epoch: None }
     };
     assert!(run(RECORD_BYTES_MAX).is_sound());
     assert!(!run(RECORD_BYTES_MAX + 1).is_sound());

@@ -33,6 +33,7 @@ fn every_call_has_its_released_bytes() {
     golden.check(rows::CAUGHT_UP);
     golden.check(survey::HOLDINGS);
     golden.check(survey::SEARCH);
+    golden.check(timelines::TIMELINES);
     golden.check(sites::AUDIT);
     golden.check(sites::FIRMWARE);
     let mut all = handlers().and(other_sites::handlers()).names();

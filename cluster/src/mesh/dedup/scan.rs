@@ -91,7 +91,12 @@ pub(super) fn compare(
 
 /// The same for replicas, which do not show what is final. One that cannot be read must not stop deduplication: its
 /// duplicates then count twice.
-pub(super) fn compare_replicas(readers: &[Reader], plant: &Plant, request: &Request) -> Option<Reply> {
+pub(super) fn compare_replicas(
+    readers: &[Reader],
+    plant: &Plant,
+    finality: Finality,
+    request: &Request,
+) -> Option<Reply> {
     let (device, nothing) = match request {
         Request::Doubles { device, .. } => (device, Reply::Doubles(Vec::new())),
         Request::Equal { device, .. } => (device, Reply::Equal(Vec::new())),
@@ -105,7 +110,7 @@ pub(super) fn compare_replicas(readers: &[Reader], plant: &Plant, request: &Requ
             ControlFlow::Continue(())
         });
         scanned.ok()?;
-        compare(reader, &[(device.clone(), arrivals)].into(), plant, Finality::default(), request)
+        compare(reader, &[(device.clone(), arrivals)].into(), plant, finality, request)
     };
     Some(readers.iter().filter_map(of_replica).fold(nothing, round::joined))
 }

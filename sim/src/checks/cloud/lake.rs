@@ -117,12 +117,14 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
     for journal_id in journal_ids(delivered, lake) {
         let ledger = lake.ledger(delivered.name, journal_id);
         rows(delivered, lake, journal_id, &ledger, &mut tallies);
-        let journal = delivered.site.journals.get(&journal_id).map(|(_, journal)| journal);
         let copy = delivered.copies.get(&journal_id).map(|copy| &copy.book);
         // Either one may have deleted records that the other has.
-        let only_copied = |reading: &Reading| journal.is_none_or(|journal| !journal.readings.contains_key(reading));
-        if let Some(journal) = journal {
-            contents((delivered, lake), journal_id, &ledger, journal, |_| true, &mut tallies);
+        let only_copied = |record| {
+            delivered.original(journal_id, record).is_none_or(|journal| !journal.records.contains_key(&record))
+        };
+        for (at_site, (_, journal)) in delivered.site.journals.iter().filter(|(of, _)| of.0 == journal_id.0) {
+            let belongs = |record| delivered.in_cloud(*at_site, record) == Some(journal_id);
+            contents((delivered, lake), journal_id, &ledger, journal, belongs, &mut tallies);
         }
         if let Some(copy) = copy {
             contents((delivered, lake), journal_id, &ledger, copy, only_copied, &mut tallies);
@@ -150,7 +152,7 @@ fn journal_ids(delivered: &Delivered<'_>, lake: &Archived) -> BTreeSet<JournalId
 /// Each row occurs once, belongs to a record in the ledger, and was measured.
 fn rows(delivered: &Delivered<'_>, lake: &Archived, journal_id: JournalId, ledger: &RangeSet, tallies: &mut Tallies) {
     let witness = &delivered.site.evidence.witness;
-    let journal = delivered.site.journals.get(&journal_id).map(|(_, journal)| journal);
+
     for (record, reading, count) in lake.rows_of(delivered.name, journal_id) {
         let words = || words(delivered, journal_id, record, reading);
         if count > 1 {
@@ -159,7 +161,7 @@ fn rows(delivered: &Delivered<'_>, lake: &Archived, journal_id: JournalId, ledge
         if !ledger.contains(record) {
             tallies.uncovered.add(words);
         }
-        let is_strange = journal.is_some_and(|journal| {
+        let is_strange = delivered.original(journal_id, record).is_some_and(|journal| {
             !journal.gave_up(Class::Raw, record) && journal.readings.get(&reading) != Some(&record)
         });
         if is_strange || !witness.may_have_sent(reading) {
@@ -174,11 +176,11 @@ fn contents(
     journal_id: JournalId,
     ledger: &RangeSet,
     book: &JournalIndex,
-    is_asked: impl Fn(&Reading) -> bool,
+    is_asked: impl Fn(u64) -> bool,
     tallies: &mut Tallies,
 ) {
     let archived = book.readings.iter().filter(|(_, record)| ledger.contains(**record));
-    for (reading, record) in archived.filter(|(reading, _)| is_asked(reading)) {
+    for (reading, record) in archived.filter(|(_, record)| is_asked(**record)) {
         let is_there = lake.has(delivered.name, journal_id, *record, *reading);
         let is_left_out = book.left_out.contains(&(*record, *reading));
         let words = || words(delivered, journal_id, *record, *reading);

@@ -51,10 +51,14 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
 
 /// Each record that can be delivered is in the cloud.
 fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex, tallies: &mut Tallies) -> u64 {
-    let (offer, copy) = (delivered.on_offer(journal_id), delivered.copies.get(&journal_id));
-    let archived = Class::ALL.map(|class| delivered.cloud.archived(class, delivered.name, journal_id));
+    let offer = delivered.on_offer(journal_id);
+    let archived = delivered.archived();
     let mut compared = 0;
     for (seq, row) in &book.records {
+        let there = delivered.in_cloud(journal_id, *seq);
+        let copy = there.and_then(|there| delivered.copies.get(&there));
+        let is_archived =
+            there.and_then(|there| archived.get(&there)).is_some_and(|of| of[row.class as usize].contains(*seq));
         let covered = copy.is_some_and(|copy| copy.held.track(row.class.track()).contains(*seq));
         let words = || format!("record {seq} ({}) of {}", row.class.name(), short(journal_id));
         match copy.and_then(|copy| copy.book.records.get(seq)) {
@@ -64,7 +68,7 @@ fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex
                     tallies.other.add(words);
                 }
             }
-            None if covered && archived[row.class as usize].contains(*seq) => compared += 1,
+            None if covered && is_archived => compared += 1,
             None if covered => tallies.hollow.add(words),
             None => {
                 let wanted = offer[row.class.track() as usize].contains(*seq);
@@ -79,17 +83,16 @@ fn compare(delivered: &Delivered<'_>, journal_id: JournalId, book: &JournalIndex
 
 /// The cloud's records match the original journal, where that still exists. Every reading must have been measured.
 fn nothing_made_up(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tallies: &mut Tallies) {
-    if let Some((_, journal)) = delivered.site.journals.get(&journal_id) {
-        for (seq, row) in &copy.book.records {
-            if !journal.records.contains_key(seq) && !journal.gave_up(row.class, *seq) {
-                tallies.made_up.add(|| format!("record {seq} ({}) of {}", row.class.name(), short(journal_id)));
-            }
+    for (seq, row) in &copy.book.records {
+        let lacks = |journal: &JournalIndex| !journal.records.contains_key(seq) && !journal.gave_up(row.class, *seq);
+        if delivered.original(journal_id, *seq).is_some_and(lacks) {
+            tallies.made_up.add(|| format!("record {seq} ({}) of {}", row.class.name(), short(journal_id)));
         }
-        for track in Track::ALL {
-            let last = copy.held.track(track).last();
-            if last >= journal.next_seq.max(1) {
-                tallies.ahead.add(|| format!("{} of {} up to {last}", track.name(), short(journal_id)));
-            }
+    }
+    for track in Track::ALL {
+        let last = copy.held.track(track).last();
+        if delivered.original(journal_id, last).is_some_and(|journal| last >= journal.next_seq.max(1)) {
+            tallies.ahead.add(|| format!("{} of {} up to {last}", track.name(), short(journal_id)));
         }
     }
     let witness = &delivered.site.evidence.witness;
@@ -132,7 +135,8 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
     }
     for class in Class::ALL {
         let floor = copy.held.class_floor(class).0;
-        let archived = delivered.cloud.archived(class, delivered.name, journal_id);
+        let mut archived = delivered.cloud.archived(class, delivered.name, journal_id);
+        archived.insert(0, delivered.names_in_cloud.after(journal_id));
         if copy
             .held
             .track(class.track())
@@ -156,15 +160,17 @@ fn account(delivered: &Delivered<'_>, journal_id: JournalId, copy: &Replica, tal
         wrong(format!("{} records count as aggregated, and summaries replace {summarized}", line.aggregated));
     }
     // Records that no delivering node has can no longer arrive.
-    let offer = delivered.on_offer(journal_id);
+    let after = delivered.names_in_cloud.after(journal_id);
+    let last = after + line.records;
+    let offer = delivered.at_site(journal_id, last).map(|there| delivered.on_offer(there)).unwrap_or_default();
     let mut known = Track::ALL.map(|track| covered[track as usize].clone());
     Track::ALL.into_iter().for_each(|track| known[track as usize].merge(&offer[track as usize]));
-    let beyond = line.records.saturating_sub(known[0].intersection(&known[1]).count());
+    let beyond = last.saturating_sub(known[0].intersection(&known[1]).count());
     if line.at_site > beyond {
         wrong(format!("{} of {} records are said to be at the site, at most {beyond} are", line.at_site, line.records));
     }
-    if let Some((_, journal)) = delivered.site.journals.get(&journal_id) {
-        expired(&(line.expired.values().sum::<u64>() + line.aggregated), (copy, gone), journal, &mut wrong);
+    if let Some(journal) = delivered.original(journal_id, last) {
+        expired(&(line.expired.values().sum::<u64>() + line.aggregated), (copy, after + gone), journal, &mut wrong);
     }
 }
 

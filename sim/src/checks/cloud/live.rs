@@ -34,8 +34,11 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
     for (number, member) in delivered.site.members.iter().enumerate().filter(|(at, _)| delivered.delivers[*at]) {
         let Some(copy) = delivered.copies.get(&member.node.journal_id) else { continue };
         let own = Outages::of(member.node, evidence);
-        let arrived =
-            |record: u64| copy.book.records.get(&record).map(|row| ns(delivered.cloud.true_ms(row.written_ms)));
+        let in_cloud = |record: u64| delivered.in_cloud(member.node.journal_id, record);
+        let arrived = |record: u64| {
+            let row = delivered.copies.get(&in_cloud(record)?)?.book.records.get(&record)?;
+            Some(ns(delivered.cloud.true_ms(row.written_ms)))
+        };
         // For each sequence number, when the last of the records up to it arrived.
         let mut last_of: Vec<(u64, u64)> = Vec::new();
         for (seq, row) in copy.book.records.iter().filter(|(_, row)| row.class == millpond_core::record::Class::Raw) {
@@ -53,7 +56,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
             let due = sent.acked.0.saturating_add(BOUND_NS);
             let quiet = faults::widened((sent.acked, Instant(due)), CALLS_NS);
             // Its arrival time is no longer known.
-            if delivered.has_moved(member.node.journal_id, *record) {
+            if in_cloud(*record).is_some_and(|there| delivered.has_moved(there, *record)) {
                 continue;
             }
             // A record that is older than the acknowledgement waited for the site, or for its device.

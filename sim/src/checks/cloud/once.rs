@@ -61,7 +61,8 @@ fn only_in_cloud(delivered: &Delivered<'_>) -> BTreeSet<Reading> {
     let archived = delivered.lake.iter().flat_map(|lake| lake.rows_of_site(delivered.name));
     let all = copied.chain(archived.map(|(journal_id, record, reading, _)| (journal_id, record, reading)));
     let is_known = |journal_id: &JournalId, record: u64| {
-        books.get(journal_id).is_some_and(|book| book.records.contains_key(&record) || book.gave_up(Class::Raw, record))
+        let book = delivered.at_site(*journal_id, record).and_then(|there| books.get(&there));
+        book.is_some_and(|book| book.records.contains_key(&record) || book.gave_up(Class::Raw, record))
     };
     all.filter(|(journal_id, record, _)| !is_known(journal_id, *record)).map(|(_, _, reading)| reading).collect()
 }

@@ -63,12 +63,15 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) {
         let Ok(journal) = member.node.reader() else { continue };
         let journal_id = member.node.journal_id;
         for class in Class::RESULTS {
-            let ledger = delivered.cloud.archived(class, delivered.name, journal_id);
+            let mut ledgers = BTreeMap::new();
             let table = lake.results.0.get(&(class, delivered.name.to_owned()));
             // A journal that cannot be read is reported elsewhere.
             let _ = journal.scan(class, Seq(1), |row| {
+                let Some(there) = delivered.in_cloud(journal_id, row.seq.0) else { return ControlFlow::Continue(()) };
+                let ledger =
+                    ledgers.entry(there).or_insert_with(|| delivered.cloud.archived(class, delivered.name, there));
                 let expected = if ledger.contains(row.seq.0) { results_in(&row) } else { Results::new() };
-                let found = table.and_then(|table| table.get(&(journal_id, row.seq.0))).map_or(&[][..], Vec::as_slice);
+                let found = table.and_then(|table| table.get(&(there, row.seq.0))).map_or(&[][..], Vec::as_slice);
                 said.compared(expected.len() as u64);
                 if found != expected && row.incarnation == journal_id.1 {
                     let record = format!("record {} of {}", row.seq.0, short(journal_id));

@@ -83,7 +83,7 @@ fn with_cloud(mut edge: Stage, told: &CloudState) -> Stage {
     let results = kept.iter().filter(|(_, record)| record.kind.class() != Class::Raw);
     let records = results.map(|(seq, _)| PublishedRecord { seq: seq.0, of: Vec::new() }).collect();
     let mut account = Account { name: "edge".to_owned(), ..Account::default() };
-    account.head = Head { head: last, settled: last, wall_ms: 0 };
+    account.head = Head { head: last, settled: last, wall_ms: 0, is_filtered: [false; 2] };
     (told.account)(&mut account);
     let mut above = Stage::empty_of(Origin([9; 16])).evidence.nodes.remove(0);
     above.name = "above".to_owned();

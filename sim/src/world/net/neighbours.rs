@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt, io, net::SocketAddr, sync::Arc};
 
-use millpond_env::Neighbours;
+use millpond_env::{Neighbour, Neighbours};
 use millpond_macros::boxed_async;
 use tokio::sync::oneshot;
 
@@ -19,14 +19,14 @@ pub(super) struct HostNeighbours {
 }
 
 /// Starts to announce that the host receives datagrams at this port.
-pub(super) fn look(shared: &Arc<Shared>, place: Place, at: SocketAddr) -> io::Result<HostNeighbours> {
-    shared.state.lock().live(place)?.says = Some(at.port());
+pub(super) fn look(shared: &Arc<Shared>, place: Place, name: &str, at: SocketAddr) -> io::Result<HostNeighbours> {
+    shared.state.lock().live(place)?.says = Some((name.to_owned(), at.port()));
     Ok(HostNeighbours { shared: shared.clone(), place, found: BTreeSet::new() })
 }
 
 #[boxed_async]
 impl Neighbours for HostNeighbours {
-    async fn next(&mut self) -> Option<Vec<SocketAddr>> {
+    async fn next(&mut self) -> Option<Neighbour> {
         loop {
             let (ring, rung) = oneshot::channel();
             let at = self.shared.now().after(LOOK_NS);
@@ -35,9 +35,9 @@ impl Neighbours for HostNeighbours {
             });
             rung.await.ok()?;
             let others = self.shared.state.lock().heard_by(self.place.host);
-            if let Some(new) = others.into_iter().find(|addr| !self.found.contains(addr)) {
+            if let Some((name, new)) = others.into_iter().find(|(_, addr)| !self.found.contains(addr)) {
                 self.found.insert(new);
-                return Some(vec![new]);
+                return Some(Neighbour { name, addrs: vec![new] });
             }
         }
     }

@@ -22,8 +22,8 @@ pub(super) struct Machine {
     /// Local ports of streams that this host has opened.
     dialled: BTreeSet<u16>,
     next_port: u16,
-    /// The datagram port that it announces on the local network.
-    pub says: Option<u16>,
+    /// The name and the datagram port that it announces on the local network.
+    pub says: Option<(String, u16)>,
 }
 
 pub(super) struct Listening {

@@ -6,17 +6,19 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use millpond_actors::journal::feed::Ready;
-use millpond_core::{ids::Seq, record::Class, time::Timestamp};
+use millpond_core::{epoch::EpochId, ids::Seq, record::Class, time::Timestamp};
 use millpond_env::{Encoding, StateFile};
+use millpond_lake::records;
 use serde::{Deserialize, Serialize};
 
 use super::Forwarder;
 use crate::{
     sinks::{
-        FOLDER, Setup, Start, archive,
+        FOLDER, Setup, Start,
         cursors::{self, Cursors},
         dead_letters,
         lanes::Lanes,
+        reader::source_of,
     },
     unblock,
 };
@@ -28,6 +30,8 @@ pub struct Saved {
     pub began: Timestamp,
     pub lost: u64,
     pub lanes: Lanes,
+    /// Only in the file. See [`cursors::fit`].
+    epoch: Option<EpochId>,
 }
 
 pub struct Progress {
@@ -44,8 +48,12 @@ fn file(Setup { env, spec, .. }: &Setup) -> StateFile<Saved> {
 impl Progress {
     pub async fn load(of: &Forwarder) -> Result<Progress> {
         let Setup { env, spec, .. } = &of.setup;
-        let (floor, written) =
-            (cursors::load(env, &format!("{FOLDER}/{}", spec.name)).await?, file(&of.setup).load().await?);
+        let floor = cursors::load(&of.setup.node, &format!("{FOLDER}/{}", spec.name)).await?;
+        let mut written = file(&of.setup).load().await?;
+        if let Some(Saved { lanes, epoch, .. }) = &mut written {
+            let epoch = epoch.take();
+            lanes.cursors_mut().for_each(|saved| cursors::fit(&of.setup.node, saved, epoch));
+        }
         let mut saved = written.clone().unwrap_or_default();
         if written.is_none() && floor.is_empty() {
             saved.began = env.wall();
@@ -72,12 +80,12 @@ impl Progress {
         let has_more_than_floor =
             |old: &Saved| old.lost != self.saved.lost || old.lanes.has_branches() || self.saved.lanes.has_branches();
         if self.written.as_ref().is_none_or(|old| has_more_than_floor(old) && *old != self.saved) {
-            file(&of.setup).save(self.saved.clone()).await?;
+            file(&of.setup).save(Saved { epoch: cursors::epoch(&of.setup.node), ..self.saved.clone() }).await?;
             self.written = Some(self.saved.clone());
         }
         let floor = self.saved.lanes.floor();
         if floor != self.floor {
-            cursors::save(env, &format!("{FOLDER}/{}", spec.name), &floor).await?;
+            cursors::save(&of.setup.node, &format!("{FOLDER}/{}", spec.name), &floor).await?;
             of.feed.saved(&floor);
             self.floor = floor;
         }
@@ -96,7 +104,7 @@ pub async fn position(of: &Forwarder, start: Start) -> Result<Cursors> {
     if let (Some(lakes), Start::At(time)) = (&lakes, start) {
         for journal in &journals {
             for class in [Class::Alert, Class::Pane, Class::Raw] {
-                let cursor = archive::before(lakes.of(class), journal, time).await?;
+                let cursor = records::before(lakes.of(class), &source_of(journal), time).await?;
                 archived.insert((journal.origin, journal.incarnation, class), cursor);
             }
         }

@@ -85,11 +85,11 @@ impl Sink for S3 {
 
     /// An object is named after its records. A repeated one must have the same, so that it replaces the first.
     async fn planned(&mut self) -> Result<Cursors> {
-        cursors::load(&self.setup.node.env, &self.planned_path()).await
+        cursors::load(&self.setup.node, &self.planned_path()).await
     }
 
     async fn plan(&mut self, end: &Cursors) -> Result<()> {
-        cursors::save(&self.setup.node.env, &self.planned_path(), end).await
+        cursors::save(&self.setup.node, &self.planned_path(), end).await
     }
 
     async fn send(&mut self, part: Part<'_>, answers: &mut Answers) -> Result<()> {

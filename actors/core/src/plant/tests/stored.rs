@@ -129,3 +129,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_shift_from_less_does_not_replace_one_from_more() {
+    let whole = computed(&first_history(), &made(0..5000));
+    let of_new_box = computed(&first_history(), &made(2200..5000));
+    assert_ne!(of_new_box.shifts, whole.shifts);
+    assert_eq!(of_new_box.completed_by(&whole).unwrap().shifts, whole.shifts);
+    assert!(whole.completed_by(&of_new_box).is_none());
+}

@@ -78,6 +78,8 @@ pub enum Cause {
     Unconfirmed { before_ms: Option<i64> },
     /// This node has not met the other nodes of its site yet.
     Isolated,
+    /// The node has not moved the records of a restored one to their branch yet.
+    Rearranging,
 }
 
 impl Cause {
@@ -85,7 +87,7 @@ impl Cause {
     pub fn before_ms(self) -> Option<i64> {
         match self {
             Cause::NoCopy { before_ms } | Cause::Deleted { before_ms } | Cause::Unconfirmed { before_ms } => before_ms,
-            Cause::Unreachable { .. } | Cause::Isolated => None,
+            Cause::Unreachable { .. } | Cause::Isolated | Cause::Rearranging => None,
         }
     }
 }
@@ -112,7 +114,7 @@ impl Survey {
             members.filter(|origin| !self.responses.contains_key(origin) && !is_revoked(*origin)).collect();
         let mut stores = self.stores();
         for origin in &absent {
-            if !stores.iter().any(|store| store.origin == *origin) {
+            if !stores.iter().any(|store| store.origin == *origin && !store.is_branch()) {
                 stores.insert(StoreId { origin: *origin, founding: 0 });
             }
         }
@@ -211,7 +213,7 @@ impl Survey {
         (absent, replicas): (&BTreeSet<Origin>, usize),
         stores: &BTreeSet<StoreId>,
     ) -> Option<Cause> {
-        let is_newest = !stores.iter().any(|other| other.origin == store.origin && other.founding > store.founding);
+        let is_newest = stores.iter().rfind(|other| other.origin == store.origin && !other.is_branch()) == Some(&store);
         let writer = self.writer(store);
         let last_event = writer.filter(|writer| !writer.is_outdated).map(|writer| writer.last[Track::Raw as usize].0);
         let still_exists = writer.is_some() || is_newest && absent.contains(&store.origin);

@@ -34,6 +34,7 @@ fn survey(copies: u8, responses: impl IntoIterator<Item = (u8, Vec<Coverage>)>) 
         copies: vec![(node(number), copies)],
         journals,
         is_outdated: false,
+        branches: None,
     };
     let responses = responses.into_iter().map(holdings).map(|holdings| (holdings.journal_id.origin, holdings));
     Survey { responses: responses.collect(), failed: BTreeSet::new() }

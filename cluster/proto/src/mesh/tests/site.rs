@@ -520,7 +520,7 @@ impl Site {
             Some(replica) => replica.records.values().filter(wanted).cloned().collect(),
             None => disk.journal.iter().filter(wanted).cloned().collect(),
         };
-        Run { origin, incarnation, track, first, last, records, age_h: 0 }
+        Run { origin, incarnation, track, first, last, records, age_h: 0, epoch: None }
     }
 
     /// What a replica says: the numbers of each device's events, and a pane if there are any.

@@ -34,7 +34,7 @@ fn run(of: JournalId, track: Track, first: u64, last: u64) -> RunKey {
 }
 
 fn held(of: JournalId, track: Track, ranges: &[(u64, u64)]) -> Held {
-    Held { origin: of.origin, incarnation: of.incarnation, track, ranges: ranges.to_vec(), floor: 0 }
+    Held { origin: of.origin, incarnation: of.incarnation, track, ranges: ranges.to_vec(), floor: 0, epoch: None }
 }
 
 impl Bench {

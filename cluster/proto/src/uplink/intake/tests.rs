@@ -24,7 +24,7 @@ fn events(first: u64, last: u64, passed: &[u64]) -> Delivery {
     };
     let records = (first..=last).filter(|seq| !passed.contains(seq)).map(record).collect();
     let (JournalId { origin, incarnation }, first, last) = (JOURNAL, Seq(first), Seq(last));
-    let run = Run { origin, incarnation, track: Track::Raw, first, last, records, age_h: 0 };
+    let run = Run { origin, incarnation, track: Track::Raw, first, last, records, age_h: 0, epoch: None };
     Delivery::Sent(Sent {
         run,
         passed: passed.iter().map(|seq| (*seq, *seq)).collect(),
@@ -100,7 +100,7 @@ fn one_peer_delivers_until_the_writer_returns() {
 fn events_are_final_when_their_node_reports_it_or_stays_away() {
     let mut intake = Intake::new(JOURNAL, START);
     intake.opened(Account::default(), [[(1, 9)].into_iter().collect(), [(1, 9)].into_iter().collect()]);
-    intake.push(Delivery::Head(Head { head: Seq(9), settled: Seq(4), wall_ms: 0 }), &[], 'a');
+    intake.push(Delivery::Head(Head { head: Seq(9), settled: Seq(4), wall_ms: 0, is_filtered: [false; 2] }), &[], 'a');
     commit(&mut intake);
     assert_eq!((intake.final_events(START).last(), intake.forwardable()), (4, Seq(4)));
     assert_eq!(intake.final_events(START.after(ABSENCE)).last(), 9);

@@ -4,15 +4,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use anyhow::{Result, ensure};
-use millpond_actors::journal::feed::Ready;
+use crate::{Commit, File, Filter, Lake, Result, Row, Source};
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     ids::Seq,
     record::Class,
     time::Timestamp,
 };
-use millpond_lake::{Commit, File, Filter, Lake, Row, Source};
 
 const BYTES_MAX: usize = 64 << 20;
 /// Estimates of the memory for a record, a row and a value.
@@ -42,8 +40,14 @@ pub struct Archived {
     pub lost: u64,
 }
 
-fn source_of(journal: &Ready) -> Source {
-    Source { site: journal.site.as_str().into(), origin: journal.origin, incarnation: journal.incarnation }
+/// The records of a journal to read.
+pub struct Wanted {
+    pub source: Source,
+    pub class: Class,
+    pub after: Seq,
+    pub last: Seq,
+    /// Files with only earlier rows are not read.
+    pub since: Timestamp,
 }
 
 /// The files that may have events of a journal, each with the first and the last record that it may have.
@@ -60,25 +64,31 @@ async fn files(lake: &Lake, commit: &Commit, source: &Source) -> Result<Vec<(u64
 }
 
 /// A cursor before all archived events from a time on.
-pub async fn before(lake: &Lake, journal: &Ready, time: Timestamp) -> Result<Option<Seq>> {
-    let files = files(lake, &lake.newest(), &source_of(journal)).await?;
+pub async fn before(lake: &Lake, source: &Source, time: Timestamp) -> Result<Option<Seq>> {
+    let files = files(lake, &lake.newest(), source).await?;
     Ok(files.iter().find(|(.., file)| file.max_time >= time).map(|(first, ..)| Seq(first - 1)))
 }
 
-/// Fails while the cloud fetches some of these records again, so that the sink waits for them.
-pub async fn read(lake: &Lake, class: Class, journal: &Ready, Seq(after): Seq, Seq(mut last): Seq) -> Result<Archived> {
+/// `None` while the cloud fetches some of these records again. It awaits a `pause` after each part of a file.
+pub async fn read<F: Future<Output = ()>>(
+    lake: &Lake,
+    wanted: Wanted,
+    pause: impl Fn() -> F,
+) -> Result<Option<Archived>> {
+    let Wanted { source, class, after: Seq(after), last: Seq(mut last), since } = wanted;
     let commit = lake.newest();
-    let source = source_of(journal);
     let within = |last| [(after + 1, last)].into_iter().collect();
     let is_whole =
         commit.ledger.covers(&source, after + 1, last) && commit.wanted(&source).intersection(&within(last)).is_empty();
-    ensure!(is_whole, "the archive does not have the next records of {} at present (MP0406)", journal.site);
+    if !is_whole {
+        return Ok(None);
+    }
     let files = files(lake, &commit, &source).await?;
     let mut records = BTreeMap::<u64, Gathered>::new();
     let mut bytes = 0;
     let missing = files.first().map_or(last, |(first, ..)| last.min(first - 1)).saturating_sub(after);
     for (first, end, file) in files {
-        if end <= after || first > last {
+        if end <= after || first > last || file.max_time < since {
             continue;
         }
         let mut keep = |row: &Row<'_>| {
@@ -96,15 +106,15 @@ pub async fn read(lake: &Lake, class: Class, journal: &Ready, Seq(after): Seq, S
         };
         let mut rows = lake.rows_of(&file, Filter::default());
         while rows.some(&mut keep).await? {
-            millpond_env::yield_now().await;
+            pause().await;
         }
     }
-    Ok(Archived {
+    Ok(Some(Archived {
         records: records.into_iter().map(|(record, gathered)| (record, gathered.finish(class))).collect(),
         last: Seq(last),
         gone: if commit.dropped.is_empty() { 0 } else { missing },
         lost: commit.missing(&source).intersection(&within(last)).count(),
-    })
+    }))
 }
 
 impl Gathered {

@@ -1,0 +1,161 @@
+//! Gets back from a cloud what the site has lost: corrections, stored shifts, and then records.
+//!
+//! One small piece is on its way at a time. It has the priority and the budget of the backlog, so live work goes first.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use millpond_core::{
+    record::{Class, Track},
+    time::Span,
+};
+use millpond_env::Env;
+use millpond_proto::{
+    RangeSet,
+    mesh::{InCloud, Refill, Refilled},
+    replication::{JournalId, RunKey},
+    sites::{Answer, Question},
+    uplink::budget::Lane,
+    wire::{self, Run},
+};
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::{bandwidth, corrections, shifts};
+use crate::{identity::Trusted, mesh::MeshMsg, sites::Inner, transport::SiteLink};
+
+const PIECE_BYTES: usize = 256 << 10;
+/// The cloud may have to read its archive.
+const TIMEOUT: Span = Span::from_secs(300);
+const POLL: Span = Span::from_millis(20);
+
+/// The refills over one connection.
+pub(super) struct Refiller {
+    sites: Arc<Inner>,
+    trusted: Arc<Trusted>,
+    link: Arc<SiteLink>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    is_busy: bool,
+    has_rows: bool,
+    /// By journal of the cloud, what it cannot give back.
+    lacking: BTreeMap<(JournalId, Track), RangeSet>,
+}
+
+impl Refiller {
+    pub fn new(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<SiteLink>) -> Arc<Refiller> {
+        Arc::new(Refiller { sites, trusted, link, state: Mutex::default() })
+    }
+
+    /// Tells the mesh what the cloud has, and requests what the site lacks.
+    pub async fn review(self: &Arc<Self>, env: &Env, session: &CancellationToken, kept: &[InCloud]) {
+        let theirs = Vec::from_iter(kept.iter().map(|journal| self.with_offers(journal)));
+        let cloud = self.trusted.site.clone();
+        let compared = self.sites.ask_mesh(move |mesh, reply| {
+            let wanted = mesh.compare_with_cloud(&cloud, theirs);
+            let _ = reply.send((wanted, mesh.keeps_recalled()));
+        });
+        let Some((wanted, has_lost)) = compared.await else { return };
+        self.show(&wanted);
+        self.sites.show_upward(&self.trusted.site, |upward| upward.has_lost_records = false);
+        let mut state = self.state.lock();
+        let needs_rows = !state.has_rows && (has_lost || !wanted.is_empty());
+        if state.is_busy || !needs_rows && wanted.is_empty() {
+            return;
+        }
+        state.is_busy = true;
+        let me = self.clone();
+        let work = session.clone().run_until_cancelled_owned(async move {
+            if me.fetch_all(needs_rows, wanted).await.is_none() {
+                tracing::debug!(cloud = me.trusted.site, "a refill was interrupted; retrying");
+            }
+            me.state.lock().is_busy = false;
+        });
+        env.spawn(async { _ = work.await });
+    }
+
+    fn with_offers(&self, journal: &InCloud) -> InCloud {
+        let mut journal = journal.clone();
+        for track in Track::ALL.into_iter().filter(|track| !self.trusted.terms.filters()[*track as usize]) {
+            let all = RangeSet::from_iter([(0, journal.timeline.ends[track as usize].0)]);
+            let lacking = self.state.lock().lacking.get(&(JournalId::of(&journal.timeline), track)).cloned();
+            journal.offered[track as usize] = all.without(&lacking.unwrap_or_default());
+        }
+        journal
+    }
+
+    fn show(&self, wanted: &[Refill]) {
+        let of_track =
+            |track| wanted.iter().filter(|of| of.run.track == track).map(|of| of.run.last.0 - of.run.first.0 + 1).sum();
+        let left = u64::max(of_track(Track::Results), of_track(Track::Raw));
+        let cloud = &self.trusted.site;
+        self.sites.show_upward(cloud, |upward| match (std::mem::replace(&mut upward.refill_left, left), left) {
+            (0, 1..) => tracing::info!(cloud, records = left, "getting lost records back from the cloud"),
+            (1.., 0) => tracing::info!(cloud, "the refill has ended"),
+            _ => {}
+        });
+    }
+
+    async fn fetch_all(&self, needs_rows: bool, wanted: Vec<Refill>) -> Option<()> {
+        if needs_rows {
+            corrections::fetch(&self.sites, &self.trusted, &self.link).await?;
+            shifts::fetch(&self.sites, &self.trusted, &self.link).await?;
+            self.state.lock().has_rows = true;
+        }
+        for refill in wanted {
+            self.fetch(refill).await?;
+        }
+        Some(())
+    }
+
+    async fn fetch(&self, Refill { run: wanted, from }: Refill) -> Option<()> {
+        let RunKey { track, mut first, last, .. } = wanted;
+        let journal_id = JournalId { incarnation: from, ..wanted.journal_id };
+        let class = if track == Track::Raw { Class::Raw } else { Class::Pane };
+        let max_age_ms =
+            millpond_actors::retention_of(&self.sites.settings.now().retention).rules[class as usize].max_age_ms;
+        let question = wire::encode(&Question::Refill { journal_id, track, first, last, max_age_ms });
+        let (mut out, mut answers) = self.link.open(Class::Raw, question).await.ok()?;
+        while first <= last {
+            out.send(wire::encode(&PIECE_BYTES.min(bandwidth::at_once(&self.trusted)))).await.ok()?;
+            let frame = self.sites.env.timeout(TIMEOUT, answers.next()).await.ok()?.ok()??;
+            self.sites.afford(&self.trusted, Lane::Backlog, frame.len()).await;
+            match wire::decode(&frame).ok()? {
+                Answer::Run(run)
+                    if run.last <= last
+                        && RunKey::of(&run) == (RunKey { journal_id, track, first, last: run.last }) =>
+                {
+                    first = run.last.next();
+                    self.store(Run { incarnation: wanted.journal_id.incarnation, ..run }).await?;
+                }
+                Answer::Lacks(through) if (first..=last).contains(&through) => {
+                    self.state.lock().lacking.entry((journal_id, track)).or_default().insert(first.0, through.0);
+                    first = through.next();
+                }
+                _ => return None,
+            }
+        }
+        out.finish();
+        Some(())
+    }
+
+    async fn store(&self, run: Run) -> Option<()> {
+        loop {
+            let run = run.clone();
+            match self.sites.ask_mesh(move |mesh, reply| _ = reply.send(mesh.refilled(run))).await? {
+                Refilled::Taken => return Some(()),
+                Refilled::Later => self.sites.env.sleep(POLL).await,
+                Refilled::Refused => return None,
+            }
+        }
+    }
+}
+
+impl Drop for Refiller {
+    fn drop(&mut self) {
+        let cloud = self.trusted.site.clone();
+        let _ = self.sites.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.cloud_lost(&cloud))));
+    }
+}
