@@ -180,3 +180,23 @@ fn a_node_that_a_machine_has_left_shows_its_newest_values() {
         assert!(report.news().is_empty(), "seed {seed}: {:#?}", report.news());
     }
 }
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn restores_clones_and_a_deleted_log_change_no_answer() {
+    for scenario in [
+        include_str!("../../regressions/restore_counts_twice.toml"),
+        include_str!("../../regressions/restore_hides_gap.toml"),
+        include_str!("../../regressions/restore_splits_revisions.toml"),
+        include_str!("../../regressions/clone_loses_and_repeats.toml"),
+        include_str!("../../regressions/deleted_log.toml"),
+        include_str!("../../regressions/other_site_restored.toml"),
+        include_str!("../../regressions/resent_to_a_clone.toml"),
+        include_str!("../../regressions/restored_before_confirmation.toml"),
+    ] {
+        for seed in 1..=4 {
+            let report = run(scenario, seed).report;
+            assert!(report.news().is_empty(), "{} with seed {seed}: {:#?}", report.scenario, report.news());
+        }
+    }
+}
