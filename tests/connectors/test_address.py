@@ -134,6 +134,18 @@ class Address(Case):
     def holder(self) -> str:
         return until("one holder", lambda: len(found := self.switch.holders(ADDRESS)) == 1 and found[0]) or ""
 
+    def test_boxes_find_each_other_when_all_have_new_addresses(self) -> None:
+        boxes = self.site("north", "south")
+        for number, (name, box) in enumerate(boxes.items(), 51):
+            box.kill()
+            box.url = f"http://10.0.0.{number}:8080"
+            with self.switch.at(name):
+                run(*"ip address flush dev eth0".split())
+                run(*f"ip address add 10.0.0.{number}/24 dev eth0".split())
+        for box in boxes.values():
+            box.start()
+        until("the site", lambda: all(box.metric("site_links") == 1 for box in boxes.values()))
+
     def test_clients_at_the_address_outlive_a_holder_without_power_and_one_that_is_cut_off(self) -> None:
         boxes = self.site("north", "south", "west")
         block = (ROOT / "docs/guides/address.md").read_text().split("```sh\n")[1].split("```")[0]

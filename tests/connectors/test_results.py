@@ -150,3 +150,7 @@ class Results(Case):
         until("the new events", lambda: self.cloud.values("press-0", "n") == list(range(0, 2000, 10)))
         self.empty_the_replicas()
         assert rows(f"SELECT count(n) FROM iceberg_scan('{self.lake}/iceberg/default')") == [(2000,)]
+        until("the refill from the archive", lambda: self.mill.values("press-0", "n") == list(range(0, 2000, 10)))
+        for node, route in ((self.mill, "/v1/windows/ten"), (self.cloud, PANES)):
+            until("each event in one pane", lambda node=node, route=route: counts(node, route) == [100] * 20)  # type: ignore[misc]
+            assert not node.call(route).get("warnings")
