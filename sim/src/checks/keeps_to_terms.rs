@@ -43,6 +43,13 @@ use crate::{
 /// A record arrives within this time.
 const ARRIVES_MS: i64 = 60_000;
 
+/// The parts of a site's records that a node lacks.
+#[derive(Default)]
+struct Missing {
+    alerts_of_rollouts: Tally,
+    others: Tally,
+}
+
 /// Counts by record and digest.
 type Parts = BTreeMap<(u64, u64), u64>;
 
@@ -57,9 +64,14 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) -> u64 {
     }
     for (node, mut said) in evidence.nodes.iter().zip(findings) {
         for (site, parts) in &missing[&node.name] {
-            let has_all = |mate: &&NodeEvidence| missing[&mate.name].get(site).is_some_and(|parts| parts.count == 0);
+            let has_all = |mate: &&NodeEvidence| {
+                missing[&mate.name]
+                    .get(site)
+                    .is_some_and(|parts| parts.others.count + parts.alerts_of_rollouts.count == 0)
+            };
             if !evidence.mates(node).iter().any(has_all) {
-                said.tell(parts, "parts of records that the box may have are not there");
+                said.tell(&parts.alerts_of_rollouts, "alerts of a rule from the cloud are not there");
+                said.tell(&parts.others, "parts of records that the box may have are not there");
             }
         }
         said.finish(verdicts);
@@ -71,7 +83,7 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) -> u64 {
 fn of_node(
     node: &NodeEvidence,
     evidence: &Evidence,
-    missing: &mut BTreeMap<String, Tally>,
+    missing: &mut BTreeMap<String, Missing>,
     said: &mut Findings,
 ) -> u64 {
     let (mut more, mut unasked, mut unreadable) = (Tally::default(), Tally::default(), Tally::default());
@@ -153,6 +165,7 @@ struct Gate {
     devices: Vec<String>,
     /// Windows and rules whose keys are devices.
     by_device: BTreeSet<String>,
+    rolled_out: BTreeSet<String>,
 }
 
 impl Gate {
@@ -170,6 +183,7 @@ impl Gate {
             classes: terms.map(|terms| terms.classes.clone()).unwrap_or_default(),
             devices: terms.map(|terms| terms.devices.clone()).unwrap_or_default(),
             by_device: windows.into_iter().chain(rules).collect(),
+            rolled_out: rolled_out.iter().map(|rule| rule.name.clone()).collect(),
         }
     }
 
@@ -189,12 +203,16 @@ fn compare(
     copies: &BTreeMap<JournalId, Reader>,
     gate: &Gate,
     is_excused: impl Fn(&RecordRef<'_>) -> bool,
-    missing: &mut Tally,
+    missing: &mut Missing,
     more: &mut Tally,
 ) -> Result<u64, String> {
     let (mut allowed, mut excused, mut known) = (Parts::new(), BTreeSet::new(), BTreeSet::new());
+    let mut of_rollouts = BTreeSet::new();
     each(journal, |row| {
         known.insert(row.seq.0);
+        if row.kind == RecordKind::Alerts {
+            list(row, |alert: &Alert| of_rollouts.extend(gate.rolled_out.contains(&*alert.rule).then_some(row.seq.0)));
+        }
         if is_excused(row) {
             excused.insert(row.seq.0);
         }
@@ -223,7 +241,9 @@ fn compare(
     }
     for (part, times) in &allowed {
         if found.get(part).unwrap_or(&0) < times && !excused.contains(&part.0) {
-            missing.add(|| format!("record {} of {}", part.0, journal_id.0.short()));
+            let tally =
+                if of_rollouts.contains(&part.0) { &mut missing.alerts_of_rollouts } else { &mut missing.others };
+            tally.add(|| format!("record {} of {}", part.0, journal_id.0.short()));
         }
     }
     for (part, times) in found.iter().filter(|(part, _)| known.contains(&part.0)) {
