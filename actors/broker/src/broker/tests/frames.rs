@@ -32,7 +32,10 @@ fn missed() -> Bytes {
 /// A site whose node 1 has got the frame, and then loses its peer.
 fn after(frame: &[u8]) -> Option<Bench> {
     let mut bench = Bench::new(2);
+    // It meets the sender anew, because a running node does not change its version.
     bench.silent = Some(0);
+    bench.feed(1, Input::Site(Site::default()));
+    bench.sees(1, &[0]);
     for input in Receiver::default().receive(frame, bench.time.now).ok()? {
         bench.feed(1, input);
     }
