@@ -31,6 +31,7 @@ use crate::backup;
 const EVERY: Span = Span::from_secs(1);
 /// Each folder makes the pause longer by this, because a cloud can have thousands.
 const PER_FOLDER: Span = Span::from_millis(20);
+const CODE: &str = "MP0407";
 const NAMED_MAX: usize = 5;
 const FOLDERS: [&str; 9] =
     ["identity", "replicas", "sites", "sinks", "sources", "models", "control", "uplink", "firmware"];
@@ -98,7 +99,7 @@ impl Inventory {
             .unwrap_or_default();
         let mut state = State { known: saved.files.clone(), losses: saved.losses.clone(), ..State::default() };
         for path in absent(disk.as_ref(), &saved.files)?.0 {
-            tracing::error!(path, "a file of the data directory is missing (MP0407)");
+            tracing::error!(path, "a file of the data directory is missing ({CODE})");
             state.known.remove(&path);
             if [STORE_FILE, LOG_FILE].contains(&&*path) {
                 state.notices.insert(path, "was missing at the start".to_owned());
@@ -165,7 +166,7 @@ impl Inventory {
         if !self.state.lock().known.remove(&path) {
             return;
         }
-        tracing::error!(path, "something else has deleted a file of the data directory (MP0407)");
+        tracing::error!(path, "something else has deleted a file of the data directory ({CODE})");
         let open = self.state.lock().open.get(&path).and_then(Weak::upgrade);
         let Some(open) = open else {
             self.state.lock().missing.insert(path);
@@ -188,7 +189,7 @@ impl Inventory {
         let state = self.state.lock();
         let notices = state.notices.iter().map(|(path, notice)| (path, notice.as_str()));
         let all = notices.chain(state.missing.iter().map(|path| (path, "is missing")));
-        all.take(NAMED_MAX).map(|(path, notice)| format!("the file {path} {notice} (MP0407)")).collect()
+        all.take(NAMED_MAX).map(|(path, notice)| format!("the file {path} {notice} ({CODE})")).collect()
     }
 
     /// For a response about the time from `start` to `end`.
@@ -196,7 +197,7 @@ impl Inventory {
         let warning = |&Loss { after, before }: &Loss| {
             let [from, to] = [after, before].map(Timestamp::from_millis);
             let message =
-                format!("events of {node} from {from} to {to} may be missing: its commit log was lost (MP0407)");
+                format!("events of {node} from {from} to {to} may be missing: its commit log was lost ({CODE})");
             let warning =
                 Warning { after: Some(after), before: Some(before), ..Warning::new(node.to_owned(), missing, message) };
             (start <= to && from <= end).then_some(warning)
