@@ -78,6 +78,7 @@ pub struct Link {
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "few events wait at a time")]
 pub enum Event {
     Tick,
     Fault,
