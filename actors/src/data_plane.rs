@@ -321,7 +321,8 @@ fn tree(error: impl ToString) -> StartError {
 }
 
 async fn open_store(env: &Env, settings: &Settings) -> Result<(Store, Opened), OpenError> {
-    let (device, log) = (device(&env.disk, STORE_FILE), log_device(&env.disk));
+    let device = device(&env.disk, STORE_FILE);
+    let log = log_device(&env.disk);
     let mut options = Options { cache_bytes: settings.store.cache_bytes as usize, ..Options::default() };
     options.epoch = Some(EpochId(env.rng("epoch").random_range(1..=u64::MAX)));
     if let Some((_, founds)) = settings.enrolled() {

@@ -87,7 +87,8 @@ impl Recovered {
             .flat_map(|core| core.gate.all_known().map(|(name, known)| (name, core.with_rules(known))));
         let active = recovered.shards.iter().flat_map(|core| core.gate.devices()).filter(|device| device.accepted > 0);
         let last_seen = active.map(|device| (device.name.to_owned(), device.last_seen)).collect();
-        let (devices, mut signals) = (known.collect(), recovered.signals);
+        let devices = known.collect();
+        let mut signals = recovered.signals;
         signals.retain(|signal| {
             matches!(signal.phase, Phase::Firing | Phase::Cleared) && !site_panes::is_on_window(settings, &signal.rule)
         });

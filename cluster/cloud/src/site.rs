@@ -238,7 +238,7 @@ impl State {
             Ok(Opened { open, account, covered, usage }) => {
                 let Some(entry) = self.journals.get_mut(&journal_id) else { return };
                 if let Some(stored) = open.reader.timeline() {
-                    // A site was told of the journal while its file could not be opened.
+                    // The cloud has announced the journal to a site while its file could not be opened.
                     if entry.timeline.as_ref().is_some_and(|told| !told.is_blank()) {
                         let told = std::mem::replace(entry, Entry::new(journal_id, self.cloud.env.now()));
                         told.intake.abandon().for_each(|sender| sender.refuse(OTHER_RECORDS));

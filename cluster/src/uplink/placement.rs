@@ -64,7 +64,7 @@ impl<'a> Placement<'a> {
         self.kept.as_deref()
     }
 
-    /// Call it with each ledger. Returns whether deliveries have to begin anew.
+    /// Call it with each ledger. Returns whether deliveries have to restart.
     pub async fn review(&mut self, on_offer: &[OnOffer], brought: &[Brought]) -> Result<bool, String> {
         let has_epochs = on_offer.iter().any(|offer| offer.timeline.is_some());
         if has_epochs && self.is_outdated(on_offer, brought) {

@@ -18,7 +18,7 @@ use crate::{
     wire::Held,
 };
 
-/// Peers are told of changes after this time, together.
+/// The node collects changes for this time, and then sends them to its peers.
 const TELL_SOON: Span = Span::from_secs(1);
 const TELL_EVERY: Span = Span::from_secs(60);
 
@@ -35,7 +35,7 @@ pub(super) struct Epochs {
     pub refilling: BTreeMap<String, BTreeSet<JournalId>>,
     /// The branches of this node's journal whose events its devices have been made to look up.
     pub looked_up: BTreeSet<JournalId>,
-    /// Where a branch of this node's journal has parted that deduplication has not been told of.
+    /// The fork of a branch of this node's journal, until deduplication has taken it.
     pub new_fork: Option<Seq>,
 }
 

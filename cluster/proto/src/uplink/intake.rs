@@ -302,7 +302,7 @@ impl<S> Intake<S> {
         self.account.after = after;
     }
 
-    /// What the site has told of later numbers was about other records.
+    /// The reports of the site on later numbers were about other records.
     pub fn cut(&mut self, last: Seq) {
         let account = &mut self.account;
         account.head.head = account.head.head.min(last);

@@ -32,7 +32,7 @@ fn missed() -> Bytes {
 /// A site whose node 1 has got the frame, and then loses its peer.
 fn after(frame: &[u8]) -> Option<Bench> {
     let mut bench = Bench::new(2);
-    // It meets the sender anew, because a running node does not change its version.
+    // It reconnects to the sender, because a running node does not change its version.
     bench.silent = Some(0);
     bench.feed(1, Input::Site(Site::default()));
     bench.sees(1, &[0]);
