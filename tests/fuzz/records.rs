@@ -201,7 +201,7 @@ fn rules(bytes: &[u8]) {
 }
 
 fn alerts(bytes: &[u8]) {
-    let (mut table, mut out) = (Alerts::new(&rules_of(), AlertSettings::default()), Vec::new());
+    let (mut table, mut out) = (Alerts::new(&rules_of(), &[], AlertSettings::default()), Vec::new());
     for alert in record::decode::<Vec<Alert>>(bytes).unwrap_or_default() {
         table.merge(Timestamp(0), alert, &mut out);
     }

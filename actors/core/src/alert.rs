@@ -46,12 +46,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::Origin,
+    level::Level,
     limits::ALERTS_OPEN_MAX,
     planted::{self, Bug},
     rule::{Condition, Phase, RuleSpec, Severity, Signal},
     site::SiteView,
     time::{Span, Timestamp},
-    window::NODE_KEY,
+    window::{GroupBy, NODE_KEY, WindowSpec},
 };
 
 mod acknowledged;
@@ -150,6 +151,7 @@ pub struct Alerts {
     orphans: Vec<Subject>,
     counters: AlertCounters,
     site: Arc<SiteView>,
+    level: Level,
     /// The pending alerts of each peer, which are only shown.
     pending_at: BTreeMap<Origin, Vec<Alert>>,
     /// Firing alerts whose values have changed since the last [`Glimpse`].
@@ -174,6 +176,7 @@ struct Rule {
     quiet: Span,
     template: String,
     is_on_window: bool,
+    is_of_device: bool,
 }
 
 /// Events that are not visible in the alerts themselves.
@@ -202,11 +205,18 @@ pub enum ActionError {
 
 impl Alerts {
     /// The rules should have no problems; otherwise these only affect the text of messages.
-    pub fn new(rules: &[RuleSpec], settings: AlertSettings) -> Alerts {
+    pub fn new(rules: &[RuleSpec], windows: &[WindowSpec], settings: AlertSettings) -> Alerts {
         let rule = |spec: &RuleSpec| {
             let template = spec.message.clone().unwrap_or_else(|| message::default_text(spec));
             let is_on_window = matches!(spec.when, Condition::Window { .. });
-            (spec.name.as_str().into(), Rule { severity: spec.severity, quiet: spec.quiet, template, is_on_window })
+            let is_of_device = match &spec.when {
+                Condition::Window { window, .. } => {
+                    windows.iter().any(|of| of.name == *window && of.by == GroupBy::Device)
+                }
+                _ => true,
+            };
+            let rule = Rule { severity: spec.severity, quiet: spec.quiet, template, is_on_window, is_of_device };
+            (spec.name.as_str().into(), rule)
         };
         Alerts {
             settings,
@@ -222,9 +232,14 @@ impl Alerts {
             counters: AlertCounters::default(),
             episodes: BTreeMap::new(),
             site: Arc::default(),
+            level: Level::PREVIOUS,
             pending_at: BTreeMap::new(),
             revalued: BTreeSet::new(),
         }
+    }
+
+    pub fn set_level(&mut self, level: Level) {
+        self.level = level;
     }
 
     /// Restores the alerts from the store, in any order. Call it before the first signal.
@@ -457,6 +472,7 @@ impl Alerts {
             notified: None,
             digested: false,
             end_due: None,
+            is_of_device: rule.is_of_device && self.level >= Level::ALERTS_OF_DEVICES,
             node: self.raiser(),
             changed: now,
         };

@@ -33,7 +33,12 @@ pub const LEVELS: [Described; 2] = [
     Described {
         level: Level(5),
         release: "0.5",
-        brings: &["epochs", "refills from the cloud", "a check for missing files"],
+        brings: &[
+            "epochs",
+            "refills from the cloud",
+            "a check for missing files",
+            "sharing the alerts of removed rules by device",
+        ],
     },
 ];
 
@@ -43,6 +48,8 @@ impl Level {
     pub const TOP: Level = LEVELS[1].level;
     /// From it on, holders of records go by their epochs.
     pub const EPOCHS: Level = Level(5);
+    /// From it on, an alert stores whether its key is a device.
+    pub const ALERTS_OF_DEVICES: Level = Level(5);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

@@ -96,6 +96,7 @@ pub fn example(kind: NotificationKind, at: Timestamp, node: &str) -> Notificatio
         notified: Some(at),
         digested: false,
         end_due: None,
+        is_of_device: false,
         node: None,
         changed: at,
     };

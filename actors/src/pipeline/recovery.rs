@@ -260,7 +260,7 @@ pub(super) fn flush(recovered: &mut Recovered) {
 fn fresh(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Recovered, RecoveryError> {
     let shards = (0..settings.shards).map(|_| ShardCore::new(settings, trips));
     let windows = (0..settings.windows.len()).map(|index| WindowCore::new(settings, index));
-    let mut alerts = Alerts::new(&settings.rules, settings.alerts.clone());
+    let mut alerts = Alerts::new(&settings.rules, &settings.windows, settings.alerts.clone());
     alerts.load(ALERTS.values(reader)?);
     Ok(Recovered {
         shards: shards.collect::<Result<_, _>>().map_err(RecoveryError::Settings)?,

@@ -43,13 +43,6 @@ use crate::{
 /// A record arrives within this time.
 const ARRIVES_MS: i64 = 60_000;
 
-/// The parts of a site's records that a node lacks.
-#[derive(Default)]
-struct Missing {
-    alerts_of_rollouts: Tally,
-    others: Tally,
-}
-
 /// Counts by record and digest.
 type Parts = BTreeMap<(u64, u64), u64>;
 
@@ -64,14 +57,9 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) -> u64 {
     }
     for (node, mut said) in evidence.nodes.iter().zip(findings) {
         for (site, parts) in &missing[&node.name] {
-            let has_all = |mate: &&NodeEvidence| {
-                missing[&mate.name]
-                    .get(site)
-                    .is_some_and(|parts| parts.others.count + parts.alerts_of_rollouts.count == 0)
-            };
+            let has_all = |mate: &&NodeEvidence| missing[&mate.name].get(site).is_some_and(|parts| parts.count == 0);
             if !evidence.mates(node).iter().any(has_all) {
-                said.tell(&parts.alerts_of_rollouts, "alerts of a rule from the cloud are not there");
-                said.tell(&parts.others, "parts of records that the box may have are not there");
+                said.tell(parts, "parts of records that the box may have are not there");
             }
         }
         said.finish(verdicts);
@@ -83,7 +71,7 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) -> u64 {
 fn of_node(
     node: &NodeEvidence,
     evidence: &Evidence,
-    missing: &mut BTreeMap<String, Missing>,
+    missing: &mut BTreeMap<String, Tally>,
     said: &mut Findings,
 ) -> u64 {
     let (mut more, mut unasked, mut unreadable) = (Tally::default(), Tally::default(), Tally::default());
@@ -120,7 +108,7 @@ fn of_node(
             asked.find_map(|name| evidence.scenario.trusts_of(name).into_iter().find(|trust| trust.site == own_site));
         for giver in givers {
             let Ok(journal) = giver.reader() else { continue };
-            let gate = Gate::new(terms, giver, &rolled_out);
+            let gate = Gate::new(terms, giver, &rolled_out, evidence.scenario.nodes.iter().any(|node| node.upgraded));
             let is_akin = |of: JournalId| of == giver.journal_id || of.0 == giver.journal_id.0 && of.1.is_branch();
             let copies = node.others.iter().filter(|copy| copy.site == trust.site && is_akin(copy.journal_id));
             let readers: BTreeMap<JournalId, Reader> =
@@ -165,11 +153,12 @@ struct Gate {
     devices: Vec<String>,
     /// Windows and rules whose keys are devices.
     by_device: BTreeSet<String>,
-    rolled_out: BTreeSet<String>,
+    /// The rules that may be withdrawn at a format level whose alerts do not tell that their keys are devices.
+    unmarked: BTreeSet<String>,
 }
 
 impl Gate {
-    fn new(terms: Option<&TrustSpec>, giver: &NodeEvidence, rolled_out: &[RuleSpec]) -> Gate {
+    fn new(terms: Option<&TrustSpec>, giver: &NodeEvidence, rolled_out: &[RuleSpec], is_upgraded: bool) -> Gate {
         let windows = giver.config.windows.iter().filter(|window| window.by == GroupBy::Device);
         let windows: Vec<String> = windows.map(|window| format!("window {}", window.name)).collect();
         let of_device = |rule: &&RuleSpec| match &rule.when {
@@ -183,7 +172,7 @@ impl Gate {
             classes: terms.map(|terms| terms.classes.clone()).unwrap_or_default(),
             devices: terms.map(|terms| terms.devices.clone()).unwrap_or_default(),
             by_device: windows.into_iter().chain(rules).collect(),
-            rolled_out: rolled_out.iter().map(|rule| rule.name.clone()).collect(),
+            unmarked: rolled_out.iter().filter(|_| is_upgraded).map(|rule| rule.name.clone()).collect(),
         }
     }
 
@@ -203,15 +192,18 @@ fn compare(
     copies: &BTreeMap<JournalId, Reader>,
     gate: &Gate,
     is_excused: impl Fn(&RecordRef<'_>) -> bool,
-    missing: &mut Missing,
+    missing: &mut Tally,
     more: &mut Tally,
 ) -> Result<u64, String> {
     let (mut allowed, mut excused, mut known) = (Parts::new(), BTreeSet::new(), BTreeSet::new());
-    let mut of_rollouts = BTreeSet::new();
     each(journal, |row| {
         known.insert(row.seq.0);
         if row.kind == RecordKind::Alerts {
-            list(row, |alert: &Alert| of_rollouts.extend(gate.rolled_out.contains(&*alert.rule).then_some(row.seq.0)));
+            list(row, |alert: &Alert| {
+                if !alert.is_of_device && gate.unmarked.contains(&*alert.rule) {
+                    excused.insert(row.seq.0);
+                }
+            });
         }
         if is_excused(row) {
             excused.insert(row.seq.0);
@@ -241,9 +233,7 @@ fn compare(
     }
     for (part, times) in &allowed {
         if found.get(part).unwrap_or(&0) < times && !excused.contains(&part.0) {
-            let tally =
-                if of_rollouts.contains(&part.0) { &mut missing.alerts_of_rollouts } else { &mut missing.others };
-            tally.add(|| format!("record {} of {}", part.0, journal_id.0.short()));
+            missing.add(|| format!("record {} of {}", part.0, journal_id.0.short()));
         }
     }
     for (part, times) in found.iter().filter(|(part, _)| known.contains(&part.0)) {

@@ -200,3 +200,9 @@ fn restores_clones_and_a_deleted_log_change_no_answer() {
         }
     }
 }
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn another_site_gets_the_end_of_an_alert_whose_rule_was_withdrawn() {
+    check(include_str!("../../regressions/alert_of_withdrawn_rule.toml"), &[]);
+}

@@ -121,6 +121,7 @@ mod tests {
             notified: None,
             digested: false,
             end_due: None,
+            is_of_device: false,
             node: None,
             changed: Timestamp(0),
         };

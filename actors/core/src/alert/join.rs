@@ -47,6 +47,7 @@ impl Alert {
             resolved_by: further.resolved_by.clone(),
             value: further.value,
             peak: further.peak,
+            is_of_device: self.is_of_device || other.is_of_device,
             ..raised.clone()
         }
     }

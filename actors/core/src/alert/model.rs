@@ -50,6 +50,9 @@ pub struct Alert {
     /// The node that raised it, in a site with peers. It reports what is delayed, as long as it is up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Raiser>,
+    /// Its rule was about single devices. A sharing policy needs to know that when the rule no longer exists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_device: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

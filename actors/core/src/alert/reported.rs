@@ -73,6 +73,7 @@ impl Alerts {
             notified: None,
             digested: false,
             end_due: None,
+            is_of_device: false,
             node: self.raiser(),
             changed: now,
         };
@@ -114,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_reported_alert_fires_until_an_operator_resolves_it() {
-        let (mut alerts, mut out) = (Alerts::new(&[], AlertSettings::default()), Vec::new());
+        let (mut alerts, mut out) = (Alerts::new(&[], &[], AlertSettings::default()), Vec::new());
         let id = alerts.report(Timestamp(1), reported("press-1"), &mut out).expect("it is raised");
         assert!(
             matches!(&out[..], [AlertEffect::Changed(_), AlertEffect::Notify(told)] if told.message == "door open")
@@ -122,7 +123,7 @@ mod tests {
         assert_eq!(alerts.report(Timestamp(2), reported("press-1"), &mut out), Ok(id.clone()));
         assert_eq!(out.len(), 2, "the same alert is raised once");
         // It survives a restart, although no rule has its name.
-        let mut restarted = Alerts::new(&[], AlertSettings::default());
+        let mut restarted = Alerts::new(&[], &[], AlertSettings::default());
         restarted.load(vec![alerts.get(&id).expect("it is open").clone()]);
         out.clear();
         restarted.tick(Timestamp(3), &mut out);
@@ -137,7 +138,7 @@ mod tests {
 
     #[test]
     fn notes_stay_with_the_alert() {
-        let (mut alerts, mut out) = (Alerts::new(&[], AlertSettings::default()), Vec::new());
+        let (mut alerts, mut out) = (Alerts::new(&[], &[], AlertSettings::default()), Vec::new());
         let id = alerts.report(Timestamp(1), reported("press-1"), &mut out).expect("it is raised");
         alerts.note(Timestamp(2), &id, "anna", "on my way", &mut out).expect("it fires");
         alerts.note(Timestamp(3), &id, "anna", "new fan", &mut out).expect("it fires");

@@ -31,7 +31,7 @@ fn signal(key: &str, phase: Phase, at: i64, since: i64) -> Signal {
 }
 
 fn alerts() -> Alerts {
-    Alerts::new(&[rule("hot")], AlertSettings::default())
+    Alerts::new(&[rule("hot")], &[], AlertSettings::default())
 }
 
 /// The effects, as `state key` for changes and `kind key/total` for notifications.
@@ -194,7 +194,7 @@ fn an_alert_resolved_by_hand_comes_back_only_after_its_condition_has_cleared() {
 fn reload(alerts: &Alerts) -> Alerts {
     let stored = alerts.open().chain(alerts.resolved.values()).filter(|alert| alert.fired.is_some());
     let bytes: Vec<Vec<u8>> = stored.map(|alert| rmp_serde::to_vec_named(alert).expect("an alert")).collect();
-    let mut fresh = Alerts::new(&[rule("hot")], alerts.settings.clone());
+    let mut fresh = Alerts::new(&[rule("hot")], &[], alerts.settings.clone());
     fresh.load(bytes.iter().map(|bytes| rmp_serde::from_slice(bytes).expect("what was saved")).collect());
     fresh
 }
@@ -233,7 +233,7 @@ fn the_end_of_a_raising_that_was_lost_resolves_the_alert_that_is_open() {
 #[test]
 fn a_storm_becomes_digests() {
     let settings = AlertSettings { storm_count: 3, ..AlertSettings::default() };
-    let mut alerts = Alerts::new(&[rule("hot")], settings);
+    let mut alerts = Alerts::new(&[rule("hot")], &[], settings);
     let notes = |effects: Vec<String>| {
         effects.into_iter().filter(|line| line.starts_with(|c: char| c.is_uppercase())).collect::<Vec<_>>()
     };
@@ -256,7 +256,7 @@ fn a_storm_becomes_digests() {
 #[test]
 fn a_crash_before_the_digest_loses_nobody() {
     let settings = AlertSettings { storm_count: 1, ..AlertSettings::default() };
-    let mut alerts = Alerts::new(&[rule("hot")], settings);
+    let mut alerts = Alerts::new(&[rule("hot")], &[], settings);
     for key in ["a", "b", "c"] {
         handle(&mut alerts, 100, signal(key, Firing, 1, 1));
     }
@@ -272,7 +272,7 @@ fn alerts_of_rules_that_were_removed_are_resolved() {
     let mut alerts = alerts();
     handle(&mut alerts, 100, signal("a", Firing, 1, 1));
     let stored = only(&alerts);
-    let mut without = Alerts::new(&[rule("cold")], AlertSettings::default());
+    let mut without = Alerts::new(&[rule("cold")], &[], AlertSettings::default());
     without.load(vec![stored]);
     assert_eq!(tick(&mut without, 200).0, ["resolved a", "RESOLVED A"]);
     assert!(handle(&mut without, 201, signal("a", Firing, 5, 5)).is_empty());
@@ -281,7 +281,7 @@ fn alerts_of_rules_that_were_removed_are_resolved() {
 #[test]
 fn resolved_alerts_are_forgotten_in_time_and_in_number() {
     let settings = AlertSettings { keep_resolved_max: 100, ..AlertSettings::default() };
-    let mut alerts = Alerts::new(&[rule("hot")], settings);
+    let mut alerts = Alerts::new(&[rule("hot")], &[], settings);
     let mut forgotten = 0;
     for n in 0..150 {
         handle(&mut alerts, 100 + n, signal("a", Firing, 2 * n, 2 * n));
@@ -348,7 +348,7 @@ impl World {
             ..AlertSettings::default()
         };
         World {
-            alerts: Alerts::new(&[rule("hot")], settings),
+            alerts: Alerts::new(&[rule("hot")], &[], settings),
             now: 1000,
             held: BTreeMap::new(),
             by_hand: Default::default(),
@@ -425,7 +425,7 @@ impl World {
                 self.take(out);
             }
             Step::Restart => {
-                self.alerts = Alerts::new(&[rule("hot")], self.alerts.settings.clone());
+                self.alerts = Alerts::new(&[rule("hot")], &[], self.alerts.settings.clone());
                 self.alerts.load(self.store.values().cloned().collect());
             }
         }
@@ -489,7 +489,7 @@ proptest! {
         steps.into_iter().for_each(|step| world.run(step));
         let script = world.script;
         let cut = cut.min(script.len());
-        let fresh = || Alerts::new(&[rule("hot")], AlertSettings::default());
+        let fresh = || Alerts::new(&[rule("hot")], &[], AlertSettings::default());
         let run = |alerts: &mut Alerts, part: &[(i64, Signal)], notes: &mut Vec<String>| {
             let mut out = Vec::new();
             part.iter().for_each(|(now, signal)| alerts.handle(s(*now), signal.clone(), &mut out));

@@ -99,7 +99,7 @@ impl Plant {
 
     /// The message of the first alert.
     fn message(&self) -> String {
-        let mut alerts = Alerts::new(std::slice::from_ref(&self.rule), AlertSettings::default());
+        let mut alerts = Alerts::new(std::slice::from_ref(&self.rule), &[], AlertSettings::default());
         alerts.handle(at(0), self.signals[0].clone(), &mut Vec::new());
         alerts.open().map(|alert| alert.message.clone()).collect()
     }

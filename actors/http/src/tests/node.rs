@@ -123,6 +123,7 @@ fn alert(id: &str) -> alert::Alert {
         notified: None,
         digested: false,
         end_due: None,
+        is_of_device: false,
         node: None,
         changed: Timestamp(0),
     }

@@ -190,6 +190,7 @@ prop_compose! {
             notified: told.map(|(at, _)| at),
             digested: told.is_some_and(|(_, is_digest)| is_digest),
             end_due: None,
+is_of_device: false,
             changed,
             node: node.map(|node| Raiser { origin: Origin([node; 16]), name: node.to_string() }),
         };

@@ -214,7 +214,7 @@ impl Masking {
     }
 
     fn alert(&self, alert: Alert, by_device: &ByDevice) -> Masked<Alert> {
-        let key = by_device.key_of_alert(&alert.rule, &alert.key);
+        let key = by_device.key_of_alert(&alert);
         let who = if key == KeyOf::Device { Who::Device(&alert.key) } else { Who::Group };
         let name = if key == KeyOf::Group { None } else { self.name(&alert.key) };
         let act = self.act(who, &alert.metric);

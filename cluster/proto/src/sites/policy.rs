@@ -5,9 +5,9 @@
 //! sent: blocks of events are re-encoded, and panes and alerts are removed from their lists. What cannot be attributed
 //! to a permitted device is not sent. The pane of a device type, a node or the site is computed from several devices,
 //! so it is sent only when all devices are permitted. The same applies to panes of a window that is no longer defined,
-//! alerts of such a rule, and records that cannot be decoded. The current definitions determine whether a key is a
-//! device. If a window of the same name was grouped by type before, its old panes are treated according to its present
-//! definition.
+//! and to records that cannot be decoded. The current definitions determine whether a key is a device, unless an alert
+//! stores that. If a window of the same name was grouped by type before, its old panes are treated according to its
+//! present definition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -130,8 +130,8 @@ impl ByDevice {
         key_of(&self.windows, &self.groups, window, key)
     }
 
-    pub(super) fn key_of_alert(&self, rule: &str, key: &str) -> KeyOf {
-        key_of(&self.rules, &self.group_rules, rule, key)
+    pub(super) fn key_of_alert(&self, alert: &Alert) -> KeyOf {
+        if alert.is_of_device { KeyOf::Device } else { key_of(&self.rules, &self.group_rules, &alert.rule, &alert.key) }
     }
 }
 
@@ -268,9 +268,9 @@ impl Filter {
             RecordKind::Panes => {
                 part_of_list(record, |pane: &Pane| by_device.windows.contains(&pane.window) && device(&pane.key))
             }
-            RecordKind::Alerts => {
-                part_of_list(record, |alert: &Alert| by_device.rules.contains(&*alert.rule) && device(&alert.key))
-            }
+            RecordKind::Alerts => part_of_list(record, |alert: &Alert| {
+                by_device.key_of_alert(alert) == KeyOf::Device && device(&alert.key)
+            }),
             RecordKind::Late => part_of_list(record, |event: &LateEvent| device(&event.device)),
             RecordKind::Homes => part_of_list(record, |home: &Home| device(&home.device)),
             RecordKind::Twin => part_of_list(record, |(name, _): &(String, Reported)| device(name)),

@@ -149,6 +149,7 @@ fn alerts_of_rules_on_groups_stay() {
             "id": "i", "rule": rule, "key": key, "severity": "info", "state": "firing", "since": 0, "fired": null,
             "resolved": null, "resolved_by": null, "cleared": null, "acknowledged": null, "metric": "t", "value": 1.0,
             "peak": 1.0, "message": "", "facts": {}, "repeats": 0, "notified": null, "digested": false, "changed": 0,
+            "is_of_device": rule == "withdrawn",
         })
     };
     let alerts: Vec<millpond_core::alert::Alert> = [
@@ -157,6 +158,8 @@ fn alerts_of_rules_on_groups_stay() {
         alert("each-hot", "press-1"),
         alert("types-hot", "press-"),
         alert("gone", "press-1"),
+        alert("withdrawn", "press-1"),
+        alert("withdrawn", "oven-1"),
     ]
     .into_iter()
     .map(|json| serde_json::from_value(json).expect("it is an alert"))
@@ -164,7 +167,7 @@ fn alerts_of_rules_on_groups_stay() {
     let left = filter(&terms(&[Class::Alert], &["press-*"])).record(of(RecordKind::Alerts, record::encode(&alerts)));
     let left: Vec<millpond_core::alert::Alert> = record::decode(&left.unwrap().payload).unwrap();
     let left: Vec<(&str, &str)> = left.iter().map(|alert| (&*alert.rule, &*alert.key)).collect();
-    assert_eq!(left, [("hot", "press-1"), ("each-hot", "press-1")]);
+    assert_eq!(left, [("hot", "press-1"), ("each-hot", "press-1"), ("withdrawn", "press-1")]);
 }
 
 #[test]

@@ -172,6 +172,7 @@ pub fn alert(state: AlertState) -> Alert {
         notified: Some(at(55)),
         digested: false,
         end_due: None,
+        is_of_device: false,
         node: None,
         changed: at(55),
     }

@@ -68,7 +68,7 @@ fn an_alert_that_the_site_has_ended_and_forgotten_is_closed_without_a_notificati
 fn the_alert_of_an_unknown_rule_ends_only_when_the_node_has_all_definitions() {
     let [mut before, ..] = site();
     handle(&mut before, 10, signal("a", Firing, 5, 5));
-    let mut node = Alerts::new(&[], AlertSettings::default());
+    let mut node = Alerts::new(&[], &[], AlertSettings::default());
     node.load(table(&before));
     node.set_site(Arc::new(SiteView { lacks_definitions: true, ..(*view(0, &[0, 1, 2])).clone() }));
     assert_eq!(tick(&mut node, 3600).0, [""; 0]);
@@ -118,7 +118,7 @@ fn each_node_has_its_own_alert_about_a_window_by_node() {
     let (window, metric, aggregate) = ("load".into(), "temp".into(), "max".into());
     let when = Condition::Window { window, metric, aggregate, op: Operator::Above, value: 80.0, clear: None };
     let mut nodes = [0, 1, 2].map(|me| {
-        let mut node = Alerts::new(&[RuleSpec { when: when.clone(), ..rule("hot") }], AlertSettings::default());
+        let mut node = Alerts::new(&[RuleSpec { when: when.clone(), ..rule("hot") }], &[], AlertSettings::default());
         node.set_site(view(me, &[0, 1, 2]));
         node
     });

@@ -285,6 +285,7 @@ fn alert() -> Alert {
         notified: None,
         digested: false,
         end_due: None,
+        is_of_device: false,
         node: None,
         changed: Timestamp(0),
     }
