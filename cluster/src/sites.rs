@@ -48,10 +48,11 @@ use millpond_proto::{
     RangeSet,
     replication::JournalId,
     sites,
+    sites::contact::Contact,
     uplink::{cloud_definitions::Outcome, progress::Progress},
     wire,
 };
-use millpond_query::{ApiError, Json};
+use millpond_query::{ApiError, Json, warnings::Warning};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -146,6 +147,7 @@ pub(crate) struct State {
     pub revoked: Revocations,
     /// The known records of each site from which this node fetches.
     ledger: BTreeMap<String, Vec<Row>>,
+    contacts: BTreeMap<String, Contact>,
     /// The state of the deliveries, by cloud.
     pub upward: BTreeMap<String, Upward>,
     /// Why the trust files could not be read the last time.
@@ -264,6 +266,17 @@ impl Sites {
     /// Why changes of the trusted sites are not in effect, if they are not.
     pub fn problem(&self) -> Option<String> {
         self.0.state.lock().wrong.as_ref().map(|why| format!("changes of the trusted sites are not in effect: {why}"))
+    }
+
+    /// For health: the sites that do not respond to this node's fetches.
+    pub fn unheard(&self) -> Option<String> {
+        let now = self.0.env.now();
+        let state = self.0.state.lock();
+        let is_fetched = |site: &str| state.trusted.get(site).is_some_and(|entry| !entry.trusted.addresses.is_empty());
+        let lost = state.contacts.iter().filter(|(site, contact)| is_fetched(site) && contact.is_lost(now));
+        let names = Vec::from_iter(lost.map(|(site, _)| site.as_str())).join(", ");
+        let hint = "check the addresses of `millpond site trust`";
+        (!names.is_empty()).then(|| format!("no records arrive from {names}, whose nodes do not respond: {hint}"))
     }
 
     pub fn held_back(&self) -> Option<String> {
@@ -405,7 +418,13 @@ impl Sites {
                 "a node of {site} was restored, and its records are being sorted"
             ))));
         }
-        let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question)).await;
+        let contact = self.0.state.lock().contacts.get(site).copied();
+        let mut warnings = Vec::new();
+        if !contact.is_some_and(|contact| contact.is_current(self.0.env.now())) {
+            let message = format!("the newest records of {site} may be missing: this node does not hear that site");
+            warnings.push(Warning::new(String::new(), other_sites::subject_of(&question), message));
+        }
+        let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question, warnings)).await;
         Some(answer.unwrap_or(Err(ApiError::Unavailable)))
     }
 

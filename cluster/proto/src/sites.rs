@@ -11,6 +11,7 @@
 //!
 //! Frames and versions are as in [`wire`](crate::wire), which also defines the runs.
 
+pub mod contact;
 pub mod mask;
 pub mod policy;
 pub mod pull;

@@ -59,6 +59,7 @@ impl Mesh {
             self.reports.port.clone(),
             self.context.sites.problem(),
             self.context.sites.held_back(),
+            self.context.sites.unheard(),
             self.replicas.problem(),
         ]
         .into_iter()

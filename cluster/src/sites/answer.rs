@@ -21,7 +21,10 @@ use millpond_core::{
     window::WindowSpec,
 };
 use millpond_proto::uplink::wishes::End;
-use millpond_query::{self as query, ApiError, Json, PartialResult, Query, warnings::Warnings};
+use millpond_query::{
+    self as query, ApiError, Json, PartialResult, Query,
+    warnings::{Missing, Warning, Warnings},
+};
 use millpond_store::Reader;
 use serde_json::json;
 
@@ -30,16 +33,21 @@ pub(crate) const NEWEST_FIRST: &str = "newest_first";
 
 /// Returns the result from these replicas, in the form that the same request to the own site has. `windows` are the
 /// other site's definitions.
-pub(super) fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Question) -> Result<Json, ApiError> {
+pub(super) fn answer(
+    copies: &[Replica],
+    windows: &[WindowSpec],
+    question: &Question,
+    warnings: Vec<Warning>,
+) -> Result<Json, ApiError> {
     match question.clone() {
         Question::Query { query } => {
             let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
-            Ok(values(&query, find(&readers, &query)?, Vec::new()))
+            Ok(values(&query, find(&readers, &query)?, warnings))
         }
         Question::Panes { window, key, start, end, limit } => {
             let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
             let shares = shares(copies, windows, &asked)?;
-            let mut warnings = Warnings::default();
+            let mut warnings = Warnings::from_iter(warnings);
             for branch in copies.iter().filter(|copy| copy.incarnation.is_branch()) {
                 warnings.add(shares.warning_of_end(branch, &asked)?);
             }
@@ -47,8 +55,19 @@ pub(super) fn answer(copies: &[Replica], windows: &[WindowSpec], question: &Ques
         }
         Question::Alerts { state, rule, limit } => {
             let asked = AlertQuery { state, rule, limit, ..AlertQuery::default() };
-            Ok(listed_alerts(&alerts(copies, &BTreeMap::new(), &BTreeMap::new(), &asked)?, Warnings::default()))
+            Ok(listed_alerts(
+                &alerts(copies, &BTreeMap::new(), &BTreeMap::new(), &asked)?,
+                Warnings::from_iter(warnings),
+            ))
         }
+    }
+}
+
+pub(super) fn subject_of(question: &Question) -> Missing {
+    match question {
+        Question::Query { .. } => Missing::Events,
+        Question::Panes { .. } => Missing::Panes,
+        Question::Alerts { .. } => Missing::Alerts,
     }
 }
 
@@ -62,7 +81,7 @@ pub fn listed_alerts(alerts: &[Alert], warnings: Warnings) -> Json {
     json!(Alerts { alerts: alerts.iter().map(api::alerts::Alert::from).collect(), warnings, ..Alerts::default() })
 }
 
-pub fn values(query: &Query, found: PartialResult, warnings: Vec<query::warnings::Warning>) -> Json {
+pub fn values(query: &Query, found: PartialResult, warnings: Vec<Warning>) -> Json {
     let answer = query::answer(query, found);
     let whole = |ms: f64| if ms.fract() == 0.0 { json!(ms as i64) } else { json!(ms) };
     let points: Vec<Json> = answer.points.iter().map(|(ms, value)| json!([whole(*ms), value])).collect();

@@ -11,6 +11,7 @@ use millpond_proto::{
     replication::{FetchEnd, RunKey},
     sites::{
         Answer, Offers, Question, VERSION, WINDOWS_MAX,
+        contact::Contact,
         policy::class_of,
         pull::{Pull, Step},
     },
@@ -43,8 +44,7 @@ struct Taker {
     /// The open connections, in the order of the site's addresses.
     links: Vec<Option<SiteLink>>,
     names: BTreeMap<Origin, String>,
-    /// When a node of the site last responded.
-    heard_at: Mono,
+    contact: Contact,
     timelines: Timelines,
     /// The trunks whose files do not follow their timelines yet, and take no records.
     unsettled: BTreeSet<JournalId>,
@@ -60,6 +60,7 @@ impl Work for SiteActor {
         loop {
             offer.work(self.fetch(&env)).await;
             self.sites.state.lock().ledger.remove(site);
+            self.sites.state.lock().contacts.remove(site);
             [&metrics.lag, &metrics.silent].iter().for_each(|gauge| gauge.with_label_values(&[site]).set(0));
         }
     }
@@ -72,7 +73,6 @@ impl SiteActor {
         let held = env.unblock(move || from.replicas.held(&site)).await.unwrap_or_default();
         let addresses = trusted.addresses.len();
         let links = (0..addresses).map(|_| None).collect();
-        let heard_at = env.now();
         let taking = Pull::new(addresses, held, env.rng(&format!("pull/{}", trusted.site)).random());
         let mut taker = Taker {
             sites,
@@ -80,7 +80,7 @@ impl SiteActor {
             taking,
             links,
             names: BTreeMap::new(),
-            heard_at,
+            contact: Contact::new(env.now()),
             timelines: Timelines::default(),
             unsettled: BTreeSet::new(),
             unlisted: Vec::new(),
@@ -93,6 +93,7 @@ impl SiteActor {
             );
         }
         taker.show();
+        taker.show_contact();
         loop {
             taker.next().await;
         }
@@ -105,7 +106,7 @@ impl Taker {
     }
 
     async fn next(&mut self) {
-        let silent = self.sites.env.now().since(self.heard_at).0 / 1_000_000_000;
+        let silent = self.contact.silence(self.now()).0 / 1_000_000_000;
         self.sites.metrics.silent.with_label_values(&[&self.trusted.site]).set(silent);
         match self.taking.step(self.now()) {
             Step::Wait { until } => {
@@ -129,6 +130,15 @@ impl Taker {
                 self.show();
             }
         }
+    }
+
+    fn hear(&mut self) {
+        self.contact.hear(self.now());
+        self.show_contact();
+    }
+
+    fn show_contact(&self) {
+        self.sites.state.lock().contacts.insert(self.trusted.site.clone(), self.contact);
     }
 
     fn failed(&mut self, address: usize, why: &str) {
@@ -260,7 +270,7 @@ impl Taker {
 
     async fn offered(&mut self, address: usize, offers: Offers) {
         let Offers { offers, mut windows, revoked, .. } = offers;
-        self.heard_at = self.sites.env.now();
+        self.hear();
         self.sites.told_of_revocations(&self.trusted.site, &revoked);
         self.names.extend(offers.iter().map(|offer| (offer.origin, offer.name.clone())));
         let now = self.now();
@@ -322,6 +332,7 @@ impl Taker {
             match self.sites.env.unblock(move || sites.replicas.keep(&site, run)).await {
                 Some(Ok(records)) => {
                     self.taking.stored(key);
+                    self.hear();
                     self.sites.metrics.taken.with_label_values(&[&self.trusted.site]).inc_by(records);
                 }
                 stored => {

@@ -23,6 +23,14 @@ fn check(scenario: &str, bugs: &[Bug]) {
     }
 }
 
+/// Every company meets some of the known faults.
+fn check_company(scenario: &str) {
+    for seed in 1..=4 {
+        let report = run(scenario, seed).report;
+        assert!(report.news().is_empty(), "{} with seed {seed}: {:#?}", report.scenario, report.news());
+    }
+}
+
 #[test]
 #[ignore = "slow: a long simulation"]
 fn a_cloud_reopens_a_replica_after_its_disk_has_failed() {
@@ -194,10 +202,7 @@ fn restores_clones_and_a_deleted_log_change_no_answer() {
         include_str!("../../regressions/resent_to_a_clone.toml"),
         include_str!("../../regressions/restored_before_confirmation.toml"),
     ] {
-        for seed in 1..=4 {
-            let report = run(scenario, seed).report;
-            assert!(report.news().is_empty(), "{} with seed {seed}: {:#?}", report.scenario, report.news());
-        }
+        check_company(scenario);
     }
 }
 
@@ -205,4 +210,10 @@ fn restores_clones_and_a_deleted_log_change_no_answer() {
 #[ignore = "slow: a long simulation"]
 fn another_site_gets_the_end_of_an_alert_whose_rule_was_withdrawn() {
     check(include_str!("../../regressions/alert_of_withdrawn_rule.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_site_that_no_longer_hears_another_one_warns() {
+    check_company(include_str!("../../regressions/other_site_unheard.toml"));
 }
