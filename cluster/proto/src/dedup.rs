@@ -202,6 +202,10 @@ impl Dedup {
         &self.own_past
     }
 
+    pub fn note_fork(&mut self) {
+        self.own_past.note_fork();
+    }
+
     /// See [`OwnPast::review`]. Returns whether a doubt has begun.
     pub fn review_own_past(&mut self, now: Mono, has_unmet: bool, branches: &[Branch]) -> bool {
         let has_doubted = self.own_past.is_doubted();
@@ -245,6 +249,7 @@ impl Dedup {
         let attending = self.attendance.call(now, &linked);
         if last <= finality.compared {
             attending.iter().for_each(|attending| self.attendance.attended(&attending.present, head));
+            self.own_past.compared();
             return Next::AllFinal;
         }
         let Some(Attending { present, is_complete }) = attending else {
@@ -262,6 +267,7 @@ impl Dedup {
         self.branches_comparing = self.branches_found;
         self.tried_at = now;
         if last <= after && !is_complete {
+            self.own_past.compared();
             return Next::Wait;
         }
         self.round = Some((present, head));
@@ -292,6 +298,9 @@ impl Dedup {
             Outcome::Done => {
                 self.attendance.attended(&peers, through);
                 self.branches_compared = self.branches_comparing;
+                if !self.has_new_branch() {
+                    self.own_past.compared();
+                }
             }
             Outcome::Unanswered(peer) => self.attendance.failed(now, peer, self.tried_at),
             Outcome::Failed => {}

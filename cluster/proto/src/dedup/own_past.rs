@@ -44,6 +44,8 @@ pub struct OwnPast {
     branches: BTreeMap<JournalId, Watch>,
     doubts_since: Option<Mono>,
     pauses_until: Mono,
+    /// A branch has appeared or grown since the node last compared its events with all of them.
+    has_changed: bool,
 }
 
 #[derive(Debug)]
@@ -54,11 +56,12 @@ struct Watch {
     read_at: Mono,
     is_overdue: bool,
     prevails: bool,
+    is_unread: bool,
 }
 
 impl OwnPast {
     pub fn new(started: Mono) -> OwnPast {
-        OwnPast { started, branches: BTreeMap::new(), doubts_since: None, pauses_until: started }
+        OwnPast { started, branches: BTreeMap::new(), doubts_since: None, pauses_until: started, has_changed: false }
     }
 
     /// `has_unmet`: a peer or a cloud has not told its timelines. Returns whether a branch has begun to prevail.
@@ -69,6 +72,7 @@ impl OwnPast {
         for branch in branches {
             let watch = self.branches.entry(branch.journal_id).or_insert_with(|| Watch::new(now, branch.last));
             let has_prevailed = watch.prevails;
+            self.has_changed |= branch.last > watch.last;
             watch.review(now, branch);
             has_news |= watch.prevails && !has_prevailed;
             doubts |= branch.is_unread || now.since(watch.grown_at) < RESENDING;
@@ -78,6 +82,20 @@ impl OwnPast {
         }
         self.doubts_since = (doubts && now >= self.pauses_until).then(|| self.doubts_since.unwrap_or(now));
         has_news
+    }
+
+    pub fn note_fork(&mut self) {
+        self.has_changed = true;
+    }
+
+    /// The node has compared its events with the branches that prevail.
+    pub fn compared(&mut self) {
+        self.has_changed &= self.branches.values().any(|watch| !watch.prevails || watch.is_unread);
+    }
+
+    /// Whether answers need a warning.
+    pub fn may_count_twice(&self) -> bool {
+        self.has_changed
     }
 
     /// Whether this node's events must not count as compared yet.
@@ -98,7 +116,15 @@ impl OwnPast {
 
 impl Watch {
     fn new(now: Mono, last: Seq) -> Watch {
-        Watch { last, grown_at: now, quiet_since: now, read_at: now, is_overdue: false, prevails: false }
+        Watch {
+            last,
+            grown_at: now,
+            quiet_since: now,
+            read_at: now,
+            is_overdue: false,
+            prevails: false,
+            is_unread: true,
+        }
     }
 
     fn review(&mut self, now: Mono, branch: &Branch) {
@@ -114,6 +140,7 @@ impl Watch {
         if self.is_overdue {
             self.read_at = now;
         }
+        self.is_unread = branch.is_unread;
         self.prevails = branch.is_senior || !branch.is_unread && now.since(self.quiet_since) >= QUIET;
     }
 }
@@ -162,5 +189,18 @@ mod tests {
     fn a_branch_is_read_while_it_grows() {
         let growing = |at: u64| Branch { last: Seq(at.min(16)), is_unread: true, ..JUNIOR };
         assert_eq!(seconds(growing, |past| past.is_overdue(ID)), [5, 10, 15]);
+    }
+
+    #[test]
+    fn events_may_count_twice_until_they_are_compared_with_a_new_branch_that_prevails() {
+        let mut past = OwnPast::new(Mono(0));
+        past.review(Mono(0), false, &[JUNIOR]);
+        assert!(!past.may_count_twice(), "it is known from an earlier run");
+        past.note_fork();
+        past.compared();
+        assert!(past.may_count_twice());
+        past.review(Mono(0).after(QUIET), false, &[JUNIOR]);
+        past.compared();
+        assert!(!past.may_count_twice());
     }
 }

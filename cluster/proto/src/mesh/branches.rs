@@ -193,7 +193,9 @@ impl<R: RngExt> MeshCore<R> {
 
     /// The record after which this node's events have to be compared with a new branch. Each is returned once.
     pub fn take_new_fork(&mut self) -> Option<Seq> {
-        self.epochs.new_fork.take_if(|_| self.dedup.own_past().is_doubted())
+        let fork = self.epochs.new_fork.take_if(|_| self.dedup.own_past().is_doubted())?;
+        self.dedup.note_fork();
+        Some(fork)
     }
 
     /// Whether this node recovers a journal that the site has got back, and need not wait for more of it.

@@ -89,6 +89,9 @@ pub struct Holdings {
     /// A digest of the branches that it knows, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub branches: Option<u64>,
+    /// It has yet to exclude the events that a branch of its journal has too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_count_twice: bool,
     /// The node is of version 0.2 or earlier, and this is what it has announced. It only searches whole replicas.
     #[serde(skip)]
     pub is_outdated: bool,
@@ -112,6 +115,7 @@ impl<R: RngExt> MeshCore<R> {
             copies: self.copies.iter().map(|(origin, copies)| (*origin, *copies)).collect(),
             journals: self.replication.coverage(|journal_id| !live.contains(&StoreId::of(journal_id))),
             branches: Some(self.branches_digest().unwrap_or(u64::MAX)).filter(|digest| *digest > 0),
+            may_count_twice: self.dedup.own_past().may_count_twice(),
             is_outdated: false,
         }
     }
@@ -129,6 +133,7 @@ impl<R: RngExt> MeshCore<R> {
             copies: Vec::new(),
             journals,
             branches: None,
+            may_count_twice: false,
             is_outdated: true,
         }
     }
@@ -142,7 +147,9 @@ impl<R: RngExt> MeshCore<R> {
             plan.gaps.push(Gap { store: StoreId::of(self.me), cause: Cause::Isolated });
         }
         let digest = self.branches_digest();
-        if let Some(differing) = survey.responses.values().find(|of| Some(of.branches.unwrap_or(0)) != digest) {
+        if let Some(differing) =
+            survey.responses.values().find(|of| of.may_count_twice || Some(of.branches.unwrap_or(0)) != digest)
+        {
             plan.gaps.push(Gap { store: StoreId::of(differing.journal_id), cause: Cause::Rearranging });
         }
         plan

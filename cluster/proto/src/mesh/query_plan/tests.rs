@@ -33,6 +33,7 @@ fn survey(copies: u8, responses: impl IntoIterator<Item = (u8, Vec<Coverage>)>) 
         members: [1, 2, 3].into_iter().filter(|other| *other != number).map(node).collect(),
         copies: vec![(node(number), copies)],
         journals,
+        may_count_twice: false,
         is_outdated: false,
         branches: None,
     };
