@@ -288,6 +288,11 @@ impl Sites {
         ))
     }
 
+    pub fn is_held_back_from_cloud(&self) -> bool {
+        let state = self.0.state.lock();
+        state.held_back.keys().any(|site| state.upward.contains_key(site))
+    }
+
     /// Whether a cloud has records of this node that it cannot get back at this format level.
     pub fn has_parted_from_cloud(&self) -> bool {
         let state = self.0.state.lock();

@@ -127,12 +127,19 @@ pub struct NodeHealth {
     /// By the rule of their alert. A site that masks or withholds devices sends no texts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub reasons: BTreeMap<String, String>,
+    /// What the records of the node lack, or count twice. The answers of the cloud repeat them.
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 /// The state of the node itself.
 #[boxed_async]
 pub trait StatusApi: Send + Sync {
     async fn health(&self) -> Health;
+
+    async fn health_for_cloud(&self) -> NodeHealth {
+        NodeHealth::from(&self.health().await)
+    }
 
     /// By name: the other members that respond.
     async fn health_of_peers(&self) -> Result<BTreeMap<String, NodeHealth>, ApiError> {
@@ -224,6 +231,7 @@ impl From<&Health> for NodeHealth {
         NodeHealth {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             health: health.status.to_owned(),
+            warnings: Warnings::default(),
             reasons: health.by_topic().into_iter().map(|(topic, text)| (topic.rule().to_owned(), text)).collect(),
         }
     }

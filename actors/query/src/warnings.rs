@@ -62,6 +62,12 @@ impl Warning {
     pub fn new(node: String, missing: Missing, message: String) -> Warning {
         Warning { node, missing, after: None, before: None, doubt: None, message }
     }
+
+    /// Whether its time overlaps that of a response.
+    pub fn touches(&self, [start, end]: [Timestamp; 2]) -> bool {
+        self.after.is_none_or(|after| after <= end.as_millis())
+            && self.before.is_none_or(|before| start.as_millis() <= before)
+    }
 }
 
 impl Warnings {

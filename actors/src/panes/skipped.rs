@@ -44,6 +44,17 @@ impl Skipped {
         let last = times.max().unwrap_or_default();
         Skipped { device, first, last, count_twice: false }
     }
+
+    fn warning(&self) -> Warning {
+        let Skipped { device, first, last, count_twice } = self;
+        let device = if device.is_empty() { "some devices" } else { device };
+        let message = if *count_twice {
+            format!("panes may count events from {first} to {last} twice, which were sent again after a restore")
+        } else {
+            format!("panes may lack events of {device} from {first} to {last}, which made windows fail (MP0113)")
+        };
+        Warning::new(String::new(), Missing::Panes, message)
+    }
 }
 
 /// The rows for those excluded events that are in the oldest checkpoint, and so stay in their panes.
@@ -96,16 +107,24 @@ pub fn warnings(all: &[Skipped], by: GroupBy, asked: &PaneQuery, listed: &[Pane]
             && start.is_none_or(|start| start <= skipped.last)
             && asked.end.is_none_or(|end| skipped.first < end)
     };
-    let warning = |Skipped { device, first, last, count_twice }: &Skipped| {
-        let device = if device.is_empty() { "some devices" } else { device };
-        let message = if *count_twice {
-            format!("panes may count events from {first} to {last} twice, which were sent again after a restore")
-        } else {
-            format!("panes may lack events of {device} from {first} to {last}, which made windows fail (MP0113)")
-        };
-        Warning::new(String::new(), Missing::Panes, message)
+    all.iter().filter(touches).take(NAMED_MAX).map(Skipped::warning).collect()
+}
+
+/// For a cloud, which may not know the names of devices.
+pub fn without_names(all: &[Skipped], node: &str) -> Vec<Warning> {
+    let joined = |count_twice: bool| {
+        let alike = || all.iter().filter(|skipped| skipped.count_twice == count_twice);
+        let first = alike().map(|skipped| skipped.first).min()?;
+        let last = alike().map(|skipped| skipped.last).max()?;
+        let warning = Skipped { device: String::new(), first, last, count_twice }.warning();
+        Some(Warning {
+            node: node.to_owned(),
+            after: Some(first.as_millis()),
+            before: Some(last.as_millis()),
+            ..warning
+        })
     };
-    all.iter().filter(touches).take(NAMED_MAX).map(warning).collect()
+    [false, true].into_iter().filter_map(joined).collect()
 }
 
 #[cfg(test)]

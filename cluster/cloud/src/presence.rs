@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use millpond_api::instructions::SiteReport;
 use millpond_core::{
     ids::Origin,
-    time::{Mono, Span},
+    time::{Mono, Span, Timestamp},
 };
 use millpond_proto::uplink::buckets::Buckets;
+use millpond_query::warnings::{Missing, Warning};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const SILENT_RULE: &str = "millpond-site-silent";
@@ -101,6 +102,20 @@ impl Presence {
         *known = (now_ms.max(known.0 + 1), report);
     }
 
+    /// What the nodes of sites report about their events or panes between two times, with the name of the site. What
+    /// concerns events concerns their panes too.
+    pub fn warnings(&self, missing: Missing, times: [Timestamp; 2]) -> Vec<(String, Warning)> {
+        let concerns = |of: &&Warning| [Missing::Events, missing].contains(&of.missing) && of.touches(times);
+        let mut all = Vec::new();
+        for (site, (_, report)) in &self.reports {
+            for warning in report.nodes.values().flat_map(|node| node.warnings.iter()).filter(concerns) {
+                let message = format!("at {site}, {}", warning.message);
+                all.push((site.clone(), Warning { missing, message, ..warning.clone() }));
+            }
+        }
+        all
+    }
+
     pub fn is_at_peer(&self, site: &str, now: Mono) -> bool {
         self.heard_by_peers
             .get(site)
@@ -159,5 +174,17 @@ impl Presence {
                 self.reports.insert(site, report);
             }
         }
+    }
+
+    #[test]
+    fn a_warning_of_a_site_is_repeated_for_its_subject_and_time() {
+        let warning = Warning { before: Some(20), ..Warning::new("north".into(), Missing::Panes, "panes lack".into()) };
+        let mut report = SiteReport::default();
+        report.nodes.entry("north".into()).or_default().warnings.add([warning]);
+        let presence = Presence::new([("mill".into(), (0, report))].into(), Mono(0));
+        let from = |missing, ms| presence.warnings(missing, [Timestamp::from_millis(ms), Timestamp::MAX]);
+        assert_eq!(from(Missing::Panes, 20)[0].1.message, "at mill, panes lack");
+        assert_eq!(from(Missing::Panes, 21), []);
+        assert_eq!(from(Missing::Events, 0), []);
     }
 }

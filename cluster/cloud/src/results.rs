@@ -24,6 +24,9 @@ use serde::de::DeserializeOwned;
 
 use crate::{Inner, archive::source_of, saved::Head};
 
+/// A response repeats so many warnings of sites.
+const REPORTED_MAX: usize = 20;
+
 /// A query waits so long for the archive.
 const TIMEOUT: Span = Span::from_secs(30);
 
@@ -154,10 +157,17 @@ impl Inner {
         Ok(Warnings::from_iter([warning(class, format!("older {} may be missing: {why}", noun(class)))]))
     }
 
-    /// What the archive has lost between two times.
+    /// What the archive has lost between two times, and what sites report about that time.
     pub(crate) fn losses(&self, class: Class, tenant: &str, site: Option<&str>, times: [Timestamp; 2]) -> Vec<Warning> {
         let texts = self.archive(class).map(|archive| archive.lacks(tenant, site, times, false)).unwrap_or_default();
-        texts.into_iter().map(|text| warning(class, text)).collect()
+        let mut reported = match class {
+            Class::Raw => self.presence.lock().warnings(Missing::Events, times),
+            Class::Pane => self.presence.lock().warnings(Missing::Panes, times),
+            Class::Alert | Class::State => Vec::new(),
+        };
+        reported.retain(|(of, _)| site.is_none_or(|site| site == of) && self.settings.site(of).tenant == tenant);
+        let reported = reported.into_iter().take(REPORTED_MAX).map(|(_, warning)| warning);
+        texts.into_iter().map(|text| warning(class, text)).chain(reported).collect()
     }
 
     pub(crate) async fn panes_of_site(self: &Arc<Self>, site: &str, asked: PaneQuery) -> Result<Json, ApiError> {

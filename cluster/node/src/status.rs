@@ -5,7 +5,7 @@ mod alerts;
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use millpond_actors::{DataPlaneHandle, audit::Trail};
+use millpond_actors::{DataPlaneHandle, audit::Trail, panes::skipped};
 use millpond_api::{
     calls::{Call, CallError, Handlers},
     fleet::{DIAGNOSTICS_BYTES_MAX, Diagnosis, NewDiagnostics},
@@ -16,7 +16,10 @@ use millpond_api::{
 use millpond_cluster::identity::read_origin;
 use millpond_core::time::Span;
 use millpond_macros::boxed_async;
-use millpond_query::ApiError;
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning, Warnings},
+};
 
 use crate::{backup::Backups, configuration::Configuration, listeners::Renewal};
 
@@ -29,7 +32,7 @@ pub(crate) const DIAGNOSE: Call<Diagnosis, Bytes> =
 
 pub fn handlers() -> Handlers<Arc<Status>> {
     Handlers::<Arc<Status>>::default()
-        .on(HEALTH, async |status, _, ()| Ok(NodeHealth::from(&status.health().await)))
+        .on(HEALTH, async |status, _, ()| Ok(status.health_for_cloud().await))
         .on(DIAGNOSE, async |status, _, kind| status.diagnose_here(kind).await)
 }
 
@@ -70,6 +73,12 @@ pub struct Status {
 impl Status {
     fn peers(&self) -> &(dyn PeerApi + 'static) {
         &*self.configuration.mesh
+    }
+
+    async fn warnings_for_cloud(&self, name: &str) -> Result<Warnings, ApiError> {
+        let mut warnings = self.configuration.mesh.warnings_of_restores().await?;
+        warnings.add(skipped::without_names(&self.plane.read(skipped::read).await?, name));
+        Ok(warnings)
     }
 
     async fn diagnose_here(&self, kind: Diagnosis) -> Result<Bytes, ApiError> {
@@ -114,6 +123,15 @@ impl StatusApi for Status {
             .degraded_by(Topic::Unreadable, self.undecodable.problems())
             .degraded_by(Topic::Unreadable, self.inventory.iter().flat_map(|files| files.problems()))
             .degraded_by(Topic::Unreadable, self.configuration.auth.damage().map(str::to_owned))
+    }
+
+    async fn health_for_cloud(&self) -> NodeHealth {
+        let name = self.plane.name();
+        let warnings = self.warnings_for_cloud(&name).await.unwrap_or_else(|error| {
+            let message = format!("results of {name} could not be checked: {error}");
+            Warnings::from_iter([Warning::new(name, Missing::Panes, message)])
+        });
+        NodeHealth { warnings, ..NodeHealth::from(&self.health().await) }
     }
 
     async fn health_of_peers(&self) -> Result<BTreeMap<String, NodeHealth>, ApiError> {

@@ -65,6 +65,25 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
 }
 
 impl MeshApi {
+    /// What restores have done to the records that a cloud gets from this node.
+    ///
+    /// # Errors
+    /// When the mesh has stopped.
+    pub async fn warnings_of_restores(&self) -> Result<Warnings, ApiError> {
+        let mut warnings = Warnings::default();
+        if self.sites.is_held_back_from_cloud() {
+            let node = self.node.settings.now().name.clone();
+            let message =
+                format!("records of {node} are missing: after a restore, they wait until the upgrade is confirmed");
+            warnings.add([Warning::new(node, Missing::Events, message)]);
+        }
+        if self.read(|mesh| mesh.core.keeps_recalled()).await? {
+            let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
+            warnings.add(self.read(move |mesh| mesh.warnings_of_branches(&survey)).await?);
+        }
+        Ok(warnings)
+    }
+
     /// Asks all linked peers what they have, except for those in `silent`. Adds those that do not respond to it.
     /// With a `query`, the nodes also begin to search their own stores, unless they are of an earlier version.
     pub(super) async fn survey(
@@ -204,6 +223,19 @@ impl Mesh {
             };
             respond(replies, reply_of(QUERY.encode_response(&found))).await;
         });
+    }
+
+    /// A cloud may have the events of a branch that the site lacks. But only the site can add them to panes.
+    fn warnings_of_branches(&self, survey: &Survey) -> Warnings {
+        let of_gap = |gap: Gap| {
+            let missing = match gap.cause {
+                Cause::Rearranging => Missing::Events,
+                Cause::NoCopy { .. } if gap.store.is_branch() => Missing::Panes,
+                _ => return None,
+            };
+            Some(warning(self.core.name_of(gap.store.origin), missing, gap.cause))
+        };
+        self.core.plan_query(survey).gaps.into_iter().filter_map(of_gap).collect()
     }
 
     /// Whether a gap may have events from `start` on. An event may be of any time before it was accepted.

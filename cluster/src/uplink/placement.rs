@@ -31,6 +31,8 @@ const AGAIN: Span = Span::from_secs(10);
 const UNKNOWN_AGAIN: Span = Span::from_secs(60);
 const STOPPING: &str = "the node is stopping";
 const RESTORED: &str = "this node was restored from an earlier state of its disk";
+/// A connection that can deliver nothing stays open for so long, so that the report of the site reaches the cloud.
+const REPORTING: Span = Span::from_secs(3);
 
 pub(super) struct Placement<'a> {
     sites: &'a Inner,
@@ -263,6 +265,7 @@ impl<'a> Placement<'a> {
             // Peers that were restored too have its new records, so these must keep their numbers.
             Some(_) if node.site.view().has_peers => {
                 self.sites.set_held_back(self.cloud, Some(HeldBack::Parted { has_epochs }));
+                self.sites.env.sleep(REPORTING).await;
             }
             _ => {
                 let common = lineage::earlier::last_common(node, difference).await.ok_or(STOPPING)?;

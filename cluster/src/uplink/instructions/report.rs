@@ -51,7 +51,7 @@ impl Reporter {
         }
         let mut nodes = self.peers.as_ref().map(|(peers, _)| peers.clone()).unwrap_or_default();
         nodes.retain(|name, _| members.iter().any(|member| member.name == *name));
-        nodes.insert(node.peers.me().name, NodeHealth::from(&node.status.health().await));
+        nodes.insert(node.peers.me().name, node.status.health_for_cloud().await);
         let is_at_any = |health: &&str| nodes.values().any(|node| node.health == *health);
         let state = |state| json!(state).as_str().unwrap_or_default().to_owned();
         let report = SiteReport {
@@ -95,7 +95,8 @@ fn fitting(mut report: SiteReport) -> SiteReport {
         }
     }
     while !fits(&report)
-        && let Some((best, _)) = report.nodes.iter().min_by_key(|(_, node)| node.reasons.len())
+        && let Some((best, _)) =
+            report.nodes.iter().min_by_key(|(_, node)| (!node.warnings.is_empty(), node.reasons.len()))
     {
         report.nodes.remove(&best.clone());
     }
