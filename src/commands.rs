@@ -32,6 +32,7 @@ pub mod journal;
 pub mod key_file;
 pub mod lake;
 pub mod ledger;
+pub mod losses;
 pub mod members;
 pub mod node;
 pub mod notify;

@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use millpond_api::audit::{AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Begun, Recorded};
 use millpond_core::{
+    losses::LossKind,
     planted::{self, Bug},
     time::Span,
 };
@@ -257,6 +258,7 @@ impl AuditApi for Trail {
         drop(state);
         if let Some(AuditRecord { author, operation, object, outcome, .. }) = lost {
             self.0.metrics.lost.inc();
+            self.0.env.lose(LossKind::AuditRecords.of("", "the disk did not take them"), 1);
             let (login, address) = (author.login, author.address);
             tracing::error!(login, address, operation, object, ?outcome, "the audit trail cannot store a record");
         }

@@ -41,6 +41,7 @@ use crate::{
     journal::{
         Journal, JournalMsg,
         ages::Ages,
+        losses,
         progress::{CheckpointGate, JournalProgress},
         saved::Saved,
         schemas::{self, Compared},
@@ -115,6 +116,8 @@ impl OpenJournal {
                 return Err(StartError::Foreign { certificate, journal: opened.origin });
             }
             let reader = store.reader();
+            *env.losses.lock() = losses::read(&reader).map_err(tree)?;
+            losses::follow_store(&env, &reader).map_err(tree)?;
             let problems = note_schemas(&env, &mut store, &mut settings)?;
             let settings = Arc::new(settings);
             let metrics = Metrics::new(&registry)?;

@@ -11,6 +11,7 @@ mod delivered;
 pub mod events;
 pub mod feed;
 pub mod group;
+pub mod losses;
 pub mod pace;
 mod parties;
 pub mod progress;
@@ -42,7 +43,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{DiskSpace, Env, Mono, Worker};
-use millpond_store::{Commit, CommitError, Committed, NodeLog, Put, Shed, Store, Table};
+use millpond_store::{Commit, CommitError, Committed, NodeLog, Put, Reader, Shed, Store, Table};
 use pace::Limit;
 use parking_lot::Mutex;
 use parties::Parties;
@@ -74,6 +75,8 @@ const CHECKPOINT_PAUSE_FACTOR: i64 = 10;
 /// So many times the size of a checkpoint must be journaled before the next one is due.
 const CHECKPOINT_SHARE: u64 = 4;
 const TICK: Span = Span::from_millis(250);
+/// Failed commits and repairs also delete.
+const LOSSES_EVERY: Span = Span::from_secs(10);
 const RETAIN_EVERY: Span = Span::from_secs(1);
 /// Quotas also apply each time that one of so many parts of the quota of events was written, because redb doubles a full
 /// file even for a short burst.
@@ -135,6 +138,8 @@ pub struct Outcome {
     at: Timestamp,
     /// The clock state that was written with it.
     clock_saved: Option<age::Saved>,
+    /// The revision of the record of losses that was written with it.
+    losses_saved: u64,
 }
 
 pub struct Journal;
@@ -173,6 +178,9 @@ pub struct State {
     checkpoints: Checkpoints,
     saved: Saved,
     delivered: Delivered,
+    reader: Reader,
+    /// When the record of losses is next compared with the store.
+    losses_due: Mono,
     retained_at: Mono,
     /// The last record at that time.
     retained_head: Seq,
@@ -239,6 +247,8 @@ impl Actor for Journal {
             checkpoints: Checkpoints { made_at: args.env.now(), behind: args.replayed, ..Checkpoints::default() },
             saved: Saved::read(&reader)?,
             delivered: Delivered::restore(&reader, &args.progress)?,
+            reader,
+            losses_due: Mono(0),
             retained_at: Mono(0),
             retained_head: Seq(0),
             bytes_unretained: 0,
@@ -357,6 +367,7 @@ impl State {
             commit.puts.push(put);
             saved
         });
+        let losses_saved = losses::stage(&self.env, &mut commit.puts);
         let (store, clock, me) = (self.store.clone(), self.env.clock.clone(), me.clone());
         let site = self.site.clone();
         self.metrics.commit_units.observe(units.len() as f64);
@@ -370,7 +381,15 @@ impl State {
             } else {
                 site.rows.committed(&shared);
             }
-            let _ = me.cast(JournalMsg::Done(Outcome { units, gave_way: give_way, result, took, at, clock_saved }));
+            let _ = me.cast(JournalMsg::Done(Outcome {
+                units,
+                gave_way: give_way,
+                result,
+                took,
+                at,
+                clock_saved,
+                losses_saved,
+            }));
         }));
     }
 
@@ -393,6 +412,10 @@ impl State {
                 self.committed = Seq((committed.first.0 + committed.records).saturating_sub(1)).max(self.committed);
                 self.metrics.committed(&committed);
                 outcome.clock_saved.into_iter().for_each(|saved| self.ages.saved(saved));
+                self.env.losses.lock().saved(outcome.losses_saved);
+                if !committed.dropped.is_empty() || committed.dead_letters_dropped > 0 {
+                    self.losses_due = now;
+                }
                 self.checkpoints.bytes_since += committed.bytes;
                 if self.group.room() != Room::Enough {
                     tracing::info!(committed = committed.records, "the journal accepts events again");
@@ -478,10 +501,14 @@ impl State {
         if self.waking_at.is_some_and(|at| at <= now) {
             self.waking_at = None;
         }
+        if now >= self.losses_due && losses::follow_store(&self.env, &self.reader).is_ok() {
+            self.losses_due = now.after(LOSSES_EVERY);
+        }
         if self.group.is_idle() && !matches!(self.group.room(), Room::Failing { .. }) {
             self.health.beat(now);
-            if self.ages.to_save().is_some() || self.log.is_held_up_by_journal() {
-                // Any commit writes the clock state and frees the log; here an empty unit causes one.
+            let has_losses = self.env.losses.lock().unsaved().next().is_some();
+            if has_losses || self.ages.to_save().is_some() || self.log.is_held_up_by_journal() {
+                // Any commit writes the losses and the clock state, and frees the log; here an empty unit causes one.
                 self.append(Unit::other(Class::State, Work::default()));
             }
         }

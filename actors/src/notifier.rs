@@ -20,6 +20,7 @@ use millpond_core::{
     alert::{self, Alert, Notification, NotificationKind, Reported, Standing, Step},
     backoff::Backoff,
     duty::Duty,
+    losses::LossKind,
     record::Class,
     rule::Severity,
     site::SiteView,
@@ -359,6 +360,9 @@ impl State {
                             "notification could not be delivered in time and was abandoned"
                         );
                         self.args.metrics.expired.inc();
+                        self.args
+                            .env
+                            .lose(LossKind::Notifications.of(&receiver.name, "it did not accept them in time"), 1);
                         // An attempt may have arrived without a response, so the end of the alert is still sent.
                         let mark = self.mark(&receiver.queue, &id, &key, true);
                         self.remove(hook, key, true, mark.into_iter().collect());

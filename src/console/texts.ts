@@ -214,6 +214,11 @@ export const t = {
     help: 'The events of these topics get the time at which they arrive, although a value in them looks like a time.',
     use: 'Use as the time',
   },
+  losses: {
+    title: 'Lost data',
+    help: 'The site had accepted this, and has discarded it. A loss that is still growing stays in the list.',
+    acknowledge: 'Acknowledge the losses',
+  },
   refusals: {
     title: 'Refused devices',
     some: (devices: number) => (devices === 1 ? 'A device is refused' : `${devices} devices are refused`),

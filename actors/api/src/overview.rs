@@ -108,7 +108,9 @@ pub enum Topic {
     Clock,
     Configuration,
     Disk,
+    Loss,
     Plant,
+    Queue,
     Site,
     Unreadable,
     Uplink,
@@ -188,7 +190,7 @@ impl Health {
 
 impl Topic {
     /// Those whose alerts each node raises about itself.
-    pub const OF_NODE: [Topic; 12] = [
+    pub const OF_NODE: [Topic; 14] = [
         Topic::Archive,
         Topic::Audit,
         Topic::Backup,
@@ -196,7 +198,9 @@ impl Topic {
         Topic::Clock,
         Topic::Configuration,
         Topic::Disk,
+        Topic::Loss,
         Topic::Plant,
+        Topic::Queue,
         Topic::Site,
         Topic::Unreadable,
         Topic::Uplink,
@@ -212,7 +216,9 @@ impl Topic {
             Topic::Clock => "millpond-clock",
             Topic::Configuration => "millpond-configuration",
             Topic::Disk => "millpond-disk",
+            Topic::Loss => "millpond-data-lost",
             Topic::Plant => "millpond-plant",
+            Topic::Queue => "millpond-queue",
             Topic::Site => "millpond-site",
             Topic::Unreadable => "millpond-data-unreadable",
             Topic::Uplink => "millpond-uplink",

@@ -28,7 +28,7 @@ use self::{
 pub use self::{
     importing::{EarlierMessage, EarlierSession},
     publishing::NODE,
-    views::SessionState,
+    views::{Pressure, SessionState},
 };
 use crate::{
     fact::{Fact, Part, PartOf},

@@ -203,6 +203,12 @@ pub enum Effect {
     Vet(Stamp, Client, Arc<Will>),
     /// A will was published.
     Will(Client, Arc<Will>),
+    /// Messages that waited for a client are deleted, and no one has asked for that.
+    Discarded {
+        client: Client,
+        count: usize,
+        why: Discard,
+    },
     /// A client misses a message because its session is full.
     Dropped {
         client: Client,
@@ -212,6 +218,13 @@ pub enum Effect {
         /// How many the client has missed so.
         total: u64,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Discard {
+    SessionExpired,
+    TooManySessions,
+    Unreadable,
 }
 
 /// A connection gets one for CONNECT, and then one for each request, in their order. Acknowledgements get none, and

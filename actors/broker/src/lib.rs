@@ -75,11 +75,11 @@ pub mod topic;
 pub mod wire;
 
 pub use batch::{Clocks, Malformed};
-pub use broker::{Broker, EarlierMessage, EarlierSession, NODE, SessionState};
+pub use broker::{Broker, EarlierMessage, EarlierSession, NODE, Pressure, SessionState};
 pub use fact::{Caller, Fact};
 pub use interface::{
-    Answer, Budget, Closing, Connect, ConnectionId, Counts, Effect, Farewell, Forward, FromClient, Input, Memory,
-    Publish, Reach, Sending, Settings, Site, Subscribe, Time, Unlimited,
+    Answer, Budget, Closing, Connect, ConnectionId, Counts, Discard, Effect, Farewell, Forward, FromClient, Input,
+    Memory, Publish, Reach, Sending, Settings, Site, Subscribe, Time, Unlimited,
 };
 pub use message::{Body, Client, Deadline, Message, Options, Outgoing, Will};
 pub use peers::Sync;

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use millpond_actors::journal::feed::Feed;
-use millpond_core::{record::Class, time::Span};
+use millpond_core::{losses::LossKind, record::Class, time::Span};
 use millpond_macros::boxed_async;
 use millpond_payload::{Datum, Reading};
 use schemars::JsonSchema;
@@ -197,6 +197,7 @@ impl Connector for Model {
             };
             (reader, maker, is_full, rows, lost) = unblock(env, read).await?;
             if lost.records > 0 {
+                env.lose(LossKind::SinkRecords.of(name, &lost.why), lost.records);
                 node.metrics.sink_lost.with_label_values(&[name]).inc_by(lost.records);
                 tracing::error!(name, records = lost.records, why = lost.why, "the model does not get some records");
             }

@@ -27,6 +27,7 @@ pub mod ids;
 pub mod learned;
 pub mod level;
 pub mod limits;
+pub mod losses;
 pub mod map;
 pub mod noise;
 pub mod plant;

@@ -6,6 +6,7 @@ pub mod catalog;
 mod clock;
 mod disk;
 mod entropy;
+mod losses;
 mod net;
 mod shared_files;
 mod state_file;
@@ -17,7 +18,9 @@ use std::sync::Arc;
 pub use clock::{Clock, Elapsed, Mono};
 pub use disk::{BlockDevice, CONFIGURED_BYTES_MAX, Disk, DiskSpace, Medium};
 pub use entropy::Entropy;
+use millpond_core::losses::Losses;
 pub use net::{Datagrams, Interface, Listener, Marks, Neighbour, Neighbours, Net, Proxies, SerialMode, Stream};
+use parking_lot::Mutex;
 pub use rand::rngs::StdRng;
 pub use shared_files::SharedFiles;
 pub use state_file::{DAMAGED_FOLDER, Encoding, StateFile, StateFileError, StateFiles};
@@ -36,4 +39,5 @@ pub struct Env {
     pub state_files: StateFiles,
     pub proxies: Arc<Proxies>,
     pub shared_files: Arc<SharedFiles>,
+    pub losses: Arc<Mutex<Losses>>,
 }

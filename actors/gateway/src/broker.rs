@@ -32,9 +32,9 @@ use std::{
 
 use bytes::Bytes;
 use millpond_api::{Publisher, Reach};
-use millpond_broker::{Input, Message};
+use millpond_broker::{Input, Message, Pressure};
 pub use millpond_broker::{SessionState, topic};
-use millpond_core::ids::Origin;
+use millpond_core::{ids::Origin, time::Span};
 use millpond_env::{Env, catalog::Register};
 use millpond_query::budget::Budgets;
 use parking_lot::RwLock;
@@ -55,6 +55,9 @@ use crate::{
     untaken::Untaken,
     untimed::{Untimed, UntimedTopic},
 };
+
+/// Health names so many clients.
+const NAMED_MAX: usize = 5;
 
 /// Until it is [opened](Self::open), it has no clients and drops all messages.
 #[derive(Debug)]
@@ -133,6 +136,23 @@ impl Broker {
         if let Some(hub) = self.hub() {
             hub.flush().await;
         }
+    }
+
+    /// For health: the clients that are about to lose messages.
+    pub fn problems(&self) -> Vec<String> {
+        let text = |(client, pressure): (&Client, Pressure)| {
+            let client = client.id();
+            match pressure {
+                Pressure::NearlyFull => format!("the queue of the MQTT client {client} is at least 80 % full"),
+                Pressure::ExpiresIn(left) => {
+                    let left = Span::from_secs((left.as_millis() / 3_600_000 + 1) * 3600);
+                    format!("messages wait for the MQTT client {client}, whose session expires within {left}")
+                }
+            }
+        };
+        let mut all: Vec<String> = self.look(|machine| machine.pressures().take(NAMED_MAX).map(text).collect());
+        all.extend(self.hub().into_iter().flat_map(|hub| self.refused.stuck(hub.env.wall())).take(NAMED_MAX));
+        all
     }
 
     /// Ends its tasks.

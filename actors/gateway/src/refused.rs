@@ -15,6 +15,10 @@ const LISTED_MAX: usize = 200;
 const LISTED_FOR: Span = Span::from_secs(3600);
 /// Characters of an identifier or a topic that are kept.
 const CHARS_MAX: usize = 256;
+const TOO_LARGE: &str = "it sends a message that exceeds `mqtt.packet_bytes_max`";
+/// After so many attempts, a client is stuck at its message. That ends when it has made none for a while.
+const STUCK_AFTER: u64 = 3;
+const STUCK_FOR: Span = Span::from_secs(300);
 
 #[derive(Debug, Default)]
 pub struct Refused(Mutex<BTreeMap<Key, Seen>>);
@@ -75,6 +79,10 @@ impl Attempt {
         Attempt { reason, ..Attempt::denied(client, login, address, topic) }
     }
 
+    pub fn too_large(client: &str, login: &Login, address: IpAddr) -> Attempt {
+        Attempt::failed(client, Some(login.name.clone()), address, TOO_LARGE)
+    }
+
     /// `user` must be the name of a user, because other names may be secrets in the wrong field.
     pub fn failed(client: &str, user: Option<Arc<str>>, address: IpAddr, reason: &'static str) -> Attempt {
         Attempt { key: Key { client: shortened(client), user: user.unwrap_or_default(), topic: None }, address, reason }
@@ -98,7 +106,16 @@ impl Refused {
 
     /// A client has logged in.
     pub(crate) fn forget_logins_of(&self, client: &str) {
-        self.0.lock().retain(|key, _| key.topic.is_some() || key.client != client);
+        self.0.lock().retain(|key, seen| key.topic.is_some() || seen.reason == TOO_LARGE || key.client != client);
+    }
+
+    /// For health: a client that resends a large message delivers none of those behind it.
+    pub(crate) fn stuck(&self, now: Timestamp) -> Vec<String> {
+        let is_stuck =
+            |seen: &Seen| seen.reason == TOO_LARGE && seen.attempts >= STUCK_AFTER && now.since(seen.last) < STUCK_FOR;
+        let all = self.0.lock();
+        let stuck = all.iter().filter(|(_, seen)| is_stuck(seen));
+        stuck.map(|(key, _)| format!("the MQTT client {} keeps reconnecting: {TOO_LARGE}", key.client)).collect()
     }
 
     /// Without those whose topic has been permitted since.

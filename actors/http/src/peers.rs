@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Server,
-    routes::{clients, consoles, dead_letters, overview, sinks},
+    routes::{clients, consoles, dead_letters, losses, overview, sinks},
     tap,
 };
 
@@ -37,6 +37,9 @@ pub(crate) const REFUSED_CLIENTS: Call<(), Vec<RefusedClient>> =
     Call::json(VIEW).variant("refused_clients").within(POLL_TIMEOUT);
 pub(crate) const CLIENTS: Call<ClientsPage, Vec<clients::Client>> = Call::json(VIEW).variant("clients");
 pub(crate) const DISCONNECT: Call<clients::Disconnect, clients::Disconnected> = Call::json(VIEW).variant("disconnect");
+pub(crate) const LOSSES: Call<(), Vec<losses::Loss>> = Call::json(VIEW).variant("losses").within(POLL_TIMEOUT);
+pub(crate) const ACKNOWLEDGE_LOSSES: Call<losses::SeenLosses, Vec<losses::Loss>> =
+    Call::json(VIEW).variant("acknowledge_losses");
 pub(crate) const BUDGET: Call<BudgetChange, Budget> = Call::json(VIEW).variant("budget");
 /// The number of dead letters, and the hashes of the unread topics.
 pub(crate) const COUNTS: Call<(), (u64, Vec<u64>)> = Call::json(VIEW).variant("counts").within(POLL_TIMEOUT);
@@ -104,6 +107,8 @@ pub(crate) fn handlers() -> Handlers<Arc<Server>> {
         .on(REFUSED_CLIENTS, async |server, _, ()| Ok(clients::refused_here(&server)))
         .on(CLIENTS, async |server, _, page| Ok(clients::here(&server, &page.after, page.limit)))
         .on(DISCONNECT, async |server, _, wanted| Ok(clients::disconnect_here(&server, &wanted)))
+        .on(LOSSES, async |server, _, ()| Ok(losses::here(&server)))
+        .on(ACKNOWLEDGE_LOSSES, async |server, _, seen| losses::acknowledge_here(&server, &seen).await)
         .on(BUDGET, async |server, _, change| server.node.journal.budget(change).await)
         .on(COUNTS, async |server, _, ()| overview::counts(&server).await)
         .on(CONSOLE, async |server, _, ()| Ok(consoles::here(&server)))
@@ -129,6 +134,8 @@ mod tests {
         golden.check(REPLAY);
         golden.check(TOPICS);
         golden.check(UNTIMED);
+        golden.check(LOSSES);
+        golden.check(ACKNOWLEDGE_LOSSES);
         golden.check(REFUSED_CLIENTS);
         golden.check(CLIENTS);
         golden.check(DISCONNECT);

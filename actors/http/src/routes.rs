@@ -19,6 +19,7 @@ mod firmware;
 mod fleet;
 mod instructions;
 mod journal;
+pub(crate) mod losses;
 mod members;
 mod notifications;
 mod other_sites;
@@ -110,6 +111,7 @@ pub(super) fn routes() -> Vec<Route> {
     let subjects = [
         dead_letters::routes,
         clients::routes,
+        losses::routes,
         consoles::routes,
         sources::routes,
         sinks::routes,

@@ -27,7 +27,7 @@ use crate::{
 const COOKIE: &str = "millpond_session";
 
 /// What a page may offer, and the route that does it.
-const ABILITIES: [(&str, &str, &str); 22] = [
+const ABILITIES: [(&str, &str, &str); 23] = [
     ("acknowledge", "post", "/v1/alerts/{alert}/acknowledge"),
     ("audit", "get", "/v1/audit"),
     ("command", "post", "/v1/devices/{device}/commands"),
@@ -44,6 +44,7 @@ const ABILITIES: [(&str, &str, &str); 22] = [
     ("mute", "post", "/v1/mutes"),
     ("quarantine", "post", "/v1/devices/{device}/quarantine"),
     ("refusals", "get", "/v1/clients/refused"),
+    ("losses", "get", "/v1/losses"),
     ("replay", "post", "/v1/dead-letters/replay"),
     ("sources", "get", "/v1/sources"),
     ("sinks", "get", "/v1/sinks"),

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use millpond_api::audit::AuditRecord;
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{
+    losses::LossKind,
+    time::{Span, Timestamp},
+};
 use millpond_query::ApiError;
 use millpond_store::Put;
 use serde::Deserialize;
@@ -165,6 +168,9 @@ impl Trail {
         head.bytes = oldest.map_or(0, |_| head.bytes);
         edit.heads.insert(stream, (excess != Excess::Head).then_some(head));
         self.commit(edit).await?;
+        if is_quota {
+            self.0.env.lose(LossKind::AuditRecords.of("", "the trail exceeded `retention.audit.max_bytes`"), count);
+        }
         self.0.metrics.deleted.with_label_values(&[if is_quota { "quota" } else { "age" }]).inc_by(count);
         Ok(true)
     }

@@ -49,6 +49,8 @@ pub enum RowKind {
     Learnt,
     /// The format level.
     Level,
+    /// An entry of the record of losses.
+    Loss,
     /// That a notification has left the outbox.
     Mark,
     MemberAddress,
@@ -110,6 +112,7 @@ impl RowKind {
             RowKind::JournalInfo => (Table::Meta, b"journal info"),
             RowKind::Learnt => (Table::Meta, b"learnt/"),
             RowKind::Level => (Table::Meta, b"level"),
+            RowKind::Loss => (Table::Meta, b"loss/"),
             RowKind::Mark => (Table::Meta, b"told/"),
             RowKind::MemberAddress => (Table::Meta, b"peer/"),
             RowKind::MemberName => (Table::Meta, b"name/"),

@@ -17,6 +17,7 @@ use millpond_cluster::identity::files::INVENTORY;
 use millpond_core::{
     disk::{BlockDevice, DiskSpace},
     level::Level,
+    losses::LossKind,
     record::Class,
     time::{Span, Timestamp},
 };
@@ -116,6 +117,12 @@ impl Inventory {
         let mut state = self.state.lock();
         // The log of a closed journal has nothing, and peers have what a journal had.
         state.notices.retain(|path, _| if path == LOG_FILE { plane.opened.was_open } else { !has_peers });
+        if !has_peers {
+            for path in state.notices.keys() {
+                plane.env.lose(LossKind::Files.of(path, "something else has deleted it"), 1);
+            }
+            plane.env.lose(LossKind::Commits.of("", "the commit log was damaged"), plane.opened.lost_commits);
+        }
         let kept_since = plane.ages.calendar().as_millis().saturating_sub(max_age_ms(plane));
         state.losses.retain(|loss| loss.before >= kept_since);
         if !has_peers && (state.notices.contains_key(LOG_FILE) || plane.opened.lost_commits > 0) {

@@ -183,6 +183,7 @@ impl Node {
         options: Options,
     ) -> Pin<Box<dyn Future<Output = Result<Node, OpenError>> + Send>> {
         env.shared_files = Arc::new(config.node.shared_files());
+        env.losses = Arc::default();
         let proxies = Arc::make_mut(&mut env.proxies);
         proxies.except.extend_from_slice(&config.node.no_proxy);
         if let Some(url) = &config.node.proxy {
@@ -421,6 +422,7 @@ impl Parts {
         });
         let watching = tasks.clone().run_until_cancelled_owned(unheard.clone().watch());
         env.spawn(async { _ = watching.await });
+        let sinks = Arc::new(millpond_connectors::sinks::Board::default());
         let status = Arc::new(Status {
             plane: plane.clone(),
             cloud: self.cloud.clone(),
@@ -433,6 +435,7 @@ impl Parts {
             trail,
             configuration: configuration.clone(),
             renewal: renewal.clone(),
+            sinks: sinks.clone(),
             examination,
         });
         site.serve(status::handlers().with(status.clone()));
@@ -446,7 +449,6 @@ impl Parts {
             cloud: cloud.clone(),
         });
         let sources = Arc::new(millpond_connectors::sources::Board::default());
-        let sinks = Arc::new(millpond_connectors::sinks::Board::default());
         let services = Arc::new(Services {
             ingest: Arc::new(plane.in_site(site.clone())),
             queries: combined.clone(),

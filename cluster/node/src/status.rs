@@ -1,6 +1,7 @@
 //! The health of the whole node, and its diagnostics.
 
 mod alerts;
+mod losses;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -67,6 +68,7 @@ pub struct Status {
     pub upgrades: Arc<crate::upgrade::Upgrades>,
     pub configuration: Arc<Configuration>,
     pub renewal: Arc<Renewal>,
+    pub sinks: Arc<millpond_connectors::sinks::Board>,
     pub examination: Option<Examination>,
 }
 
@@ -108,6 +110,7 @@ impl StatusApi for Status {
         let health = Health { upgrade: self.upgrades.notice(), ..self.plane.health().await };
         let entries = self.configuration.problems.lock().clone().into_iter();
         let entries = entries.map(|problem| format!("an entry of the configuration is not in effect: {problem}"));
+        let losses = losses::reasons(&self.plane.env.losses.lock());
         health
             .degraded_by(Topic::Archive, self.cloud.iter().flat_map(millpond_cloud::Cloud::problems))
             .degraded_by(Topic::Backup, self.backups.problem())
@@ -117,6 +120,9 @@ impl StatusApi for Status {
             .degraded_by(Topic::Site, self.configuration.address.problems())
             .degraded_by(Topic::Configuration, self.configuration.opcua.problem())
             .degraded_by(Topic::Certificate, self.renewal.problems())
+            .degraded_by(Topic::Loss, losses)
+            .degraded_by(Topic::Queue, self.configuration.broker.problems())
+            .degraded_by(Topic::Queue, self.lagging_sinks())
             .degraded_by(Topic::Plant, self.floor.problems())
             .degraded_by(Topic::Uplink, self.plane.site.rows.refusals())
             .degraded_by(Topic::Configuration, self.unheard.problems.lock().clone())

@@ -42,6 +42,7 @@ const PHRASES: Record<string, string> = {
   'PATCH devices/*/twin/desired': 'change the desired state of %',
   'PATCH devices/*/twin/reported': 'change the reported state of %',
   'POST site/upgrade/confirm': 'confirm the upgrade',
+  'POST losses/acknowledge': 'acknowledge the losses',
   'POST journal/seal': 'seal the journal',
   'POST notifications/*/test': 'test the receiver %',
   'POST plant/reports/*/test': 'test the report %',

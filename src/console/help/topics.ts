@@ -14,6 +14,7 @@ export const TOPICS = {
   export: 'guides/export',
   replace: 'guides/replace',
   upgrade: 'operations/upgrade#confirm-the-upgrade',
+  losses: 'errors/MP0408',
   zone: 'guides/plant#the-time-zone',
   address: 'guides/address',
   nodes: 'guides/site#in-the-console',
@@ -96,6 +97,7 @@ export function ofError(text: string): string {
 /** By the words in a reason of a node's health. */
 export const OF_HEALTH: Record<string, string> = {
   'node remove': TOPICS.replace,
+  'MQTT client': 'reference/mqtt#sessions',
   'the source ': 'guides/connect/sources',
   'the sink ': 'guides/connect/sinks#when-the-destination-fails',
   'sent `': 'guides/counters#a-name-that-nothing-sends',

@@ -11,6 +11,7 @@ import { Badge, Card, Empty, Loading, Name } from '../parts/basics';
 import { Curve } from '../parts/curve';
 import { FirstEvent } from '../parts/first-event';
 import { Icon } from '../parts/icon';
+import { Losses } from '../parts/losses';
 import { NotUnderstood } from '../parts/not-understood';
 import { Pinned } from '../parts/pinned';
 import { Refused, refusedDevices, useRefusals } from '../parts/refused';
@@ -44,6 +45,7 @@ export function Overview() {
   if (!hasDevices && state.dead_letters + state.unread_topics === 0) {
     return (
       <>
+        <Losses />
         <Refused refusals={refusals} />
         <FirstEvent />
         {state.upgrade && <Upgrade />}
@@ -54,6 +56,7 @@ export function Overview() {
   return (
     <>
       <Summary state={state} refused={refusedDevices(refusals)} />
+      <Losses />
       <Refused refusals={refusals} />
       <Figures state={state} hasPeers={hasPeers} />
       <Pinned />

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     fact::{Author, Begun, Connection, Fact, State, Step},
-    interface::{Answer, Closing, Connect, ConnectionId, Effect, Farewell},
+    interface::{Answer, Closing, Connect, ConnectionId, Discard, Effect, Farewell},
     message::{Client, Deadline, Will},
     peers::WITNESS_LAG_MAX,
     planted::{self, Bug},
@@ -194,6 +194,7 @@ impl Broker {
         let absent = self.tables.sessions.iter().filter_map(|(client, session)| Some((session.expires()?, client)));
         let Some(client) = absent.min().map(|(_, client)| client.clone()) else { return false };
         self.publish_delayed_wills(&client);
+        self.note_discarded(&client, Discard::TooManySessions);
         self.end_session(&client);
         self.counts.overflows += 1;
         true
@@ -284,6 +285,9 @@ impl Broker {
         let is_present = is_alive && !local.is_clean;
         let mut sessions = Vec::from_iter(session.begun.keys().copied());
         let replaced = Vec::from_iter(earlier(self).into_iter().map(|(stamp, _)| stamp).chain([local.stamp]));
+        if !is_alive && !local.is_clean {
+            self.note_discarded(&client, Discard::SessionExpired);
+        }
         if !is_present {
             self.publish_delayed_wills(&client);
             self.retract(sessions);

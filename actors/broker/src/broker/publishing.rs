@@ -198,11 +198,18 @@ impl Broker {
     /// Whether a session cannot take a message of this size.
     pub(super) fn is_full(&self, client: &Client, bytes: usize) -> bool {
         let Some(session) = self.tables.session_of(client) else { return false };
+        let (count_max, bytes_max) = self.queue_limits();
+        session.queue_len() >= count_max || session.queue_bytes + bytes as u64 > bytes_max
+    }
+
+    /// How many messages, and bytes of them, may wait for one session now.
+    pub(super) fn queue_limits(&self) -> (usize, u64) {
+        let sessions = self.tables.sessions.len().max(1);
         let mut count_max = self.settings.session_messages_max;
         if self.tables.messages.needed() + self.tables.items / ITEMS_PER_MESSAGE >= self.settings.messages_max {
-            count_max = count_max.min(SHARE_MIN.max(self.settings.messages_max / self.tables.sessions.len()));
+            count_max = count_max.min(SHARE_MIN.max(self.settings.messages_max / sessions));
         }
-        session.queue_len() >= count_max || session.queue_bytes + bytes as u64 > self.settings.session_bytes_max
+        (count_max, self.settings.session_bytes_max)
     }
 
     /// A deletion must hide the site's message on the topic.

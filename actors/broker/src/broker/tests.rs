@@ -160,7 +160,7 @@ impl Bench {
                 self.sent.extend(sendings.into_iter().map(|sending| (id.0, sending)));
             }
             Effect::Load(..) => panic!("all bodies are in memory"),
-            Effect::Will(..) | Effect::Dropped { .. } => {}
+            Effect::Will(..) | Effect::Dropped { .. } | Effect::Discarded { .. } => {}
         }
         Vec::new()
     }

@@ -7,7 +7,8 @@ use millpond_core::time::{Mono, Span};
 use super::Broker;
 use crate::{
     fact::{Connection, Fact, State},
-    interface::Effect,
+    interface::{Discard, Effect},
+    message::Client,
     planted::{self, Bug},
     stamp::{LogId, Stamp, Vector},
 };
@@ -73,11 +74,39 @@ impl Broker {
     /// Drops messages whose bodies cannot be read.
     pub(super) fn give_up(&mut self, stamps: &[Stamp]) {
         for stamp in stamps {
-            if matches!(self.replica.get(*stamp), Some(Fact::Published(_, None))) {
-                self.counts.dropped += u64::from(self.tables.messages.is_needed(*stamp));
-                self.forget(*stamp);
+            if !matches!(self.replica.get(*stamp), Some(Fact::Published(_, None))) {
+                continue;
             }
+            if self.tables.messages.is_needed(*stamp) {
+                self.counts.dropped += 1;
+                self.note_unreadable(*stamp);
+            }
+            self.forget(*stamp);
         }
+    }
+
+    /// Call it before the session is deleted.
+    pub(super) fn note_discarded(&mut self, client: &Client, why: Discard) {
+        let count = self.tables.session_of(client).map_or(0, |session| session.queue_len());
+        if count > 0 {
+            self.counts.dropped += count as u64;
+            self.effects.push(Effect::Discarded { client: client.clone(), count, why });
+        }
+    }
+
+    fn note_unreadable(&mut self, message: Stamp) {
+        let owed =
+            self.tables.sessions.iter().filter(|(_, of)| of.waiting.contains(message) || of.taken.contains(message));
+        let mut clients = Vec::from_iter(owed.map(|(client, _)| client.clone()));
+        // The member of a group waits for a deal instead.
+        if clients.is_empty() {
+            clients.push(Client::new("$share".into(), "".into()));
+        }
+        self.effects.extend(clients.into_iter().map(|client| Effect::Discarded {
+            client,
+            count: 1,
+            why: Discard::Unreadable,
+        }));
     }
 
     /// Ends the connections of earlier starts of this node, and as the deputy those of nodes that are down. Publishes the
@@ -152,7 +181,8 @@ impl Broker {
         let now = self.time.now;
         let mut expired = Vec::new();
         let mut lacks_word = false;
-        for session in self.tables.sessions.values() {
+        let mut clients = Vec::new();
+        for (client, session) in &self.tables.sessions {
             let Some(overdue) = session.expired_for(now) else { continue };
             let has_ended = session.connections.values().all(|of| of.expires().is_some() && of.will.is_none());
             let were_all_heard = self.peers.were_all_heard(now, overdue);
@@ -161,11 +191,15 @@ impl Broker {
                 is_agreed || overdue >= self.settings.session_expiry_max || planted::is(Bug::ExpireWithoutPeers);
             lacks_word |= !were_all_heard;
             if has_ended && is_final {
+                clients.push(client.clone());
                 expired.extend(session.begun.keys().chain(session.connections.keys()).copied());
             }
         }
         if lacks_word {
             self.peers.call_roll();
+        }
+        for client in &clients {
+            self.note_discarded(client, Discard::SessionExpired);
         }
         self.retract(expired);
     }

@@ -31,6 +31,12 @@ pub struct SessionState {
     pub expires_in: Option<Span>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pressure {
+    NearlyFull,
+    ExpiresIn(Span),
+}
+
 impl Broker {
     /// Covers all facts that the node has had.
     pub fn vector(&self) -> &Vector {
@@ -121,6 +127,21 @@ impl Broker {
             is_alive && is_usable && self.reaches(Reach::EachNode, client)
         });
         here.map(|(client, session)| (client, login_of(client, session), session.queue_len()))
+    }
+
+    /// The sessions at this node that have used four fifths of a limit of the node, and will lose messages at it.
+    pub fn pressures(&self) -> impl Iterator<Item = (&Client, Pressure)> {
+        let (count_max, bytes_max) = self.queue_limits();
+        let expiry_max = self.settings.session_expiry_max;
+        self.sessions("").filter(|(.., count)| *count > 0).filter_map(move |(client, _, count)| {
+            let session = self.tables.session_of(client)?;
+            if count >= count_max / 5 * 4 || session.queue_bytes >= bytes_max / 5 * 4 {
+                return Some((client, Pressure::NearlyFull));
+            }
+            let left = session.expires()?.time().since(self.time.now);
+            let is_near = session.latest()?.expiry >= expiry_max && left.0 <= expiry_max.0 / 5;
+            is_near.then_some((client, Pressure::ExpiresIn(left)))
+        })
     }
 
     pub fn session(&self, client: &Client) -> Option<SessionState> {

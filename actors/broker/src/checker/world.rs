@@ -324,6 +324,7 @@ impl World {
                 self.after(known_after, Event::Input(node, self.nodes[node].life, Input::Sent { peer, has_arrived }));
             }
             Effect::Forward(peer, forward) => _ = self.transmit(node, peer, Input::Forward(forward)),
+            Effect::Discarded { .. } => {}
             Effect::Dropped { client, stamp, message, .. } => {
                 let body = self.nodes[node].disk.body(stamp).unwrap_or(message.body);
                 self.model.dropped(&client, &Message { body, ..message });

@@ -33,7 +33,7 @@ impl Counts {
             delivered: counter("millpond_mqtt_messages_delivered_total", "Messages queued for a subscriber"),
             dropped: counter(
                 "millpond_mqtt_messages_dropped_total",
-                "Messages dropped because the subscriber was not connected (QoS 0) or its queue was full",
+                "Messages dropped because the subscriber was not connected (QoS 0), its queue was full, or its session expired",
             ),
             overflows: counter(
                 "millpond_mqtt_sessions_overflowed_total",

@@ -10,9 +10,14 @@ use std::{
 };
 
 use millpond_broker::{
-    Broker as Machine, ConnectionId, Effect, Input, LogId, Settings, Site, Time, shelf::Shelf, wire::Receiver,
+    Broker as Machine, ConnectionId, Discard, Effect, Input, LogId, Settings, Site, Time, shelf::Shelf, wire::Receiver,
 };
-use millpond_core::{ids::Origin, time::Span};
+use millpond_core::{
+    ids::Origin,
+    losses::LossKind,
+    planted::{self, Bug},
+    time::Span,
+};
 use millpond_env::Env;
 use millpond_query::budget::Budgets;
 use parking_lot::Mutex;
@@ -212,9 +217,20 @@ impl Hub {
                 state.wills.store(client, will);
                 self.has_wills.notify_one();
             }
+            Effect::Discarded { client, count, why } => {
+                let why = match why {
+                    Discard::SessionExpired => "its session expired",
+                    Discard::TooManySessions => "its session had to make room for a new one",
+                    Discard::Unreadable => "the disk no longer had them",
+                };
+                self.env.lose(LossKind::Messages.of(client.id(), why), count as u64);
+            }
             Effect::Dropped { client, message, total: dropped, .. } => {
                 let client = client.id();
                 tracing::trace!(fingerprint = %fingerprint(&message.topic, &message.body.payload), %client, "message dropped");
+                if !planted::is(Bug::DropInSilence) {
+                    self.env.lose(LossKind::Messages.of(client, "its session was full"), 1);
+                }
                 if dropped.is_power_of_two() {
                     tracing::warn!(%client, dropped, "too many messages wait for the client; dropping new ones");
                 }

@@ -17,7 +17,7 @@ use millpond_broker::{
     Body, Clocks, ConnectionId, Fact, Input, Stamp, Stored, Write,
     shelf::{self, Opening, Shelf},
 };
-use millpond_core::time::Span;
+use millpond_core::{losses::LossKind, time::Span};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 
@@ -114,6 +114,7 @@ pub(super) async fn open(env: &Env, store: &dyn Store, is_shared: bool) -> Resul
         opening.discard();
     } else if !opening.is_whole() {
         tracing::error!("stored MQTT sessions or messages are missing; continuing with the others");
+        env.lose(LossKind::Sessions.of("", "their rows are damaged"), 1);
     }
     Ok(opening.finish())
 }

@@ -23,7 +23,7 @@ use bytes::{Bytes, BytesMut};
 use millpond_api::ingest::{Claimant, ConnectionGuard, Keeper, Receipt, Refusal, Source, Submission};
 use millpond_broker::{FromClient, Outgoing, Sending, Will};
 use millpond_client::mqtt::codec::{Ack, Disconnect, Packet, Properties, Reason, Text, Version, encode};
-use millpond_core::{admission::Sender, limits, time::Span};
+use millpond_core::{admission::Sender, limits, losses::LossKind, time::Span};
 use millpond_env::{Mono, Stream, yield_now};
 use millpond_payload::names::Undecided;
 use tokio::{
@@ -48,6 +48,7 @@ use super::{
 use crate::{
     auth::{Change, Lease, Login},
     broker::{Line, fingerprint},
+    refused::Attempt,
 };
 
 /// How long a connection may drain.
@@ -427,6 +428,10 @@ impl Connection {
     pub(super) fn malformed(&self, error: millpond_client::mqtt::codec::DecodeError) -> Ended {
         use millpond_client::mqtt::codec::DecodeError;
         tracing::info!(client = %self.client_id, %error, "malformed packet from a client");
+        if matches!(error, DecodeError::TooLarge { .. }) {
+            let attempt = Attempt::too_large(&self.client_id, &self.login, self.address);
+            self.server.broker.refused.add(attempt, self.server.env.wall());
+        }
         Ended::told(match error {
             DecodeError::TooLarge { .. } => Reason::PacketTooLarge,
             DecodeError::BadProperty | DecodeError::Empty | DecodeError::ZeroId => Reason::ProtocolError,
@@ -462,6 +467,8 @@ impl Connection {
         if !self.encoder.encode(id, dup, outgoing, now, self.out.buffer()) {
             // The protocol requires to drop the message as if it had been sent.
             self.drop_message(id, "too large for the subscriber");
+            let cause = LossKind::Messages.of(&self.client_id, "they exceeded the packet size that it accepts");
+            self.server.env.lose(cause, u64::from(id > 0));
         }
     }
 

@@ -2,11 +2,13 @@
 
 use std::net::SocketAddr;
 
+use millpond_core::losses::LossKind;
 use millpond_gateway::{auth::Login, broker::SessionState, refused::RefusedClient};
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::losses;
 use crate::{
     Access::{Admin, Operator},
     Call, Code, JsonBody, LIMIT, Problem, Route, Server, endpoint, endpoint_with_body, limit, param, peers,
@@ -47,7 +49,7 @@ pub struct Client {
     /// Messages that the client has not acknowledged, and their size.
     pub waiting_messages: u64,
     pub waiting_bytes: u64,
-    /// Messages that exceeded a limit, since the start of the node.
+    /// Messages that exceeded a limit: its open losses at all nodes, and at least those at its node since the start.
     pub dropped_messages: u64,
     /// When the session of a disconnected client expires.
     pub expires_in_s: Option<i64>,
@@ -108,6 +110,12 @@ async fn list(call: Call) -> Result<Clients, Problem> {
     clients.extend(answers.given.into_iter().flat_map(|(_, clients)| clients));
     clients.sort_by(|a, b| (&a.client, &a.node).cmp(&(&b.client, &b.node)));
     clients.truncate(limit);
+    // The node of the publisher drops a message, not that of the session.
+    let losses = losses::of_site(call.server()).await?.losses;
+    for client in &mut clients {
+        let own = losses.iter().filter(|loss| loss.what == LossKind::Messages && loss.whose == client.client);
+        client.dropped_messages = client.dropped_messages.max(own.map(|loss| loss.count).sum());
+    }
     Ok(Clients { clients, warnings })
 }
 

@@ -2,6 +2,7 @@
 
 use millpond_actors::journal::feed::Ready;
 use millpond_api::{built_in_alerts, sinks::SinkState};
+use millpond_core::losses::LossKind;
 use prometheus::IntCounterVec;
 
 use super::{LIVE, Running};
@@ -102,6 +103,12 @@ impl Running<'_> {
         }
         let (Setup { node, spec, env, .. }, name) = (&self.of.setup, &self.of.setup.spec.name);
         self.count_lost(*records, *items);
+        match *items {
+            0 => env.lose(LossKind::SinkRecords.of(name, why), *records),
+            items => env.lose(LossKind::SinkItems.of(name, why), items),
+        }
+        // The cursor is in another file, and should not reach the disk first.
+        env.save_losses().await;
         tracing::error!(name, records, items, why, "the sink does not get some records");
         let amount = if *items > 0 { format!("{items} items") } else { format!("{records} records") };
         let message = format!("the sink {name} does not get up to {amount}: {why}");
