@@ -248,6 +248,7 @@ async fn live(
     let options = Options {
         role,
         cores,
+        memory_bytes: 0,
         crypto: tls::provider(&env, "node"),
         rehearsal: options,
         models: None,

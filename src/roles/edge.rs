@@ -49,8 +49,16 @@ pub async fn open(config: &Config, role: Role, source: Option<Source>) -> anyhow
     let (cores, crypto, models) = (os::cores(), identity::provider(), Some(Arc::new(Onnx) as _));
     let examiner = source.clone().map(|source| Arc::new(super::examiner::Examiner { source, data: data.clone() }) as _);
     let read_config = source.map(|source| Box::new(move || source.read()) as ReadConfig);
-    let options =
-        Options { role, cores, crypto, rehearsal: RehearsalOptions::default(), models, read_config, examiner };
+    let options = Options {
+        role,
+        cores,
+        memory_bytes: os::memory_bytes(),
+        crypto,
+        rehearsal: RehearsalOptions::default(),
+        models,
+        read_config,
+        examiner,
+    };
     Node::open(env, config.clone(), options).await.map_err(|error| user_error(error, &config))
 }
 

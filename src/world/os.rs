@@ -374,6 +374,20 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
+/// The memory of the machine, or the lowest limit of the process's control groups. 0 if the machine does not tell.
+pub fn memory_bytes() -> u64 {
+    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+    let of_machine = read(Path::new("/proc/meminfo"));
+    let total = of_machine
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB")?.trim().parse::<u64>().ok());
+    let groups = read(Path::new("/proc/self/cgroup"));
+    let group = Path::new(groups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default());
+    let files = group.ancestors().map(|group| group.join("memory.max")).chain(["memory/memory.limit_in_bytes".into()]);
+    let limits = files.filter_map(|file| read(&Path::new("/sys/fs/cgroup").join(file)).trim().parse::<u64>().ok());
+    limits.fold(total.unwrap_or(0).saturating_mul(1024), u64::min)
+}
+
 /// Space on the file system of `path`, as an unprivileged process may use it.
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let mut name = path.as_os_str().as_bytes().to_vec();

@@ -27,6 +27,8 @@ pub struct Settings {
     pub local_topics: Vec<String>,
     /// When so many messages wait in all, each session may have only its share of them.
     pub messages_max: usize,
+    /// The same for their size.
+    pub bytes_max: u64,
     /// The size of the messages that are kept only because a member may have a subscription for them.
     pub spare_bytes_max: usize,
     /// The number of retractions and receipts that are kept for members. One that has missed more compares all facts.

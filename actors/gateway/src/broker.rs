@@ -10,6 +10,7 @@
 //!
 //! A session belongs to a client id and a login: another user with the same client id has a session of their own.
 
+mod capacity;
 mod counts;
 mod earlier;
 mod hub;
@@ -40,11 +41,12 @@ use millpond_query::budget::Budgets;
 use parking_lot::RwLock;
 use tokio_util::sync::DropGuard;
 
-use self::{counts::Counts, hub::Hub, inbox::Inboxes};
 pub use self::{
+    capacity::Capacity,
     inbox::Inbox,
     store::{Row, Store, Unreadable, Written},
 };
+use self::{counts::Counts, hub::Hub, inbox::Inboxes};
 pub(crate) use self::{
     line::{Line, Mail},
     wills::{Voucher, WillTask},

@@ -8,7 +8,7 @@ use millpond_actors::{JournalWriter, OpenJournal, journal::ages::Ages};
 use millpond_core::record::Class;
 use millpond_env::Env;
 use millpond_gateway::broker::{
-    Row, Store, Unreadable, Written,
+    Capacity, Row, Store, Unreadable, Written,
     store::{BrokerTable, Page},
 };
 use millpond_store::{Put, Reader, RowKind};
@@ -20,10 +20,11 @@ pub struct BrokerStore {
     ages: Arc<Ages>,
     incarnation: u32,
     has_peers: bool,
+    capacity: Capacity,
 }
 
 impl BrokerStore {
-    pub fn of(env: &Env, running: &OpenJournal, has_peers: bool) -> BrokerStore {
+    pub fn of(env: &Env, running: &OpenJournal, has_peers: bool, capacity: Capacity) -> BrokerStore {
         let OpenJournal { writer, reader, ages, opened, .. } = running;
         BrokerStore {
             env: env.clone(),
@@ -32,6 +33,7 @@ impl BrokerStore {
             ages: ages.clone(),
             incarnation: opened.incarnation.0,
             has_peers,
+            capacity,
         }
     }
 }
@@ -63,6 +65,10 @@ impl Store for BrokerStore {
 
     fn report_unreadable(&self, table: BrokerTable, key: &[u8], value: &[u8]) {
         kind_of(table).report_unreadable(&self.reader, key, value);
+    }
+
+    fn capacity(&self) -> Capacity {
+        self.capacity
     }
 
     fn age_ms(&self) -> i64 {

@@ -53,7 +53,7 @@ use millpond_core::problem::SpecProblem;
 use millpond_env::{Disk, Env, catalog::Register};
 use millpond_gateway::{
     auth::{Auth, UserSettings},
-    broker::Broker,
+    broker::{Broker, Capacity},
     listeners::TlsError,
     mqtt,
 };
@@ -92,6 +92,8 @@ pub struct Options {
     pub role: Role,
     /// The number of cores of the machine.
     pub cores: usize,
+    /// Its memory, or 0 if that is not known.
+    pub memory_bytes: u64,
     pub crypto: Arc<CryptoProvider>,
     pub rehearsal: RehearsalOptions,
     /// Runs models. Without it they do not run.
@@ -269,7 +271,9 @@ impl Node {
         journal.site().begin(true, false);
         if let Ok(Standing { has_peers, .. }) = standing {
             journal.site().begin(has_peers, matches!(options.role, Role::Cloud { .. }));
-            let store = Arc::new(BrokerStore::of(env, &journal, has_peers));
+            let disk_bytes = env.disk.space().map_or(0, |space| space.total);
+            let capacity = Capacity { disk_bytes, memory_bytes: options.memory_bytes };
+            let store = Arc::new(BrokerStore::of(env, &journal, has_peers, capacity));
             if let Err(error) = broker.open(env, journal.opened.origin, store, &config.mqtt).await {
                 standing = Err(OpenError::Other(format!("{error}; run `millpond journal verify`")));
             }

@@ -31,8 +31,16 @@ pub fn config() -> Config {
 
 pub async fn open(memory: &Memory, config: Config) -> Node {
     let (crypto, rehearsal) = (millpond_cluster::identity::provider(), Default::default());
-    let options =
-        Options { role: Role::Edge, cores: 1, crypto, rehearsal, models: None, read_config: None, examiner: None };
+    let options = Options {
+        role: Role::Edge,
+        cores: 1,
+        memory_bytes: 0,
+        crypto,
+        rehearsal,
+        models: None,
+        read_config: None,
+        examiner: None,
+    };
     Node::open(millpond_env::testing::env(memory), config, options).await.expect("it starts")
 }
 

@@ -26,6 +26,7 @@ const MEMBER_AWAY_AFTER: Span = Span::from_secs(10);
 const ITEMS_PER_MESSAGE: usize = 16;
 /// A session may have so many messages, however many others have.
 const SHARE_MIN: usize = 100;
+const SHARE_BYTES_MIN: u64 = 64 << 20;
 
 /// The known subscribers of a topic.
 #[derive(Default)]
@@ -209,7 +210,11 @@ impl Broker {
         if self.tables.messages.needed() + self.tables.items / ITEMS_PER_MESSAGE >= self.settings.messages_max {
             count_max = count_max.min(SHARE_MIN.max(self.settings.messages_max / sessions));
         }
-        (count_max, self.settings.session_bytes_max)
+        let mut bytes_max = self.settings.session_bytes_max;
+        if self.tables.messages.needed_bytes() >= self.settings.bytes_max {
+            bytes_max = bytes_max.min(SHARE_BYTES_MIN.max(self.settings.bytes_max / sessions as u64));
+        }
+        (count_max, bytes_max)
     }
 
     /// A deletion must hide the site's message on the topic.

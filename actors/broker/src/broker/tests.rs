@@ -42,6 +42,7 @@ fn settings() -> Settings {
         messages_max: 1_000_000,
         spare_bytes_max: 1 << 20,
         closed_logs_max: 2,
+        bytes_max: u64::MAX,
         spare_facts_max: 100,
         bodies_bytes_max: usize::MAX / 2,
         write_within: Span::from_secs(1),

@@ -78,6 +78,7 @@ impl Plan {
             write_within: Span::from_millis(1500),
             session_expiry_max: Span::from_secs(86_400),
             spare_bytes_max: if rng.random_bool(0.1) { 6000 } else { 256 << 20 },
+            bytes_max: u64::MAX,
             spare_facts_max: pick(rng, &[3, 100_000]),
         };
         let mut faults = some(rng, Fault::VARIANTS, 0.3);

@@ -18,6 +18,7 @@ const SPARE_BYTES: usize = 1024;
 #[derive(Debug, Default)]
 pub struct Messages {
     all: ByLog<Entry>,
+    bytes: u64,
     /// Those that no known session or group needs, and their size.
     spare: Stamps,
     spare_bytes: usize,
@@ -41,6 +42,10 @@ impl Messages {
     /// How many a session or a group needs.
     pub fn needed(&self) -> usize {
         self.all.len() - self.spare.len()
+    }
+
+    pub fn needed_bytes(&self) -> u64 {
+        self.bytes - (self.spare_bytes - SPARE_BYTES * self.spare.len()) as u64
     }
 
     pub fn is_needed(&self, stamp: Stamp) -> bool {
@@ -92,6 +97,7 @@ impl Messages {
 
     pub(super) fn insert(&mut self, stamp: Stamp, published: &Arc<Published>) {
         self.all.insert(stamp, Entry { published: published.clone(), holders: 1, receipts: BTreeSet::new() });
+        self.bytes += u64::from(published.bytes);
         self.release(stamp);
         if let Some(packet) = published.unusual().packet {
             self.packets.entry(packet).or_default().push(stamp);
@@ -102,6 +108,7 @@ impl Messages {
     pub(super) fn remove(&mut self, stamp: Stamp) -> BTreeSet<Stamp> {
         self.hold(stamp);
         let Some(entry) = self.all.remove(stamp) else { return BTreeSet::new() };
+        self.bytes -= u64::from(entry.published.bytes);
         if let Some(packet) = entry.published.unusual().packet {
             shrink(&mut self.packets, &packet, |alike| {
                 alike.retain(|other| *other != stamp);

@@ -40,8 +40,6 @@ const TICK: Span = Span::from_millis(100);
 const IDLE_TICK: Span = Span::from_secs(1);
 /// How long a node that stops waits for its disk and its peers.
 const FLUSH_WAIT: Span = Span::from_secs(2);
-/// Each waiting message takes about 400 bytes of memory.
-const MESSAGES_MAX: usize = 1_000_000;
 
 pub(super) struct Hub {
     pub env: Env,
@@ -84,22 +82,6 @@ impl fmt::Debug for Hub {
     }
 }
 
-fn settings_of(settings: &MqttSettings) -> Settings {
-    let session_messages_max = usize::try_from(settings.session_messages_max).unwrap_or(usize::MAX);
-    Settings {
-        session_messages_max,
-        session_bytes_max: settings.session_bytes_max,
-        session_expiry_max: settings.session_expiry_max,
-        local_topics: settings.local_topics.iter().filter(|filter| *filter != "#").cloned().collect(),
-        messages_max: MESSAGES_MAX.max(session_messages_max.saturating_mul(2)),
-        spare_bytes_max: 256 << 20,
-        spare_facts_max: 100_000,
-        closed_logs_max: 4,
-        bodies_bytes_max: 16 << 20,
-        write_within: Span::from_secs(30),
-    }
-}
-
 impl Hub {
     pub async fn open(
         env: &Env,
@@ -115,7 +97,13 @@ impl Hub {
         let log = LogId::next(me, lineage, &stored.vector, env.wall(), rng.random());
         let time = Time { now: env.now(), wall: env.wall() };
         let state = State {
-            machine: Machine::start(settings_of(settings), Box::new(Charges::new(budgets)), log, stored, time),
+            machine: Machine::start(
+                store.capacity().limits(settings),
+                Box::new(Charges::new(budgets)),
+                log,
+                stored,
+                time,
+            ),
             site: None,
             lines: BTreeMap::new(),
             connections: 0,

@@ -21,7 +21,7 @@ use millpond_core::{losses::LossKind, time::Span};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 
-use super::{fingerprint, hub::Hub};
+use super::{Capacity, fingerprint, hub::Hub};
 
 /// Bytes that are read at once.
 pub(super) const READ_BYTES: usize = 256 << 10;
@@ -74,6 +74,8 @@ pub trait Store: Send + Sync + 'static {
 
     /// Whether the node had peers when it started.
     fn has_peers(&self) -> bool;
+
+    fn capacity(&self) -> Capacity;
 }
 
 /// Reads the rows whose keys have a prefix, a page at a time.

@@ -8,7 +8,7 @@ use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 
 use super::{
-    Row, Store, Unreadable, Written,
+    Capacity, Row, Store, Unreadable, Written,
     store::{BrokerTable, Page},
 };
 
@@ -90,6 +90,10 @@ impl Store for MemoryStore {
 
     fn report_unreadable(&self, table: BrokerTable, _: &[u8], _: &[u8]) {
         self.0.lock().unreadable.push(table);
+    }
+
+    fn capacity(&self) -> Capacity {
+        Capacity::default()
     }
 
     fn age_ms(&self) -> i64 {

@@ -30,13 +30,15 @@ pub struct MqttSettings {
     pub connections_per_address_max: Option<usize>,
     /// Maximum size of a packet in bytes, from 1024 to 1048576. Default: 1048576 (1 MiB).
     pub packet_bytes_max: usize,
-    /// Maximum time that the session of a disconnected client is stored, from 0s to 30d. Default: 1d.
+    /// Maximum time that the session of a disconnected client is stored, from 0s to 30d. Default: 21d, which outlasts two weeks of holidays.
     pub session_expiry_max: Span,
     /// Maximum number of messages that wait on disk for one client, from 100 to 100000000. Further ones are dropped for
-    /// this client, and counted. Default: 100000, a day with one message a second.
-    pub session_messages_max: u64,
-    /// Maximum size in bytes of these messages, from 1 MiB to 1 TiB. Default: 67108864 (64 MiB).
-    pub session_bytes_max: u64,
+    /// this client, and recorded as lost. Default: as many as an eighth of the memory can list, and at least 100000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_messages_max: Option<u64>,
+    /// Maximum size in bytes of these messages, from 1 MiB to 1 TiB. Default: a tenth of the disk, and at least 64 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_bytes_max: Option<u64>,
     /// Additional topics whose messages are events. Default: none.
     pub topics: Vec<TopicSettings>,
     /// Filters of topics whose messages reach only the clients of the node at which they are published. With `#` the node is a broker of its
@@ -54,9 +56,9 @@ impl Default for MqttSettings {
             connections_max: 10_000,
             connections_per_address_max: None,
             packet_bytes_max: limits::PAYLOAD_BYTES_MAX,
-            session_expiry_max: Span::from_secs(86_400),
-            session_messages_max: 100_000,
-            session_bytes_max: 64 << 20,
+            session_expiry_max: Span::from_secs(21 * 86_400),
+            session_messages_max: None,
+            session_bytes_max: None,
             topics: Vec::new(),
             local_topics: Vec::new(),
         }
@@ -90,12 +92,12 @@ impl MqttSettings {
             ),
             (
                 "session_messages_max",
-                (100..=100_000_000).contains(&self.session_messages_max),
+                self.session_messages_max.is_none_or(|max| (100..=100_000_000).contains(&max)),
                 "must be from 100 to 100000000",
             ),
             (
                 "session_bytes_max",
-                (1 << 20..=1 << 40).contains(&self.session_bytes_max),
+                self.session_bytes_max.is_none_or(|max| (1 << 20..=1 << 40).contains(&max)),
                 "must be from 1048576 to 1099511627776",
             ),
         ];
