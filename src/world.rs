@@ -60,6 +60,7 @@ impl World {
             trace: Arc::new(Untraced),
             state_files: Default::default(),
             proxies: Default::default(),
+            judge: Arc::default(),
             losses: Arc::default(),
             shared_files: Default::default(),
         }

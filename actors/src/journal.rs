@@ -137,7 +137,7 @@ pub struct Outcome {
     took: Span,
     at: Timestamp,
     /// The clock state that was written with it.
-    clock_saved: Option<age::Saved>,
+    clock_saved: Option<ages::Unsaved>,
     /// The revision of the record of losses that was written with it.
     losses_saved: u64,
 }
@@ -363,10 +363,8 @@ impl State {
         }
         commit.shed = give_way
             .then(|| Shed { elsewhere: self.elsewhere(), ..Shed::when_full((2 * bytes as u64).max(SHED_BYTES_MIN)) });
-        let clock_saved = self.ages.to_save().map(|(saved, put)| {
-            commit.puts.push(put);
-            saved
-        });
+        let clock_saved = self.ages.to_save();
+        commit.puts.extend(clock_saved.iter().flat_map(ages::Unsaved::puts));
         let losses_saved = losses::stage(&self.env, &mut commit.puts);
         let (store, clock, me) = (self.store.clone(), self.env.clock.clone(), me.clone());
         let site = self.site.clone();

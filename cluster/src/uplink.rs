@@ -28,6 +28,7 @@ use millpond_actors::supervision::Work;
 use millpond_api::Services;
 use millpond_core::{
     backoff::Backoff,
+    clock::judge::Witness,
     ids::Seq,
     record::{Class, Track},
     time::Span,
@@ -252,6 +253,9 @@ async fn deliver_over(
     loop {
         let (begun, heard) = (sites.env.now(), link.received());
         let asked = ask_and_follow(sites, trusted, &link, &mut nodes).await;
+        if let Some(reading) = asked.iter().flatten().find_map(|brought| brought.clock) {
+            env.judge.lock().hear(env.now(), Witness::Cloud(trusted.site.clone()), begun, reading);
+        }
         // The first response may have waited for the start of the cloud, which says nothing about the link.
         let took = if known.is_some() { sites.env.now().since(begun) } else { Span::ZERO };
         meter.count();

@@ -172,6 +172,7 @@ impl World {
             trace: Arc::new(HostTrace { core: self.core.clone(), place, mishaps: host.mishaps.clone() }),
             state_files: Default::default(),
             proxies: Default::default(),
+            judge: Arc::default(),
             losses: Arc::default(),
             shared_files: Default::default(),
         };

@@ -34,8 +34,17 @@ pub struct Overview {
     pub duties: Vec<Duty>,
     /// `null` when the operating system reports nothing.
     pub clock: Option<ClockSynchronization>,
+    pub clock_verdict: ClockVerdict,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
+}
+
+/// How the node judges its clock, by its time server, its peers, its cloud, its last run and its devices.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct ClockVerdict {
+    /// `confirmed`, `unknown`, `disputed` or `wrong`.
+    pub state: &'static str,
+    pub message: String,
 }
 
 /// What NTP or PTP reports about the node's clock.

@@ -6,8 +6,9 @@
 //!
 //! 1. While the process runs, age time advances with the monotonic clock. Jumps of the wall clock do not change it.
 //! 2. During a restart it advances by the downtime according to the wall clock. The downtime counts only after the wall
-//!    clock has run for [`HOLDS`] without a jump; until then the records count as younger by the whole downtime.
-//! 3. So no record is deleted too early, unless the clock is wrong for as long as [`HOLDS`].
+//!    clock has run for [`HOLDS`] without a jump, and a witness confirms it. Without any witness, the clock must also
+//!    have run for as long as the downtime. Until then the records count as younger by the whole downtime.
+//! 3. So no record is deleted too early, unless the clock and its witnesses are wrong for that long.
 //!
 //! Age time starts with the wall clock of the store's first start, and need not show the right date. Code that needs a
 //! date, such as the archive with its files per day, uses [`AgeClock::calendar`]: the wall clock as far as it is
@@ -15,7 +16,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::time::{Mono, Span, Timestamp, signed};
+use crate::{
+    clock::judge::Verdict,
+    time::{Mono, Span, Timestamp, signed},
+};
 
 /// A wall clock is trusted after it has run without a jump for this time.
 pub const HOLDS: Span = Span::from_secs(4 * 3600);
@@ -23,6 +27,8 @@ pub const HOLDS: Span = Span::from_secs(4 * 3600);
 const JUMP: Span = Span::from_secs(1);
 /// The calendar follows smaller steps immediately, and smaller changes are not saved.
 const SMALL: Span = Span::from_secs(60);
+/// A store without new records still knows its last time as exactly as this.
+pub const SAVED_EVERY: Span = Span::from_secs(600);
 /// 2026-01-01. Millpond did not exist before, so a clock that shows an earlier time is wrong.
 pub const EARLIEST: Timestamp = Timestamp::from_millis(1_767_225_600_000);
 
@@ -37,6 +43,21 @@ pub struct Saved {
     /// How far the calendar was ahead of the stamps.
     #[serde(with = "signed")]
     calendar_ahead: Span,
+    /// The age time at which this was saved. Version 0.4 and earlier lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    at: Option<Timestamp>,
+}
+
+impl Saved {
+    /// The last age time of a store, given that of its newest record. That record may be from before a correction of the clock.
+    pub fn last_stamp(&self, newest: Option<Timestamp>) -> Option<Timestamp> {
+        let Some(at) = self.at else { return newest };
+        newest.filter(|newest| (at..at.saturating_add(SAVED_EVERY)).contains(newest)).or(Some(at))
+    }
+
+    pub fn wall_at(&self, stamp: Timestamp) -> Timestamp {
+        stamp.saturating_add(self.wall_ahead)
+    }
 }
 
 /// The dates between which the real one is, as far as a node knows from its clocks.
@@ -64,6 +85,7 @@ pub struct AgeClock {
     last: (Mono, Timestamp),
     started: Mono,
     jumped_at: Option<Mono>,
+    verdict: Verdict,
     saved: Saved,
 }
 
@@ -78,6 +100,7 @@ impl AgeClock {
             last: (now, wall),
             started: now,
             jumped_at: None,
+            verdict: Verdict::Unknown,
             saved: Saved::default(),
         }
     }
@@ -90,7 +113,7 @@ impl AgeClock {
             None if EARLIEST <= wall && wall < newest => wall,
             _ => newest,
         };
-        let Saved { unproven, wall_ahead, calendar_ahead } = saved.unwrap_or_default();
+        let Saved { unproven, wall_ahead, calendar_ahead, .. } = saved.unwrap_or_default();
         let wall_then = stamped.saturating_add(wall_ahead);
         let down = if wall.min(wall_then) < EARLIEST { Span::ZERO } else { wall.since(wall_then).max(Span::ZERO) };
         let at_zero = |time: Timestamp| time.saturating_sub(Span(now.0 as i64));
@@ -101,6 +124,7 @@ impl AgeClock {
             last: (now, wall),
             started: now,
             jumped_at: None,
+            verdict: Verdict::Unknown,
             saved: saved.unwrap_or_default(),
         }
     }
@@ -115,8 +139,9 @@ impl AgeClock {
             // A clock that was ahead at the start had made the downtime too long.
             self.unproven = Span(self.unproven.0.saturating_add(by.0.min(0))).max(Span::ZERO);
         }
-        let holds = now.since(self.jumped_at.unwrap_or(self.started)) >= HOLDS;
-        if holds {
+        let steady = now.since(self.jumped_at.unwrap_or(self.started));
+        let holds = steady >= HOLDS && self.verdict.contradiction().is_none();
+        if holds && (matches!(self.verdict, Verdict::Confirmed(_)) || steady >= self.unproven) {
             self.zero = self.zero.saturating_add(self.unproven);
             self.unproven = Span::ZERO;
         }
@@ -125,6 +150,15 @@ impl AgeClock {
             self.calendar_zero = wall.saturating_sub(Span(now.0 as i64));
         }
         jumped
+    }
+
+    pub fn set_verdict(&mut self, verdict: Verdict) {
+        self.verdict = verdict;
+    }
+
+    /// The calendar when the monotonic clock showed zero. It may be later than the wall clock.
+    pub fn calendar_zero(&self) -> Timestamp {
+        self.calendar_zero
     }
 
     /// The age time that records are stamped with.
@@ -146,12 +180,13 @@ impl AgeClock {
     pub fn dates(&self) -> Dates {
         let wall = self.last.1;
         let is_behind = wall < EARLIEST || self.believed().since(wall) >= SMALL;
-        Dates { from: self.calendar(), to: if is_behind { Timestamp::MAX } else { wall } }
+        let other = wall.saturating_add(self.verdict.contradiction().unwrap_or_default());
+        Dates { from: self.calendar().min(other), to: if is_behind { Timestamp::MAX } else { wall.max(other) } }
     }
 
-    /// Whether the wall clock has not jumped for this long, or not since the start.
+    /// Whether the wall clock is not known to be wrong, and has not jumped for this long or since the start.
     pub fn is_steady(&self, span: Span) -> bool {
-        self.jumped_at.is_none_or(|at| self.last.0.since(at) >= span)
+        !matches!(self.verdict, Verdict::Wrong(..)) && self.jumped_at.is_none_or(|at| self.last.0.since(at) >= span)
     }
 
     /// The state to store with the next records, if it has changed.
@@ -161,10 +196,12 @@ impl AgeClock {
             unproven: self.unproven,
             wall_ahead: self.last.1.since(stamp),
             calendar_ahead: self.believed().since(stamp),
+            at: Some(stamp),
         };
         let differs = |a: Span, b: Span| a.0.abs_diff(b.0) >= SMALL.0 as u64;
         let saved = &self.saved;
         let changed = now.unproven != saved.unproven
+            || saved.at.is_none_or(|at| stamp.since(at) >= SAVED_EVERY)
             || differs(now.wall_ahead, saved.wall_ahead)
             || differs(now.calendar_ahead, saved.calendar_ahead);
         changed.then_some(now)
@@ -189,7 +226,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::record;
+    use crate::{clock::judge::Evidence, record};
 
     const NOW: Timestamp = Timestamp::from_millis(1_797_600_000_000);
     const HOUR: Span = Span::from_secs(3600);
@@ -269,6 +306,7 @@ mod tests {
     fn downtime_counts_when_the_clock_has_held() {
         let mut clock = AgeClock::resume(Mono(0), NOW.saturating_add(DAY), NOW, Some(Saved::default()));
         assert_eq!(age(&clock, NOW), Span::ZERO);
+        clock.set_verdict(Verdict::Confirmed(Evidence::Peers));
         for hours in 1..=4 {
             let passed = Span(hours * HOUR.0);
             clock.read(after(Mono(0), passed), NOW.saturating_add(DAY).saturating_add(passed));
@@ -287,6 +325,27 @@ mod tests {
             (NOW, Span::ZERO),
             "the last record was written while the clock was ahead"
         );
+    }
+
+    #[test]
+    fn downtime_without_a_witness_counts_after_as_long_and_a_contradicted_one_never() {
+        for (verdict, in_the_end) in
+            [(Verdict::Unknown, Span::ZERO), (Verdict::Disputed(Evidence::Peers, Span(-DAY.0)), DAY)]
+        {
+            let mut clock = AgeClock::resume(Mono(0), NOW.saturating_add(DAY), NOW, Some(Saved::default()));
+            clock.set_verdict(verdict);
+            let unproven = [HOLDS, DAY].map(|passed| {
+                clock.read(after(Mono(0), passed), NOW.saturating_add(DAY + passed));
+                clock.unproven()
+            });
+            assert_eq!(unproven, [DAY, in_the_end]);
+        }
+    }
+
+    #[test]
+    fn a_store_knows_its_last_time_without_a_record_and_despite_one_from_the_future() {
+        let saved = AgeClock::new(Mono(0), NOW).to_save().expect("the first start saves");
+        assert_eq!([None, Some(NOW.saturating_add(DAY))].map(|newest| saved.last_stamp(newest)), [Some(NOW); 2]);
     }
 
     /// An event at a node: some seconds pass, then the clock is wrong for less time than [`HOLDS`].

@@ -4,6 +4,12 @@
 //! clock clears that report. So a synchronized clock that jumps and is unsynchronized afterwards is known to be wrong.
 //! [`Holdover`] then continues the earlier time by the monotonic clock, until the wall clock is synchronized again, or for
 //! [`HOLDS`] at most.
+//!
+//! The [`judge`] compares the resulting time with that of others.
+
+pub mod datings;
+pub mod devices;
+pub mod judge;
 
 use crate::{
     age::{HOLDS, jump},
@@ -95,6 +101,15 @@ impl Holdover {
     pub fn synchronization(&self) -> Option<Synchronization> {
         self.report
     }
+}
+
+/// What a clock that shows this time has shown when the monotonic clock was at zero.
+fn zero_of(now: Mono, time: Timestamp) -> Timestamp {
+    time.saturating_sub(Span(now.0 as i64))
+}
+
+fn apart(one: Timestamp, other: Timestamp) -> Span {
+    one.max(other).since(one.min(other))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub mod batch;
 pub mod block;
 pub mod budget;
 pub mod calendar;
+pub mod caution;
 pub mod clock;
 pub mod compressed;
 pub mod content;

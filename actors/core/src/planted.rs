@@ -5,6 +5,8 @@
 /// Mistakes that a careless change could make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
+    /// Doubts a clock as long as any witness contradicts it.
+    DoubtForOneWitness,
     /// Drops the messages of a full session without an entry in the record of losses.
     DropInSilence,
     /// Takes the fall of a counter's glitch for a restart.

@@ -4,7 +4,7 @@ use std::{fmt::Debug, future::Future, pin::Pin, task::Poll};
 
 pub use millpond_core::time::Mono;
 use millpond_core::{
-    clock::Synchronization,
+    clock::{Synchronization, judge::TrustedTime},
     time::{Span, Timestamp},
 };
 
@@ -36,6 +36,17 @@ impl Env {
 
     pub fn wall(&self) -> Timestamp {
         self.clock.wall()
+    }
+
+    /// Whatever cannot be undone goes by this, and not by the wall clock.
+    pub fn time(&self) -> TrustedTime {
+        self.time_at(self.now())
+    }
+
+    /// The same for a caller that has just read the monotonic clock.
+    pub fn time_at(&self, now: Mono) -> TrustedTime {
+        let wall = self.wall();
+        self.judge.lock().time(now, wall, || self.clock.synchronization().is_some_and(|clock| clock.is_synchronized))
     }
 
     pub fn sleep(&self, span: Span) -> Pin<Box<dyn Future<Output = ()> + Send>> {

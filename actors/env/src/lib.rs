@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub use clock::{Clock, Elapsed, Mono};
 pub use disk::{BlockDevice, CONFIGURED_BYTES_MAX, Disk, DiskSpace, Medium};
 pub use entropy::Entropy;
-use millpond_core::losses::Losses;
+use millpond_core::{clock::judge::Judge, losses::Losses};
 pub use net::{Datagrams, Interface, Listener, Marks, Neighbour, Neighbours, Net, Proxies, SerialMode, Stream};
 use parking_lot::Mutex;
 pub use rand::rngs::StdRng;
@@ -39,5 +39,6 @@ pub struct Env {
     pub state_files: StateFiles,
     pub proxies: Arc<Proxies>,
     pub shared_files: Arc<SharedFiles>,
+    pub judge: Arc<Mutex<Judge>>,
     pub losses: Arc<Mutex<Losses>>,
 }

@@ -82,6 +82,7 @@ pub fn env(memory: &Memory) -> Env {
         trace: world,
         state_files: Default::default(),
         proxies: Default::default(),
+        judge: Arc::default(),
         losses: Arc::default(),
         shared_files: Default::default(),
     }

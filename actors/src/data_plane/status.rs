@@ -1,7 +1,7 @@
 //! The state of the data plane.
 
 use millpond_api::overview::{Activity, Health, StatusApi, Topic};
-use millpond_core::{age::EARLIEST, time::Span};
+use millpond_core::{age::EARLIEST, clock::judge::TrustedTime, time::Span};
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use prometheus::TextEncoder;
@@ -25,10 +25,13 @@ impl StatusApi for DataPlaneHandle {
     }
 
     async fn health(&self) -> Health {
-        let wall = self.env.wall();
+        let TrustedTime { wall, verdict, .. } = self.env.time();
         let mut of_clock = Vec::new();
         if wall < EARLIEST {
             of_clock.push(format!("the clock shows {wall}: events without a time get this one"));
+        }
+        if verdict.doubt().is_some() && self.env.judge.lock().has_lasting_doubt(self.env.now()) {
+            of_clock.push(verdict.message());
         }
         if let Some(clock) = self.env.clock.synchronization().filter(|clock| clock.ignored != Span::ZERO) {
             let by = Span::from_millis(clock.ignored.as_millis());
@@ -49,6 +52,7 @@ impl StatusApi for DataPlaneHandle {
         self.metrics.windows_in_flight_bytes.set(self.ingress.windows().used() as i64);
         self.metrics.windows_in_flight_limit_bytes.set(self.ingress.windows().limit() as i64);
         self.env.clock.synchronization().inspect(|clock| self.metrics.clock.show(clock));
+        self.metrics.clock.show_verdict(self.env.time().verdict);
         if let Ok(usage) = self.reader.stats() {
             self.metrics.store_bytes.set(usage.file_bytes as i64);
         }

@@ -2,6 +2,8 @@
 
 use millpond_core::{
     age::{AgeClock, Dates, Saved},
+    batch::Batch,
+    clock::datings::{Datings, SavedDatings},
     planted::{self, Bug},
     time::{Span, Timestamp},
 };
@@ -13,11 +15,19 @@ use crate::monitoring::metrics::ClockMetrics;
 
 /// The clock state that a restart needs. Without it, the downtime is measured by the wall clock alone.
 const CLOCK: Rows<Saved> = Rows::new(RowKind::Clock);
+const DATINGS: Rows<SavedDatings> = Rows::new(RowKind::Misdated);
+
+/// What has changed since it was last written.
+pub(crate) struct Unsaved {
+    clock: Option<Saved>,
+    datings: Option<SavedDatings>,
+}
 
 #[derive(Debug)]
 pub struct Ages {
     env: Env,
     clock: Mutex<AgeClock>,
+    saved_datings: Mutex<SavedDatings>,
     metrics: ClockMetrics,
 }
 
@@ -26,11 +36,18 @@ impl Ages {
     /// When the store cannot be read.
     pub(crate) fn resume(env: Env, reader: &Reader, metrics: ClockMetrics) -> Result<Ages, ReadError> {
         let (now, wall) = (env.now(), env.wall());
-        let clock = match newest(&reader.stats()?) {
-            Some(newest) => AgeClock::resume(now, wall, newest, CLOCK.get(reader, b"")?),
+        let saved = CLOCK.get(reader, b"")?;
+        let datings = DATINGS.get(reader, b"")?.unwrap_or_default();
+        let clock = match saved.unwrap_or_default().last_stamp(newest(&reader.stats()?)) {
+            Some(last) => {
+                env.judge.lock().datings =
+                    Datings::resume(now, saved.unwrap_or_default().wall_at(last), datings.clone());
+                AgeClock::resume(now, wall, last, saved)
+            }
             None => AgeClock::new(now, wall),
         };
-        Ok(Ages { env, clock: Mutex::new(clock), metrics })
+        env.judge.lock().set_past(clock.calendar_zero());
+        Ok(Ages { env, clock: Mutex::new(clock), saved_datings: Mutex::new(datings), metrics })
     }
 
     /// The time to stamp records with, in ms.
@@ -77,23 +94,42 @@ impl Ages {
     }
 
     /// The state to store with the next commit, if it has changed. Call [`saved`](Self::saved) when it is on disk.
-    pub(crate) fn to_save(&self) -> Option<(Saved, Put)> {
-        let saved = self.read().to_save()?;
-        Some((saved, CLOCK.put(b"", &saved)))
+    pub(crate) fn to_save(&self) -> Option<Unsaved> {
+        let clock = self.read().to_save();
+        let datings = self.env.judge.lock().datings.saved();
+        let datings = (datings != *self.saved_datings.lock()).then_some(datings);
+        (clock.is_some() || datings.is_some()).then_some(Unsaved { clock, datings })
     }
 
-    pub(crate) fn saved(&self, saved: Saved) {
-        self.clock.lock().saved(saved);
+    pub(crate) fn saved(&self, Unsaved { clock, datings }: Unsaved) {
+        if let Some(clock) = clock {
+            self.clock.lock().saved(clock);
+        }
+        if let Some(datings) = datings {
+            *self.saved_datings.lock() = datings;
+        }
     }
 
     fn read(&self) -> MutexGuard<'_, AgeClock> {
         let mut clock = self.clock.lock();
-        if let Some(by) = clock.read(self.env.now(), self.env.wall()) {
+        let now = self.env.now();
+        let time = self.env.time_at(now);
+        clock.set_verdict(time.verdict);
+        let jump = clock.read(now, time.wall);
+        self.env.judge.lock().set_past(clock.calendar_zero());
+        if let Some(by) = jump {
             self.metrics.jumped(by);
             let by = Span::from_millis(by.as_millis());
             tracing::warn!(%by, wall = %self.env.wall(), "the wall clock jumped; the age of records is not affected");
         }
         clock
+    }
+}
+
+impl Unsaved {
+    pub fn puts(&self) -> impl Iterator<Item = Put> {
+        let of_clock = self.clock.iter().map(|clock| CLOCK.put(b"", clock));
+        of_clock.chain(self.datings.iter().map(|datings| DATINGS.put(b"", datings)))
     }
 }
 

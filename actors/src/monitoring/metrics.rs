@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millpond_core::{
     admission::Admitted,
     alert::{Alert, AlertState},
-    clock::Synchronization,
+    clock::{Synchronization, judge::Verdict},
     dead_letter::{DeadLetter, Reason},
     record::Class,
     time::Span,
@@ -86,6 +86,7 @@ pub struct ClockMetrics {
     synchronized: IntGauge,
     offset: Gauge,
     error_max: Gauge,
+    doubted: Gauge,
 }
 
 #[derive(Clone, Debug)]
@@ -204,6 +205,10 @@ impl Metrics {
                     "Measured offset of the clock that is not corrected yet.",
                 )?,
                 error_max: float("millpond_clock_error_max_seconds", "Limit for the error of a synchronized clock.")?,
+                doubted: float(
+                    "millpond_clock_doubted_seconds",
+                    "How far a doubted clock is ahead of the time that contradicts it; otherwise 0.",
+                )?,
                 last_jump: registry.add(Gauge::new(
                     "millpond_clock_last_jump_seconds",
                     "Size of the last jump of the wall clock; negative when it was set back.",
@@ -289,6 +294,10 @@ impl JournalMetrics {
 }
 
 impl ClockMetrics {
+    pub fn show_verdict(&self, verdict: Verdict) {
+        self.doubted.set(verdict.doubt().map_or(0.0, |(_, by)| -by.as_secs_f64()));
+    }
+
     pub fn show(&self, clock: &Synchronization) {
         self.synchronized.set(clock.is_synchronized.into());
         self.offset.set(clock.offset.as_secs_f64());

@@ -326,6 +326,7 @@ impl State {
         }
         let Some((part, admissions)) = self.admit(part, stored)? else { return Ok(()) };
         self.doubted.admitted(&part, &admissions);
+        self.note_times(&part, &admissions);
         self.gather.is_urgent |= is_critical;
         self.events(part, admissions);
         if is_critical || self.gather.bytes >= GATHER_BYTES_MAX {
@@ -370,6 +371,19 @@ impl State {
             admitted.for_each(|(inbound, admitted)| stored.add_admitted(&inbound.batch, admitted));
         }
         Ok(Some((part, admissions)))
+    }
+
+    /// The times that devices send are evidence about the node's clock. The others depend on that clock.
+    fn note_times(&self, part: &Part, admissions: &[Admitted]) {
+        let is_of_devices = matches!(part.source.listener, "mqtt" | "http" | "coap");
+        let now = self.args.env.now();
+        let mut judge = self.args.env.judge.lock();
+        if is_of_devices {
+            part.batches.iter().for_each(|inbound| judge.devices.sample(now, part.received, &inbound.batch));
+        }
+        if !is_of_devices || admissions.iter().any(|admitted| admitted.altered) {
+            judge.datings.date(now, part.received);
+        }
     }
 
     /// Searches the events in doubt among those in memory, in the journal, and in the rest of the site.

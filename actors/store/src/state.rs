@@ -51,6 +51,8 @@ pub enum RowKind {
     Level,
     /// An entry of the record of losses.
     Loss,
+    /// The periods in which a wrong clock has dated readings.
+    Misdated,
     /// That a notification has left the outbox.
     Mark,
     MemberAddress,
@@ -116,6 +118,7 @@ impl RowKind {
             RowKind::Mark => (Table::Meta, b"told/"),
             RowKind::MemberAddress => (Table::Meta, b"peer/"),
             RowKind::MemberName => (Table::Meta, b"name/"),
+            RowKind::Misdated => (Table::Meta, b"misdated"),
             RowKind::Mute => (Table::Meta, b"mute/"),
             RowKind::Note => (Table::Meta, b"logbook/"),
             RowKind::Notification => (Table::Outbox, b""),

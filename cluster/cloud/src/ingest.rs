@@ -54,7 +54,10 @@ pub(super) async fn answer(
             if actor.cast(SiteMsg::Ledger(reply)).is_err() {
                 return;
             }
-            let Ok(brought) = answer.await else { return };
+            let Ok(mut brought) = answer.await else { return };
+            if let Some(first) = brought.first_mut() {
+                first.clock = Some(cloud.inner.env.time().reading());
+            }
             respond(replies, &Answer::Ledger(brought)).await;
         }
         Question::Deliver { origin, incarnation, lane, name, windows } => {

@@ -185,6 +185,7 @@ impl Node {
         options: Options,
     ) -> Pin<Box<dyn Future<Output = Result<Node, OpenError>> + Send>> {
         env.shared_files = Arc::new(config.node.shared_files());
+        env.judge = Arc::default();
         env.losses = Arc::default();
         let proxies = Arc::make_mut(&mut env.proxies);
         proxies.except.extend_from_slice(&config.node.no_proxy);

@@ -39,8 +39,6 @@ const SILENT: Span = Span::from_secs(12);
 /// How long the node does not dial a peer without a common protocol version.
 const UNLIKE: Span = Span::from_secs(60);
 
-const CLOCKS_AGREE: Span = Span::from_secs(5);
-
 /// Identifies a connection since the start of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
@@ -256,20 +254,6 @@ impl Links {
         Some(Timestamp(zero.saturating_mul(1_000_000)).saturating_add(now.since(Mono(0))))
     }
 
-    /// This node's wall clock, unless most clocks of the site agree that it is wrong.
-    pub fn agreed_time(&self, now: Mono, own: Timestamp) -> Timestamp {
-        let mut clocks: Vec<Timestamp> =
-            self.peers.keys().filter_map(|peer| self.clock_of(now, *peer)).chain([own]).collect();
-        clocks.sort_unstable();
-        let median = clocks[clocks.len() / 2];
-        let agrees = |clock: &Timestamp| clock.since(median).0.saturating_abs() < CLOCKS_AGREE.0;
-        if !agrees(&own) && 2 * clocks.iter().filter(|clock| agrees(clock)).count() > clocks.len() {
-            median
-        } else {
-            own
-        }
-    }
-
     /// Whether it is time to ping all peers.
     pub fn ping_due(&mut self, now: Mono) -> bool {
         let is_due = now.since(self.pinged_at) >= PING_EVERY;
@@ -423,16 +407,5 @@ mod tests {
         // Sent at 1 s, back at 3 s: the peer's clock was read one second ago.
         links.pong(at(3), Timestamp::from_millis(10_000), node(2), at(1), 9_500);
         assert_eq!(links.peer(node(2)).and_then(|peer| peer.clock_ahead_ms), Some(500));
-    }
-
-    #[test]
-    fn a_wrong_clock_is_outvoted_by_two_that_agree() {
-        let (mut links, time) = (links(), |seconds: i64| Timestamp::from_millis(seconds * 1000));
-        for (peer, agreed) in [(2, 9000), (3, 1010)] {
-            links.opened(node(peer), LinkId(peer.into()), addr(peer.into()));
-            links.hello(at(0), node(peer), Hello { wall_ms: 1_000_000, ..hello(3, 2) });
-            assert_eq!(links.agreed_time(at(10), time(9000)), time(agreed));
-        }
-        assert_eq!(links.agreed_time(at(10), time(1012)), time(1012));
     }
 }

@@ -44,6 +44,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_core::{
+    clock::judge::ClockBasis,
     definitions::DefinitionSet,
     ids::{Incarnation, Origin, Seq},
     record::{RecordKind, Track},
@@ -89,6 +90,9 @@ const DOCUMENTS_TICK_MAX: Span = Span::from_secs(1);
 pub struct Time {
     pub now: Mono,
     pub wall: Timestamp,
+    pub basis: ClockBasis,
+    /// The latest time that it may be. Commands go by it.
+    pub latest: Timestamp,
 }
 
 /// The fixed settings of a node.

@@ -46,6 +46,7 @@ pub mod wishes;
 
 use bytes::Bytes;
 use millpond_core::{
+    clock::judge::ClockReading,
     epoch::EpochId,
     ids::{Incarnation, Origin, Seq},
     record::{Track, Undecodable},
@@ -159,6 +160,9 @@ pub struct Brought {
     /// The last epoch of its [timeline](crate::timelines::cloud).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tip: Option<EpochId>,
+    /// That of the cloud, in the first entry of a ledger.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<ClockReading>,
 }
 
 impl Brought {

@@ -16,6 +16,7 @@ use core::net::SocketAddr;
 
 use bytes::Bytes;
 use millpond_core::{
+    clock::judge::ClockBasis,
     epoch::EpochId,
     ids::{Incarnation, Origin, Seq},
     limits::RECORD_BYTES_MAX,
@@ -70,12 +71,12 @@ pub enum Message {
     /// A message about documents, see `documents`.
     Document(Bytes),
     /// A clock reading. The reply is [`Message::Pong`].
-    Ping {
-        sent_ns: u64,
-    },
+    Ping { sent_ns: u64 },
     Pong {
         sent_ns: u64,
         wall_ms: i64,
+        #[serde(default, skip_serializing_if = "ClockBasis::is_free")]
+        basis: ClockBasis,
     },
     /// The addresses at which the sender reaches other nodes.
     Peers(Vec<(Origin, SocketAddr)>),
@@ -98,10 +99,7 @@ pub enum Message {
     Journals(Vec<Described>),
     /// The sender has given its sinks the events of the receiver up to this record, while it took the receiver for down.
     /// Only for peers with [`Hello::keeps_history`].
-    Forwarded {
-        incarnation: Incarnation,
-        through: Seq,
-    },
+    Forwarded { incarnation: Incarnation, through: Seq },
     /// The sender shuts down.
     Bye,
 }

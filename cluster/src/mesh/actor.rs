@@ -142,7 +142,9 @@ pub(super) struct Context {
 
 impl Context {
     pub fn time(&self) -> Time {
-        Time { now: self.env.now(), wall: self.env.wall() }
+        let now = self.env.now();
+        let time = self.env.time_at(now);
+        Time { now, wall: time.wall, basis: time.basis, latest: time.latest }
     }
 
     /// Responds to a malformed request.

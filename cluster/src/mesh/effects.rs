@@ -1,5 +1,6 @@
 //! Carries out the effects of the core.
 
+use millpond_core::clock::judge::Witness;
 use millpond_env::Env;
 use millpond_proto::{
     membership::{Health, Member},
@@ -71,6 +72,10 @@ impl Mesh {
             }
             Effect::StoreCheckpoint(checkpoint) => self.replicas.keep_checkpoint(checkpoint),
             Effect::KeepTimelines(family) => self.replicas.keep_timelines(family),
+            Effect::Clock { of, asked, reading } => {
+                let env = &self.context.env;
+                env.judge.lock().hear(env.now(), Witness::Peer(of), asked, reading);
+            }
             Effect::Rearrange { trunk, family } => self.replicas.rearrange(trunk, family),
             Effect::TellTimelines { to } => self.tell_timelines(to),
             Effect::Compare { with } => self.connections.cast(with, PeerMsg::Compare),

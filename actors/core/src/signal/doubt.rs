@@ -42,6 +42,7 @@ pub enum Reason {
     Correction,
     Unexplained,
     Product,
+    Clock,
 }
 
 /// A range of time in which the readings cannot tell what has happened.
@@ -76,6 +77,7 @@ impl Reason {
             Reason::Performance => "there are more pieces than the cycle allows",
             Reason::Correction => "a correction begins or ends among deleted events, whose aggregate is left out",
             Reason::Unexplained => "the model does not say what a value of the state means, so it counts as idle",
+            Reason::Clock => "a wrong clock may have dated readings",
             Reason::Product => "a product is not among the `cycles` of its machine",
         }
     }

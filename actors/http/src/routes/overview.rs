@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use millpond_api::{
     alerts::AlertQuery,
-    overview::{AlertCount, ClockSynchronization, DeviceCount, DiskUse, Overview},
+    overview::{AlertCount, ClockSynchronization, ClockVerdict, DeviceCount, DiskUse, Overview},
 };
 use millpond_core::ids::device_hash;
 use millpond_query::ApiError;
@@ -39,6 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
                 let asked = AlertQuery { state: Some(state.into()), limit: 0, ..AlertQuery::default() };
                 Ok::<_, Problem>(node.alerts.counted_alerts(asked).await?.total.unwrap_or_default())
             };
+            let verdict = call.server().env.time().verdict;
             Ok(Overview {
                 status: health.status,
                 reasons: health.reasons.into_iter().map(|reason| reason.text).collect(),
@@ -55,6 +56,7 @@ pub(super) fn routes() -> Vec<Route> {
                     used_bytes: journal.classes.values().map(|class| class.bytes).sum(),
                     quota_bytes: activity.quota_bytes,
                 },
+                clock_verdict: ClockVerdict { state: verdict.name(), message: verdict.message() },
                 clock: activity.clock.map(|clock| ClockSynchronization {
                     synchronized: clock.is_synchronized,
                     offset_ms: clock.offset.as_secs_f64() * 1e3,

@@ -145,14 +145,14 @@ impl<R: RngExt> MeshCore<R> {
     fn release_commands(&mut self, time: Time, effects: &mut Vec<Effect>) {
         let has_met_one = self.links.peers().any(|(peer, _)| self.links.hello_of(peer).is_some());
         let is_informed = has_met_one || self.listed().next().is_none();
-        for device in self.holding.release(time.now, self.links.agreed_time(time.now, time.wall), is_informed) {
+        for device in self.holding.release(time.now, time.latest, is_informed) {
             self.check_commands(time, device, effects);
         }
     }
 
     pub(super) fn command(&mut self, time: Time, input: commands::Input, effects: &mut Vec<Effect>) {
         let mut out = Vec::new();
-        self.commands.handle(self.links.agreed_time(time.now, time.wall), input, &mut out);
+        self.commands.handle(time.latest, input, &mut out);
         effects.extend(out.into_iter().map(Effect::Command));
     }
 
@@ -183,7 +183,7 @@ impl<R: RngExt> MeshCore<R> {
         draft: Draft,
         effects: &mut Vec<Effect>,
     ) -> Result<(Command, Placed), CommandError> {
-        let command = self.commands.create(self.links.agreed_time(time.now, time.wall), self.me.origin, draft)?;
+        let command = self.commands.create(time.latest, self.me.origin, draft)?;
         let placed = self.place(time, command.clone(), effects)?;
         Ok((command, placed))
     }

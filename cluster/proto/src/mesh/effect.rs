@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 
 use bytes::Bytes;
 use millpond_core::{
+    clock::judge::ClockReading,
     definitions::DefinitionSet,
     epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
@@ -118,6 +119,12 @@ pub enum Effect {
     StoreCheckpoint(Checkpoint),
     /// Store these with the next records of their journals. Those of a family with branches need a file at once.
     KeepTimelines(Vec<Timeline>),
+    /// Pass the clock of a peer to the judge of this one.
+    Clock {
+        of: Origin,
+        asked: Mono,
+        reading: ClockReading,
+    },
     /// Close the replicas of a family, move their records, and call [`rearranged`](super::MeshCore::rearranged).
     Rearrange {
         trunk: JournalId,

@@ -4,7 +4,12 @@ use core::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use millpond_core::{ids::Origin, record::Class, time::Mono};
+use millpond_core::{
+    clock::judge::{ClockBasis, ClockReading},
+    ids::Origin,
+    record::Class,
+    time::Mono,
+};
 use rand::RngExt;
 
 use super::{Effect, MeshCore, Time};
@@ -102,6 +107,8 @@ impl<R: RngExt> MeshCore<R> {
         let has_hello = peer.hello.is_some();
         self.links.heard(time.now, from);
         if let Message::Hello(hello) = message {
+            let reading = ClockReading { wall_ms: hello.wall_ms, basis: ClockBasis::Free };
+            effects.push(Effect::Clock { of: from, asked: time.now, reading });
             self.hello(time, from, hello, effects);
             for early in self.early.remove(&from).unwrap_or_default() {
                 self.message(time, from, link, early, effects);
@@ -142,10 +149,17 @@ impl<R: RngExt> MeshCore<R> {
                 }
             }
             Message::Ping { sent_ns } => {
-                let pong = Message::Pong { sent_ns, wall_ms: time.wall.as_millis() };
+                let pong = Message::Pong { sent_ns, wall_ms: time.wall.as_millis(), basis: time.basis };
                 effects.push(Effect::Send { to: from, class: Class::Alert, message: pong });
             }
-            Message::Pong { sent_ns, wall_ms } => self.links.pong(time.now, time.wall, from, Mono(sent_ns), wall_ms),
+            Message::Pong { sent_ns, wall_ms, basis } => {
+                self.links.pong(time.now, time.wall, from, Mono(sent_ns), wall_ms);
+                effects.push(Effect::Clock {
+                    of: from,
+                    asked: Mono(sent_ns),
+                    reading: ClockReading { wall_ms, basis },
+                });
+            }
             Message::Revoked(list) => effects.push(Effect::CheckRevocations { from, list }),
             Message::Known { known, has_authority } => effects.push(Effect::LearnKnown { from, known, has_authority }),
             Message::Authority(key) => effects.push(Effect::TakeAuthority(key)),

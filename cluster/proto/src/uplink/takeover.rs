@@ -66,6 +66,7 @@ mod tests {
             by: None,
             idle_ms: 10_000,
             pause_ms: None,
+            clock: None,
             tip: None,
         };
         let here = |last| [[(1, 9)].into_iter().collect(), [(1, last)].into_iter().collect()];

@@ -70,7 +70,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         ("message checkpoint", encode(&Message::Checkpoint(checkpoint))),
         ("message document", encode(&Message::Document(Bytes::from_static(b"document")))),
         ("message ping", encode(&Message::Ping { sent_ns: 1 })),
-        ("message pong", encode(&Message::Pong { sent_ns: 1, wall_ms: 2 })),
+        ("message pong", encode(&Message::Pong { sent_ns: 1, wall_ms: 2, basis: Default::default() })),
         ("message peers", encode(&Message::Peers(vec![(origin(2), addr)]))),
         ("message revoked", encode(&Message::Revoked(Bytes::from_static(b"revoked")))),
         ("message bye", encode(&Message::Bye)),

@@ -96,7 +96,11 @@ fn message() -> impl Strategy<Value = Message> {
         bytes().prop_map(Message::Document),
         bytes().prop_map(Message::Revoked),
         any::<u64>().prop_map(|sent_ns| Message::Ping { sent_ns }),
-        any::<(u64, i64)>().prop_map(|(sent_ns, wall_ms)| Message::Pong { sent_ns, wall_ms }),
+        any::<(u64, i64)>().prop_map(|(sent_ns, wall_ms)| Message::Pong {
+            sent_ns,
+            wall_ms,
+            basis: Default::default()
+        }),
         Just(Message::Bye),
     ]
 }

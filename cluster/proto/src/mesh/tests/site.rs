@@ -194,7 +194,7 @@ impl Site {
 
     fn time(&self) -> Time {
         let wall = Timestamp::from_millis(T0 + (self.network.now / MS) as i64);
-        Time { now: Mono(self.network.now), wall }
+        Time { now: Mono(self.network.now), wall, basis: Default::default(), latest: wall }
     }
 
     /// Starts a node with what is on its disk. All nodes know the address of the first one.
