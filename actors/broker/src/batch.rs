@@ -22,6 +22,8 @@ pub struct Clocks {
     pub now: Mono,
     /// Milliseconds on a clock that continues after a restart. It is 0 between nodes.
     pub age_ms: i64,
+    /// So much of it may not have passed. That counts against a message with a deadline, but not against a session.
+    pub unproven_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +122,7 @@ pub fn encode<'a>(facts: impl Iterator<Item = Option<&'a (Stamp, Fact)>>, clocks
         ))
     };
     let entries = facts.map(|fact| fact.map(&mut entry)).collect();
-    let Clocks { now, age_ms } = clocks;
+    let Clocks { now, age_ms, .. } = clocks;
     record::encode(&Batch { now: now.0, age_ms, logs: logs.all, authors: authors.all, topics: topics.all, entries })
         .into()
 }
@@ -129,12 +131,14 @@ pub fn encode<'a>(facts: impl Iterator<Item = Option<&'a (Stamp, Fact)>>, clocks
 /// When the bytes are no batch, or a fact is one that no broker writes.
 pub fn decode(bytes: &[u8], clocks: Clocks) -> Result<Vec<Option<(Stamp, Fact)>>, Malformed> {
     let Batch { now, age_ms, logs, authors, topics, entries } = record::decode_hot(bytes).map_err(|_| Malformed)?;
-    let ahead = clocks.ahead_of(Clocks { now: Mono(now), age_ms });
+    let then = Clocks { now: Mono(now), age_ms, unproven_ms: 0 };
+    let ahead = clocks.ahead_of(then);
+    let proven = Clocks { age_ms: clocks.age_ms.saturating_sub(clocks.unproven_ms), ..clocks }.ahead_of(then);
     if !topics.iter().all(|name| topic::is_topic(name)) {
         return Err(Malformed);
     }
     let fact_of = |entry| match entry {
-        Entry::Fact(stamp, fact) => Some((stamp, shifted(fact, ahead)?)),
+        Entry::Fact(stamp, fact) => Some((stamp, shifted(fact, ahead, proven)?)),
         Entry::Message(Short(log, time, author, topic, qos, retain, payload, more)) => {
             let More { properties, expires, unusual } = more.map(|more| *more).unwrap_or_default();
             let message = Message {
@@ -158,7 +162,7 @@ pub fn shifted_message(message: &Message, ahead: i128) -> Option<Message> {
     (message.qos <= 2 && topic::is_topic(&message.topic)).then(|| Message { expires, ..message.clone() })
 }
 
-fn shifted(fact: Fact, ahead: i128) -> Option<Fact> {
+fn shifted(fact: Fact, ahead: i128, proven: i128) -> Option<Fact> {
     match &fact {
         Fact::Retained(retained) => {
             let message = shifted_message(&retained.message, ahead)?;
@@ -169,7 +173,7 @@ fn shifted(fact: Fact, ahead: i128) -> Option<Fact> {
                 shifted_message(&will.message, ahead)?;
             }
             let State::Ended { expires, will_at } = connection.state else { return Some(fact) };
-            let state = State::Ended { expires: expires.shifted(ahead), will_at: will_at.shifted(ahead) };
+            let state = State::Ended { expires: expires.shifted(proven), will_at: will_at.shifted(ahead) };
             Some(Fact::Connection(Arc::new(Connection { state, ..(**connection).clone() })))
         }
         Fact::Part(of) => {

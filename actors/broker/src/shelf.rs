@@ -396,7 +396,7 @@ mod tests {
     fn a_deadline_counts_the_time_between_two_starts() {
         let mut table = Table::default();
         table.write(vec![fact(1, 1)], Vec::new(), true);
-        let stored = table.opening(Clocks { now: Mono(100_000_000), age_ms: 4 }).finish().1;
+        let stored = table.opening(Clocks { now: Mono(100_000_000), age_ms: 4, unproven_ms: 4 }).finish().1;
         let Fact::Published(published, _) = &stored.facts[0].1 else { panic!("not a message") };
         assert_eq!(published.expires, Some(Deadline::at(Mono(105_000_000))));
     }

@@ -105,7 +105,7 @@ impl Sender {
         let Difference { since, facts, kept, floor, vector } = &mut self.sync.difference;
         let next = &mut facts[self.facts..][..count];
         if count > 0 {
-            frame.facts = batch::encode(next.iter().map(Some), Clocks { now, age_ms: 0 });
+            frame.facts = batch::encode(next.iter().map(Some), Clocks { now, ..Clocks::default() });
         }
         for (_, fact) in next {
             if let Fact::Published(_, body) = fact {
@@ -137,8 +137,8 @@ impl Receiver {
     pub fn receive(&mut self, frame: &[u8], now: Mono) -> Result<Vec<Input>, Malformed> {
         let Frame { now: then, forwards, number, facts, kept, end } =
             record::decode_hot(frame).map_err(|_| Malformed)?;
-        let clocks = Clocks { now, age_ms: 0 };
-        let ahead = clocks.ahead_of(Clocks { now: Mono(then), age_ms: 0 });
+        let clocks = Clocks { now, ..Clocks::default() };
+        let ahead = clocks.ahead_of(Clocks { now: Mono(then), ..Clocks::default() });
         let mut inputs = Vec::new();
         for Forward { message, clients } in forwards {
             let message = batch::shifted_message(&message, ahead).ok_or(Malformed)?;

@@ -152,6 +152,8 @@ pub struct Alerts {
     counters: AlertCounters,
     site: Arc<SiteView>,
     level: Level,
+    /// Ended alerts are forgotten by this time, if it is before the clock.
+    proven: Timestamp,
     /// The pending alerts of each peer, which are only shown.
     pending_at: BTreeMap<Origin, Vec<Alert>>,
     /// Firing alerts whose values have changed since the last [`Glimpse`].
@@ -233,9 +235,14 @@ impl Alerts {
             episodes: BTreeMap::new(),
             site: Arc::default(),
             level: Level::PREVIOUS,
+            proven: Timestamp::MAX,
             pending_at: BTreeMap::new(),
             revalued: BTreeSet::new(),
         }
+    }
+
+    pub fn set_proven(&mut self, proven: Timestamp) {
+        self.proven = proven;
     }
 
     pub fn set_level(&mut self, level: Level) {
@@ -327,7 +334,7 @@ impl Alerts {
         for (rule, digest) in self.voice.digests(now, self.settings.digest_every) {
             self.send_digest(now, &rule, digest, out);
         }
-        let forget_before = now.saturating_sub(self.settings.keep_resolved);
+        let forget_before = now.min(self.proven).saturating_sub(self.settings.keep_resolved);
         let mut next = self.voice.next_due();
         while let Some(oldest) = self.resolved_order.front().and_then(|id| self.resolved.get(id)) {
             if oldest.changed >= forget_before {

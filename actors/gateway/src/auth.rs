@@ -304,7 +304,7 @@ impl Auth {
 
     async fn log_in(&self, credential: impl Into<Arc<Credential>>) -> Result<Login, Reason> {
         let login = self.login_of(credential.into()).await?;
-        if login.expires.is_some_and(|end| end <= self.env.wall()) { Err(Reason::Expired) } else { Ok(login) }
+        if login.expires.is_some_and(|end| end <= self.env.time().latest) { Err(Reason::Expired) } else { Ok(login) }
     }
 
     async fn look_up(&self, credential: &Credential) -> Result<Login, Reason> {

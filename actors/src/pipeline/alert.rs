@@ -153,6 +153,7 @@ impl Actor for AlertActor {
             AlertMsg::Tick => {
                 let mut effects = Vec::new();
                 let Arguments { alerts, site, env, .. } = &mut state.args;
+                alerts.set_proven(env.time().proven);
                 alerts.leave(env.wall(), |key| site.is_away(key), &mut effects);
                 state.args.alerts.tick(state.args.env.wall(), &mut effects);
                 state.carry_out(effects);

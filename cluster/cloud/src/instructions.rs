@@ -244,7 +244,7 @@ impl Cloud {
             if planted::is(Bug::NewestInstructionFirst) {
                 waiting.reverse();
             }
-            let now_ms = env.wall().as_millis();
+            let now_ms = env.time().latest.as_millis();
             let digest = self.inner.plane.site.rows.wishes().digest(site);
             let differs = !wishes.is_empty() && !wishes.contains(&digest) && !planted::is(Bug::WishesNotCompared);
             let must_compare = differs && !waiting.iter().filter_map(action_of).any(|action| is_wish(&action));

@@ -71,6 +71,10 @@ impl Store for BrokerStore {
         self.capacity
     }
 
+    fn unproven_ms(&self) -> i64 {
+        self.ages.unproven().as_millis()
+    }
+
     fn age_ms(&self) -> i64 {
         self.ages.stamp_ms()
     }

@@ -68,7 +68,7 @@ impl Floor {
         let mut built = self.history.lock();
         built.take_if(|of| !Arc::ptr_eq(&of.plant, &plant) || of.edits != edits || of.corrections != corrections);
         let build = || {
-            let history = Arc::new(History::new(&ledger.versions, &plant, books.own(), self.plane.env.wall()));
+            let history = Arc::new(History::new(&ledger.versions, &plant, books.own(), self.plane.env.time().latest));
             Built { history, plant: plant.clone(), edits, corrections }
         };
         built.get_or_insert_with(build).history.clone()

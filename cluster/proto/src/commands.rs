@@ -11,9 +11,10 @@
 //! ```
 //!
 //! Every node of a site has every command ([`Input::Merge`]). The node to which the device subscribes delivers it. Each
-//! node lets it expire by itself, so that a wrong clock stays that node's problem.
+//! node lets it expire by itself.
 //!
-//! This uses wall time, because deadlines must survive a restart.
+//! This uses the latest time that it may be, because deadlines must survive a restart. When that time goes back, the
+//! commands from its future expire: their deadlines would last too long.
 //!
 //! Invariants
 //! 1. A command is on disk before it is delivered, and its outcome before it is confirmed.
@@ -33,6 +34,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
+    clock::judge::TOLERANCE,
     ids::Origin,
     planted::{self, Bug},
     record::Hlc,
@@ -203,6 +205,7 @@ pub struct Commands {
     /// When commands were last handed to nodes of earlier versions.
     relocated: Option<Mono>,
     clock: Hlc,
+    last_time: Option<Timestamp>,
 }
 
 impl Commands {
@@ -452,6 +455,13 @@ impl Commands {
     }
 
     fn expire(&mut self, now: Timestamp, effects: &mut Vec<Effect>) {
+        if self.last_time.replace(now).is_none_or(|before| before.since(now) >= TOLERANCE) {
+            let is_ahead = |created: &Hlc| created.wall_ms() >= now.saturating_add(TOLERANCE).as_millis();
+            let misdated = self.open.values().flatten().filter(|(created, _)| is_ahead(created));
+            for (_, id) in Vec::from_iter(misdated.cloned()) {
+                self.finish(&id, Status::Expired, effects);
+            }
+        }
         while let Some((_, id)) = self.deadlines.first().filter(|(deadline, _)| *deadline <= now).cloned() {
             self.finish(&id, Status::Expired, effects);
         }

@@ -38,7 +38,7 @@ impl Mesh {
         if !self.core.promises().give(promise) {
             return drop(reply.send(Ok(false)));
         }
-        let expired = self.core.promises().expire(self.context.env.wall());
+        let expired = self.core.promises().expire(self.context.env.time().proven);
         let key = promise.key();
         let expired = expired.iter().filter(|expired| **expired != key);
         let mut puts = Vec::from_iter(expired.map(|expired| PROMISES.delete(expired.as_bytes())));

@@ -82,7 +82,7 @@ impl Commands {
         for command in site.commands(device, REMEMBERED).await.ok()?.commands {
             if let Some((id, result)) = self.done.iter().find(|(id, _)| *id == command.id) {
                 let _ = site.answer_command(device, id, result.clone()).await;
-            } else if command.deadline > node.env.wall().as_millis() {
+            } else if command.deadline > node.env.time().latest.as_millis() {
                 match node
                     .services
                     .duties

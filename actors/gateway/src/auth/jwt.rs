@@ -166,7 +166,7 @@ impl Auth {
                 verify(self.keys_of(settings).await)?
             }
         };
-        let mut claims = settings.accept(&signed.claims, key, self.env.wall())?;
+        let mut claims = settings.accept(&signed.claims, key, self.env.time().latest)?;
         let grants =
             |value: &String| settings.role_of(value).is_some_and(|role| directory.settings.role(role).is_some());
         // A user can be in hundreds of groups, and a cookie has at most 4,096 bytes.

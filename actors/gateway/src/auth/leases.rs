@@ -173,7 +173,7 @@ impl Auth {
     pub fn review(&self) -> Boxed<'_, ()> {
         Box::pin(async move {
             if self.directory().settings.disconnect_expired {
-                let now = self.env.wall();
+                let now = self.env.time().latest;
                 self.leases.lock().end(&Change::Expired, |open| open.login.expires.is_some_and(|end| end <= now));
             }
             // These come first, because the site may be slow to respond.

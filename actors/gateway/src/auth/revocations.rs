@@ -94,7 +94,7 @@ impl Auth {
             let earlier = self.revocation(name).await.map_err(|_| ApiError::Unavailable)?;
             // The node's clock may be behind that of an earlier revocation, or that of the issuer.
             let later = earlier.map(|earlier| earlier.issued_until).max(self.newest_certificate_in_use(name));
-            let issued_until = self.env.wall().as_millis().max(later.unwrap_or(i64::MIN));
+            let issued_until = self.env.time().latest.as_millis().max(later.unwrap_or(i64::MIN));
             let revocation = Revocation { issued_until, keep };
             let insert = |saved: &mut Saved| drop(saved.certificates.insert(name.to_owned(), revocation.clone()));
             let mut saved = self.revocations.change(&self.env, insert).await;
@@ -139,7 +139,7 @@ impl Auth {
 
     /// Ends a session of a login. No cookie of it is valid after `until`.
     pub(super) async fn revoke_session(&self, login: &str, number: u64, until: Timestamp) -> Result<(), ApiError> {
-        let now_ms = self.env.wall().as_millis();
+        let now_ms = self.env.time().proven.as_millis();
         let mut note = String::new();
         let end = |saved: &mut Saved| {
             saved.sessions.retain(|_, ended| {

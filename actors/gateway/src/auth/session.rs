@@ -131,7 +131,7 @@ impl Auth {
                 Err(_) => return Ok(None),
             };
             let Credential::Cookie { number, until_ms, .. } = *login.credential else { return Ok(None) };
-            let until = self.env.wall().saturating_add(SESSION_LASTS).max(Timestamp::from_millis(until_ms));
+            let until = self.env.time().latest.saturating_add(SESSION_LASTS).max(Timestamp::from_millis(until_ms));
             self.revoke_session(login.id(), number, until).await?;
             Ok(Some(login))
         })
@@ -152,7 +152,7 @@ impl Auth {
             }
             _ => return Err(Reason::Wrong),
         };
-        let until_ms = self.env.wall().saturating_add(lasts).as_millis();
+        let until_ms = self.env.time().latest.saturating_add(lasts).as_millis();
         let key = &self.sessions.keys(&self.env).await.signing;
         let shared = async {
             self.note(PUBLIC_KEYS, "", hex::encode(key.public_key())).await?;
@@ -202,7 +202,7 @@ impl Auth {
     pub(super) async fn trusts_signer(&self, signer: Option<u64>) -> bool {
         match signer {
             Some(signer) => self.public_key(signer).await.is_some(),
-            None => self.end_of_shared_keys().is_none_or(|end| self.env.wall() < end),
+            None => self.end_of_shared_keys().is_none_or(|end| self.env.time().latest < end),
         }
     }
 
@@ -211,7 +211,7 @@ impl Auth {
     /// # Errors
     /// When that could not be saved.
     pub async fn limit_shared_keys(&self) -> Result<(), ApiError> {
-        self.end_shared_keys_at(self.env.wall().saturating_add(SESSION_LASTS)).await
+        self.end_shared_keys_at(self.env.time().latest.saturating_add(SESSION_LASTS)).await
     }
 
     /// Ends the keys of earlier versions at once, because a node that has them was removed.

@@ -69,6 +69,9 @@ pub trait Store: Send + Sync + 'static {
     /// Milliseconds on a clock that continues after a restart and does not follow jumps of the wall clock.
     fn age_ms(&self) -> i64;
 
+    /// The part of it that is only known from the wall clock.
+    fn unproven_ms(&self) -> i64;
+
     /// Changes when the store is restored or repaired.
     fn incarnation(&self) -> u32;
 
@@ -102,7 +105,7 @@ impl Pages {
 
 /// `is_shared`: other nodes have the same facts.
 pub(super) async fn open(env: &Env, store: &dyn Store, is_shared: bool) -> Result<(Shelf, Stored), Unreadable> {
-    let mut opening = Opening::new(store.incarnation(), Clocks { now: env.now(), age_ms: store.age_ms() });
+    let mut opening = Opening::new(store.incarnation(), clocks(env, store));
     let mut pages = Pages::of(BrokerTable::Facts, b"");
     while let Some(page) = pages.next(store).await? {
         for (key, value) in page {
@@ -121,9 +124,13 @@ pub(super) async fn open(env: &Env, store: &dyn Store, is_shared: bool) -> Resul
     Ok(opening.finish())
 }
 
+fn clocks(env: &Env, store: &dyn Store) -> Clocks {
+    Clocks { now: env.now(), age_ms: store.age_ms(), unproven_ms: store.unproven_ms() }
+}
+
 impl Hub {
     pub(super) fn clocks(&self) -> Clocks {
-        Clocks { now: self.env.now(), age_ms: self.store.age_ms() }
+        clocks(&self.env, &*self.store)
     }
 
     /// `more` are written together with the last rows.

@@ -25,6 +25,7 @@ pub struct Memory {
     pub unreadable: Vec<BrokerTable>,
     pub has_peers: bool,
     age_ms: i64,
+    pub unproven_ms: i64,
 }
 
 impl MemoryStore {
@@ -94,6 +95,10 @@ impl Store for MemoryStore {
 
     fn capacity(&self) -> Capacity {
         Capacity::default()
+    }
+
+    fn unproven_ms(&self) -> i64 {
+        self.0.lock().unproven_ms
     }
 
     fn age_ms(&self) -> i64 {

@@ -71,7 +71,13 @@ async fn invite(call: Call, OptionalBody(new): OptionalBody<NewClaimCode>) -> Re
         );
     }
     let code = format!("{device}.{}", &new_token(call.env())[..CODE_DIGITS]);
-    let expires = call.wall().saturating_add(new.code_lasts.unwrap_or(Span::from_secs(7 * DAY_S))).as_millis();
+    let expires = call
+        .server()
+        .env
+        .time()
+        .latest
+        .saturating_add(new.code_lasts.unwrap_or(Span::from_secs(7 * DAY_S)))
+        .as_millis();
     let token_lasts = new.token_lasts.unwrap_or(Span::from_secs(365 * DAY_S));
     let stored = Stored { hash: hash_token(&code), is_claimed: false, expires, token_lasts };
     call.site().set_login(device, None, text(&stored)).await?;
@@ -95,10 +101,10 @@ async fn claim(server: &Server, from: IpAddr, Claim { code, secret }: Claim) -> 
     if old.hash != hash_token(&code) && old.hash != hash_token(&token) {
         return Err(refused(device, Reason::Wrong));
     }
-    if old.expires <= env.wall().as_millis() {
+    if old.expires <= env.time().latest.as_millis() {
         return Err(refused(device, Reason::Expired));
     }
-    let expires = env.wall().saturating_add(old.token_lasts).as_millis();
+    let expires = env.time().latest.saturating_add(old.token_lasts).as_millis();
     let new = Stored { hash: hash_token(&token), is_claimed: true, expires, ..old };
     site.set_login(device, Some(text(&old)), text(&new)).await?;
     Ok(DeviceToken { device_id: device.to_owned(), token, expires })

@@ -22,7 +22,7 @@ impl Configuration {
         let key = |list: List, name: &str| (<&str>::from(list).to_owned(), name.to_owned());
         let writer = Writer {
             node: &settings.name,
-            now: self.plane.env.wall(),
+            now: self.plane.env.time().latest,
             is_of_site: &|list, name| entries.get(&key(list, name)).is_some_and(Option::is_some),
             is_sure: &|list, name| is_sure(&format!("{}/{name}", <&str>::from(list))),
         };

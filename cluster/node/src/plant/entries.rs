@@ -83,7 +83,7 @@ async fn notes(
 
 pub async fn give_reason(floor: &Floor, device: &str, reason: &StopReason, by: &str) -> Result<(), ApiError> {
     machine(floor, device)?;
-    let now = floor.plane.env.wall().as_millis();
+    let now = floor.plane.env.time().latest.as_millis();
     let start = reason.start;
     let end = reason.end.min(now);
     let mut text = tidy(&reason.reason, "a reason")?;
@@ -117,7 +117,7 @@ pub async fn choose_product(
     let product = tidy(&choice.product, "a product")?;
     let at = time_of(floor, choice.at)?;
     if let Some(metric) = machine(floor, device)?.product {
-        let now = floor.plane.env.wall();
+        let now = floor.plane.env.time().latest;
         let query = Query { device_id: device.to_owned(), metric: metric.clone(), ..Query::default() };
         if let [last, earlier, ..] = &Readings::new(&*floor.queries, now).newest(&query).await?[..]
             && last.value == earlier.value
@@ -162,7 +162,7 @@ fn tidy(text: &str, what: &str) -> Result<String, ApiError> {
 
 /// The clock of a tablet may be a little ahead.
 fn time_of(floor: &Floor, at: Option<i64>) -> Result<i64, ApiError> {
-    let now = floor.plane.env.wall();
+    let now = floor.plane.env.time().latest;
     let allowed = now.saturating_sub(REACH).as_millis()..=now.saturating_add(GRACE).as_millis();
     let at = Some(at.unwrap_or(now.as_millis())).filter(|at| allowed.contains(at));
     at.ok_or_else(|| ApiError::Invalid("`at` must lie in the last ten years, in epoch milliseconds".into()))
@@ -178,7 +178,8 @@ async fn rewritten(
     by: &str,
 ) -> Result<(String, Note), ApiError> {
     let known = floor.plane.notes_until(subject, key, |_| true).await?;
-    let version = known.iter().fold(floor.plane.env.wall().as_millis(), |version, of| version.max(of.version + 1));
+    let version =
+        known.iter().fold(floor.plane.env.time().latest.as_millis(), |version, of| version.max(of.version + 1));
     Ok((format!("{subject}/{key}"), Note { version, start: at, end: at, text: text.to_owned(), by: by.to_owned() }))
 }
 
@@ -189,7 +190,7 @@ async fn write(
     start_ms: i64,
     end_ms: i64,
 ) -> Result<(), ApiError> {
-    let now = floor.plane.env.wall();
+    let now = floor.plane.env.time().latest;
     let first = Date::in_utc(Timestamp::from_millis(start_ms).max(now.saturating_sub(REACH)));
     let last = Date::in_utc(Timestamp::from_millis(end_ms.min(now.as_millis()))).max(first);
     let node = device_hash(&floor.plane.settings.now().name);

@@ -66,7 +66,7 @@ impl Floor {
 
     /// Sends each address its next mail.
     async fn send_due(&self, report: &ReportSpec) -> Result<(), ApiError> {
-        let (now, subject) = (self.plane.env.wall(), format!("reports/{}", report.name));
+        let (now, subject) = (self.plane.env.time().earliest, format!("reports/{}", report.name));
         let (notes, mut mails, mut outcome) = (self.plane.notes(&subject, "").await?, BTreeMap::new(), Ok(()));
         for receiver in self.receivers(report) {
             let note = notes.iter().find(|note| note.text == receiver.to());

@@ -83,7 +83,7 @@ impl Storer {
             if floor.history().fingerprint != history.fingerprint {
                 return;
             }
-            let now = floor.plane.env.wall();
+            let now = floor.plane.env.time().earliest;
             let survey = Survey {
                 floor,
                 history: &history,

@@ -218,7 +218,7 @@ impl Auth {
                     self.read_token(token).await.map_err(|error| Refusal::new(Way::Jwt, "", from, error.into()))?;
                 claims.person = Some(fingerprint(&[issuer.as_bytes(), subject.as_bytes()]));
                 // The token's own time is only that for which it proves the login.
-                claims.expires_ms = Some(self.env.wall().saturating_add(provider.settings.lasts).as_millis());
+                claims.expires_ms = Some(self.env.time().latest.saturating_add(provider.settings.lasts).as_millis());
                 self.log_in(Credential::Jwt(claims.clone()))
                     .await
                     .map_err(|reason| Refusal::new(Way::Jwt, &claims.name, from, reason))
