@@ -288,6 +288,10 @@ impl Sites {
         ))
     }
 
+    pub fn has_cloud(&self) -> bool {
+        self.0.state.lock().trusted.values().any(|entry| !entry.trusted.uplink.is_empty())
+    }
+
     pub fn is_held_back_from_cloud(&self) -> bool {
         let state = self.0.state.lock();
         state.held_back.keys().any(|site| state.upward.contains_key(site))

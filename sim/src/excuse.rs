@@ -82,9 +82,7 @@ impl Excuse {
         let mqtt = |words| Limit { page: "reference/mqtt.md", words };
         match self {
             Excuse::RestoredUnawares => restores("cannot know what it lacks until it has reached its cloud"),
-            Excuse::CloneUnseen => {
-                restores("Without a cloud, no one else gets the readings of a copy that peers do not admit")
-            }
+            Excuse::CloneUnseen => restores("no one notices a copy of the only box"),
             Excuse::NotCopiedYet => site("events that a node has acknowledged without a peer"),
             Excuse::EditNotShared => {
                 site("edits, acknowledgements of alerts and mutes that it took while it was alone")

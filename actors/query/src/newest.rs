@@ -1,5 +1,7 @@
 //! The newest value of each metric of a device.
 
+mod future;
+
 use std::{collections::BTreeMap, ops::Range};
 
 use millpond_core::{readings::Run, value::Quality};

@@ -1,6 +1,8 @@
 //! What a response may lack, because it depends on other nodes or its readings cannot tell.
 
 use millpond_core::{
+    caution::Cautions,
+    clock::datings::Period,
     signal::{Doubts, Reason},
     time::Timestamp,
 };
@@ -61,6 +63,35 @@ impl Warning {
     /// A warning that is not limited to a time.
     pub fn new(node: String, missing: Missing, message: String) -> Warning {
         Warning { node, missing, after: None, before: None, doubt: None, message }
+    }
+
+    pub fn is_of_clock(&self) -> bool {
+        self.doubt == Some(Reason::Clock)
+    }
+
+    /// Those that concern a time, the latest first.
+    pub fn of_cautions(node: &str, cautions: &Cautions, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
+        let of_clock = |&Period { first, last }: &Period| {
+            let last = Some(last).filter(|last| *last < Timestamp::MAX);
+            let when = last.map_or(format!("since {first}"), |last| format!("between {first} and {last}"));
+            let message = format!(
+                "readings without a time of their own are doubted {when}: the clock of {node} may have been wrong"
+            );
+            Warning {
+                after: Some(first.as_millis()),
+                before: last.map(Timestamp::as_millis),
+                doubt: Some(Reason::Clock),
+                ..Warning::new(node.to_owned(), missing, message)
+            }
+        };
+        let of_clone = |cloned: &String| {
+            let message =
+                format!("events of {cloned} may be missing: a clone of it has run, and has them on its disk (MP0408)");
+            Warning::new(cloned.clone(), missing, message)
+        };
+        let misdated =
+            cautions.misdated.iter().rev().filter(|period| period.first <= times[1] && times[0] <= period.last);
+        cautions.cloned.iter().map(of_clone).chain(misdated.map(of_clock)).collect()
     }
 
     /// Whether its time overlaps that of a response.

@@ -15,7 +15,7 @@ use millpond_api::{
     peers::PeerApi,
 };
 use millpond_cluster::identity::read_origin;
-use millpond_core::time::Span;
+use millpond_core::time::{Span, Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError,
@@ -25,6 +25,8 @@ use millpond_query::{
 use crate::{backup::Backups, configuration::Configuration, listeners::Renewal};
 
 const STATUS: &str = "status";
+/// The report of a site is small.
+const CAUTIONS_REPORTED: usize = 6;
 const DIAGNOSING_MAX: Span = Span::from_secs(120);
 
 pub(crate) const HEALTH: Call<(), NodeHealth> = Call::json(STATUS).variant("health");
@@ -79,6 +81,9 @@ impl Status {
 
     async fn warnings_for_cloud(&self, name: &str) -> Result<Warnings, ApiError> {
         let mut warnings = self.configuration.mesh.warnings_of_restores().await?;
+        let cautions =
+            Warning::of_cautions(name, &self.plane.env.cautions(), Missing::Events, [Timestamp::MIN, Timestamp::MAX]);
+        warnings.add(cautions.into_iter().take(CAUTIONS_REPORTED));
         warnings.add(skipped::without_names(&self.plane.read(skipped::read).await?, name));
         Ok(warnings)
     }

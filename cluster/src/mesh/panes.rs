@@ -127,7 +127,8 @@ impl MeshApi {
         let needed = survey.needed(track);
         let (warnings, peers) = self
             .read(move |mesh| {
-                let warnings = mesh.warnings(&mesh.core.plan_query(&survey).gaps, missing_of(track), start);
+                let mut warnings = mesh.warnings(&mesh.core.plan_query(&survey).gaps, missing_of(track), start);
+                warnings.add(mesh.cautions(&survey, missing_of(track), [start, Timestamp::MAX]));
                 let peers = survey.responses.iter().filter(|(_, of)| !of.is_outdated).map(|(node, _)| *node);
                 (warnings, mesh.connections.links_to(&peers.collect::<Vec<_>>()))
             })

@@ -104,13 +104,14 @@ impl MeshApi {
                 }
                 let outdated: Vec<Origin> =
                     survey.responses.iter().filter(|(_, of)| of.is_outdated).map(|(node, _)| *node).collect();
-                let start = query.start;
+                let Query { start, end, .. } = *query;
                 let (me, plan, places, warnings) = self
                     .read(move |mesh| {
                         let mut plan = mesh.core.plan_query(&survey);
                         plan.gaps.retain(|gap| mesh.reaches(gap, start));
                         let places: Vec<Place> = plan.reads.iter().map(|read| mesh.place_of(read)).collect();
-                        let warnings = mesh.warnings(&plan.gaps, Missing::Events, start);
+                        let mut warnings = mesh.warnings(&plan.gaps, Missing::Events, start);
+                        warnings.add(mesh.cautions(&survey, Missing::Events, [start, end]));
                         (StoreId::of(mesh.context.me), plan, places, warnings)
                     })
                     .await?;

@@ -180,7 +180,8 @@ impl Mesh {
 
     /// What this node has now.
     fn holdings(&self, live: &BTreeSet<StoreId>) -> impl Future<Output = Holdings> + Send + use<> {
-        let (holdings, env) = (self.core.holdings(live), self.context.env.clone());
+        let env = self.context.env.clone();
+        let holdings = Holdings { cautions: env.cautions(), ..self.core.holdings(live) };
         let readers: Vec<_> = holdings.journals.iter().map(|of| self.replicas.reader(of.journal_id).cloned()).collect();
         async move {
             if readers.iter().all(Option::is_none) {
@@ -236,6 +237,13 @@ impl Mesh {
             Some(warning(self.core.name_of(gap.store.origin), missing, gap.cause))
         };
         self.core.plan_query(survey).gaps.into_iter().filter_map(of_gap).collect()
+    }
+
+    pub(super) fn cautions(&self, survey: &Survey, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
+        let cautious = survey.responses.iter().filter(|(_, of)| !of.cautions.is_empty());
+        cautious
+            .flat_map(|(node, of)| Warning::of_cautions(&self.core.name_of(*node), &of.cautions, missing, times))
+            .collect()
     }
 
     /// Whether a gap may have events from `start` on. An event may be of any time before it was accepted.

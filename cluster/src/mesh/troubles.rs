@@ -5,10 +5,12 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_api::{alerts::AlertApi, built_in_alerts, overview::Topic};
 use millpond_core::{
+    losses::LossKind,
     site::SiteView,
     time::{Mono, Span},
 };
 use millpond_proto::{
+    links::clones::Cloned,
     mesh::Facts,
     troubles::{Kind, Level, Trouble},
 };
@@ -51,6 +53,7 @@ impl Mesh {
             clones: self.context.transport.clones(),
             dead_paths: self.context.transport.dead_paths(&self.connections.addresses()),
         };
+        self.note_clones(&facts.clones);
         let condition = self.core.condition(time, &facts);
         self.context.metrics.show(&condition);
         let shown = || condition.troubles.iter().filter(|trouble| trouble.level >= Level::Health);
@@ -69,6 +72,20 @@ impl Mesh {
         node.health
             .set_site_problems(reasons.chain(of_node.map(|text| Topic::Site.reason(text))).collect(), is_held_up);
         self.update_alerts(time.now, condition.troubles);
+    }
+
+    /// Only a cloud gets the readings of a clone that its peers refuse.
+    fn note_clones(&self, clones: &[Cloned]) {
+        let env = &self.context.env;
+        for Cloned { identity: (site, origin), .. } in clones {
+            let name = self.core.name_of(*origin);
+            if site.is_none() && !self.context.sites.has_cloud() && !env.cautions().cloned.contains(&name) {
+                env.lose(
+                    LossKind::Clones.of(&name, "they are only on its disk, until it joins as a node of its own"),
+                    1,
+                );
+            }
+        }
     }
 
     fn update_alerts(&mut self, now: Mono, troubles: Vec<Trouble>) {

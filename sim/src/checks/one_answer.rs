@@ -36,7 +36,9 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
             let looks = Vec::from_iter(looks);
             let published = plants.published.get(&(spec.site.clone(), machine.name)).map(Vec::as_slice);
             let lost = |node: &str, acked| {
-                let is_unseen = node.starts_with("clone-") && !evidence.scenario.nodes.iter().any(|node| node.cloud);
+                let is_alone = evidence.scenario.nodes_of(&spec.site).count() == 1;
+                let is_unseen =
+                    node.starts_with("clone-") && is_alone && !evidence.scenario.nodes.iter().any(|node| node.cloud);
                 faults::event_lost_with_disk(evidence, node, acked)
                     .or(is_unseen.then(|| Excuse::CloneUnseen.by("clone")))
             };

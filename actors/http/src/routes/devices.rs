@@ -197,7 +197,8 @@ pub(super) async fn latest(node: &Services, device: &str, meter: Meter) -> Resul
             );
         }
     }
-    let time = last.max(newest_ms.map(|ms| ms as i64));
+    let is_misdated = answer.warnings.iter().any(|warning| warning.is_of_clock());
+    let time = last.filter(|_| !is_misdated).max(newest_ms.map(|ms| ms as i64));
     let values = values.into_values().collect();
     Ok(Latest { device_id: device.to_owned(), time, values, warnings: answer.warnings })
 }

@@ -124,8 +124,12 @@ impl<'a> SampleReader<'a> {
                     // What is missing before the context does not matter.
                     let earliest = page.samples.last().filter(|_| needed.is_some() && query.newest_first);
                     let since_ms = earliest.map(|sample| sample.time.saturating_sub(Span::from_secs(3600)).as_millis());
-                    self.warnings
-                        .add(page.warnings.into_iter().filter(|of| of.before.is_none() || of.before >= since_ms));
+                    self.warnings.add(
+                        page.warnings
+                            .into_iter()
+                            .filter(|of| !of.is_of_clock())
+                            .filter(|of| of.before.is_none() || of.before >= since_ms),
+                    );
                     return Ok(page.samples);
                 }
             }

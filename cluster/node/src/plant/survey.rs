@@ -141,7 +141,9 @@ impl<'a> Survey<'a> {
             surveyed.meter.add(2 * finished.worked.bytes() + 2 * size_of_val(&finished.stops[..]))?;
             surveyed.shifts.push(Found { date: shift.date, finished, standing: &era.standing, inputs });
         }
-        surveyed.warnings.add(readings.warnings().iter().filter(|warning| warning.doubt.is_none()).cloned());
+        surveyed.warnings.add(
+            readings.warnings().iter().filter(|warning| warning.doubt.is_none() || warning.is_of_clock()).cloned(),
+        );
         Ok(())
     }
 

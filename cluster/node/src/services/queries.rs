@@ -21,9 +21,14 @@ use crate::services::Combined;
 #[boxed_async]
 impl Pages for Combined {
     async fn query(&self, question: Query) -> Result<QueryAnswer, ApiError> {
-        let (found, warnings) = self.search(&question).await?;
-        let mut answer = query::answer(&question, found);
-        answer.warnings.add(warnings);
+        let mut answer = self.answer(&question).await?;
+        if question.metric == query::NEWEST_VALUES {
+            let future_limit = self.plane.settings.now().ingest.future_limit;
+            if let Some(end) = answer.end_of_present(self.plane.env.time().horizon(), future_limit) {
+                answer.prefer(self.answer(&Query { end, ..question }).await?);
+            }
+            answer.drop_other_doubts();
+        }
         Ok(answer)
     }
 
@@ -79,6 +84,23 @@ impl QueryApi for Combined {
 }
 
 impl Combined {
+    async fn answer(&self, question: &Query) -> Result<QueryAnswer, ApiError> {
+        let (found, warnings) = self.search(question).await?;
+        let mut answer = query::answer(question, found);
+        answer.warnings.add(warnings);
+        Ok(answer)
+    }
+
+    /// Those of a node without peers. A survey has those of all nodes.
+    pub(super) fn own_cautions(&self, missing: Missing, times: [Timestamp; 2]) -> Warnings {
+        Warnings::from_iter(Warning::of_cautions(
+            &self.plane.settings.now().name,
+            &self.plane.env.cautions(),
+            missing,
+            times,
+        ))
+    }
+
     async fn search(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
         let (mut found, mut warnings) = self.search_own(question).await?;
         if let Some(cloud) = &self.cloud {
@@ -105,7 +127,10 @@ impl Combined {
             Some(site) => site.search_site(question).await?,
             None => {
                 let journals = vec![Journal::whole(self.plane.reader.clone())];
-                (search(&self.plane.env, journals, question).await?, Warnings::default())
+                (
+                    search(&self.plane.env, journals, question).await?,
+                    self.own_cautions(Missing::Events, [question.start, question.end]),
+                )
             }
         };
         if let Some(values) = corrected::own_values(&selected, question)? {

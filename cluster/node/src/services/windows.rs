@@ -12,7 +12,7 @@ use millpond_core::{content, problem::did_you_mean, time::Timestamp, window::Win
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, DEFAULT_TENANT,
-    warnings::{Listed, Missing},
+    warnings::{Listed, Missing, Warnings},
 };
 
 use crate::services::Combined;
@@ -27,13 +27,22 @@ impl WindowApi for Combined {
             Some(site) => site.list_panes(spec.clone(), part).await?,
             None => {
                 let own = self.plane.own_journal();
-                Listed::complete(site_windows::list(&self.plane.env, spec.clone(), part, own, Vec::new()).await?.panes)
+                let items = site_windows::list(&self.plane.env, spec.clone(), part, own, Vec::new()).await?.panes;
+                Listed {
+                    items,
+                    warnings: self
+                        .own_cautions(Missing::Panes, [asked.start.unwrap_or(Timestamp::MIN), Timestamp::MAX]),
+                }
             }
         };
         if let Some(cloud) = &self.cloud {
             cloud.complete_totals(&spec, &asked, &mut listed).await?;
         }
-        let Listed { items, mut warnings } = listed;
+        let Listed { items, warnings } = listed;
+        let first = asked.start.or(items.iter().map(|pane| pane.start).min()).unwrap_or(Timestamp::MIN);
+        let last = asked.end.or(items.iter().map(|pane| pane.end).max()).unwrap_or(Timestamp::MAX);
+        let mut warnings =
+            Warnings::from_iter(warnings.into_iter().filter(|of| !of.is_of_clock() || of.touches([first, last])));
         let start = asked.start.unwrap_or(Timestamp::MIN);
         warnings.add(
             self.inventory.iter().flat_map(|files| {

@@ -26,6 +26,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use millpond_core::{
+    caution::Cautions,
     ids::{Incarnation, Origin, Seq},
     record::Track,
 };
@@ -92,6 +93,9 @@ pub struct Holdings {
     /// It has yet to exclude the events that a branch of its journal has too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_count_twice: bool,
+    /// The caller adds them.
+    #[serde(default, skip_serializing_if = "Cautions::is_empty")]
+    pub cautions: Cautions,
     /// The node is of version 0.2 or earlier, and this is what it has announced. It only searches whole replicas.
     #[serde(skip)]
     pub is_outdated: bool,
@@ -116,6 +120,7 @@ impl<R: RngExt> MeshCore<R> {
             journals: self.replication.coverage(|journal_id| !live.contains(&StoreId::of(journal_id))),
             branches: Some(self.branches_digest().unwrap_or(u64::MAX)).filter(|digest| *digest > 0),
             may_count_twice: self.dedup.own_past().may_count_twice(),
+            cautions: Cautions::default(),
             is_outdated: false,
         }
     }
@@ -134,6 +139,7 @@ impl<R: RngExt> MeshCore<R> {
             journals,
             branches: None,
             may_count_twice: false,
+            cautions: Cautions::default(),
             is_outdated: true,
         }
     }

@@ -34,6 +34,7 @@ fn survey(copies: u8, responses: impl IntoIterator<Item = (u8, Vec<Coverage>)>) 
         copies: vec![(node(number), copies)],
         journals,
         may_count_twice: false,
+        cautions: Default::default(),
         is_outdated: false,
         branches: None,
     };
