@@ -33,8 +33,9 @@ struct Watch {
 }
 
 impl Watch {
+    /// Only a person ends the alert of a loss. It is all that remains when the record is lost with its disk.
     fn new(now: Mono) -> Watch {
-        Watch { topics: Topic::OF_NODE.map(|topic| (topic, (false, now))).into(), settled: BTreeSet::new() }
+        Watch { topics: Topic::OF_NODE.map(|topic| (topic, (false, now))).into(), settled: [Topic::Loss].into() }
     }
 
     /// Returns the topics whose alerts must be raised or ended now.
@@ -45,7 +46,11 @@ impl Watch {
                 *since = now;
                 self.settled.remove(topic);
             }
-            let patience = if *is_there { RAISED_AFTER } else { ENDED_AFTER };
+            let patience = match topic {
+                Topic::Loss => Span::ZERO,
+                _ if *is_there => RAISED_AFTER,
+                _ => ENDED_AFTER,
+            };
             if now.since(*since) >= patience && !self.settled.contains(topic) {
                 due.push(*topic);
             }
@@ -83,7 +88,7 @@ impl Status {
 
     /// A node that is down has an alert of its own. If it comes back with the same trouble, it raises that again.
     async fn end_alerts_of_absent(&self, site: &SiteView) -> Result<(), ApiError> {
-        for topic in Topic::OF_NODE.iter().filter(|_| site.is_first()) {
+        for topic in Topic::OF_NODE.iter().filter(|topic| site.is_first() && **topic != Topic::Loss) {
             built_in_alerts::end(&self.plane, topic.rule(), &|key| key != site.name).await?;
         }
         Ok(())
@@ -118,5 +123,13 @@ mod tests {
     #[test]
     fn an_alert_from_before_the_start_ends_without_its_reason() {
         assert_eq!(due([(5, false), (15, false), (20, false)]), [false, true, false]);
+    }
+
+    #[test]
+    fn the_alert_of_a_loss_comes_at_once_and_a_new_disk_does_not_end_it() {
+        let mut watch = Watch::new(Mono(0));
+        let is_due =
+            [false, true, false].map(|has| watch.look(Mono(0).after(RAISED_AFTER), |_| has).contains(&Topic::Loss));
+        assert_eq!(is_due, [false, true, true]);
     }
 }
