@@ -17,6 +17,8 @@
 //! | `stays_bounded` | sizes over time; the limits of the configuration |
 //! | `alerts_once` | journaled alerts; received notifications, and planned faults of machines |
 //! | `health_is_honest` | responses to `/readyz`; faults, refusals and acknowledgements |
+//! | `clocks_are_judged` | the errors of clocks; which of them their nodes doubt |
+//! | `losses_are_told` | drop ranges and the counters of sinks; the record of losses |
 //! | `converges` | the journals and replicas of a site's nodes; each other |
 //! | `survivors_continue` | acknowledgements, final events and alerts; which nodes could reach each other |
 //! | `no_silent_gaps` | responses to queries; acknowledged readings, and faults |
@@ -46,6 +48,7 @@
 mod alerts_once;
 mod bits;
 mod calm;
+mod clocks_are_judged;
 mod cloud;
 mod connectors;
 mod critical_in_time;
@@ -57,6 +60,7 @@ mod history;
 mod journal;
 mod keeps_to_terms;
 mod letters;
+mod losses_are_told;
 mod messages_arrive;
 mod model;
 mod names;
@@ -199,7 +203,9 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
             (Promise::CriticalInTime, _) => critical_in_time::check(node, evidence, &mut said),
             (Promise::FirmwareInWaves, _) => firmware::check(&node.name, evidence, &mut said),
             (Promise::StatusIsTrue, _) => status_is_true::check(&node.name, evidence, &mut said),
+            (Promise::ClocksAreJudged, _) => clocks_are_judged::check(node, evidence, &mut said),
             (_, Err(_)) => {}
+            (Promise::LossesAreTold, Ok((journal, _))) => losses_are_told::check(node, journal, &mut said),
             (Promise::PollsContinue, Ok((journal, _))) => {
                 connectors::polls_continue(node, journal, evidence, &mut said)
             }

@@ -46,6 +46,7 @@ pub enum Excuse {
     RestoredAlone,
     RestoredUnawares,
     CloneUnseen,
+    RecordOnLostDisk,
 }
 
 /// Where the manual states a limit.
@@ -83,6 +84,9 @@ impl Excuse {
         match self {
             Excuse::RestoredUnawares => restores("cannot know what it lacks until it has reached its cloud"),
             Excuse::CloneUnseen => restores("no one notices a copy of the only box"),
+            Excuse::RecordOnLostDisk => {
+                Limit { page: "errors/MP0408.md", words: "If the disk of its node is lost, only the alert remains" }
+            }
             Excuse::NotCopiedYet => site("events that a node has acknowledged without a peer"),
             Excuse::EditNotShared => {
                 site("edits, acknowledgements of alerts and mutes that it took while it was alone")

@@ -58,6 +58,8 @@ pub enum Promise {
     SitesFollow,
     OneAnswer,
     LevelHolds,
+    ClocksAreJudged,
+    LossesAreTold,
 }
 
 impl Promise {
@@ -233,6 +235,14 @@ impl Promise {
             Promise::LevelHolds => {
                 "an `upgraded` site keeps its format level until an operator confirms the upgrade; then all its nodes \
                  reach the new level, and none falls back while it has its disk"
+            }
+            Promise::ClocksAreJudged => {
+                "no node doubts a right clock for 10 s, unless as many of its witnesses are wrong as right; and none trusts a \
+                 wrong clock for that long while it reaches right ones"
+            }
+            Promise::LossesAreTold => {
+                "the events that a node has deleted before their age, and the items that its sinks have lost, are in its \
+                 record of losses; `messages_arrive` requires the same of the messages that a small queue has dropped"
             }
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \

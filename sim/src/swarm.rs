@@ -91,6 +91,9 @@ pub fn draw_site(seed: u64, given: Option<Given<'_>>) -> String {
     plant.draw_leap(&mut head);
     plant.draw_clouds();
     plant.draw_upkeep();
+    if given.is_none() && plant.chance(0.15) {
+        plant.draw_small_queues();
+    }
     plant.text(&head)
 }
 

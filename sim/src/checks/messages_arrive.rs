@@ -22,6 +22,7 @@ use millpond_actors::settings::Ack;
 
 use super::{
     faults::{self, LINKS_NS},
+    losses_are_told,
     tally::{Example, Findings, Tally, at},
 };
 use crate::{
@@ -275,11 +276,36 @@ impl<'a> Group<'a> {
         (faults::replicas(self.evidence, node) == 0).then(|| Excuse::RestoredAlone.by(loss.fault.name()))
     }
 
+    /// How many messages for a subscriber are in the records of losses.
+    fn recorded(&self, number: usize) -> u64 {
+        losses_are_told::dropped(self.evidence, &self.spec.node, &client_id(self.number, Some(number)))
+    }
+
+    /// Uses up one of them for a missing message that has no excuse.
+    fn is_recorded(&self, message: &Message, subscriber: &Subscriber, left: &mut u64) -> bool {
+        let is_recorded = *left > 0 && self.lost_with_disk(message, subscriber).is_none();
+        *left -= u64::from(is_recorded);
+        is_recorded
+    }
+
+    /// The node that may have dropped a message has lost its disk since.
+    fn record_lost(&self, message: &Message) -> Option<Excused> {
+        let logins = &self.chat.logins;
+        let first = logins.iter().rposition(|login| login.at <= message.sent).unwrap_or(0);
+        let has_taken =
+            |node: &str| logins[first..].iter().any(|login| login.at <= message.acked && login.node == node);
+        let mut losses = faults::disk_losses(self.evidence, &self.spec.node).into_iter();
+        let loss = losses.find(|loss| message.sent.0 <= loss.at_ns && loss.fault.node().is_some_and(has_taken))?;
+        losses_are_told::has_small_queues(self.evidence, &self.spec.node)
+            .then(|| Excuse::RecordOnLostDisk.by(loss.fault.name()))
+    }
+
     fn all_arrive(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
         let arrived: BTreeSet<usize> = subscriber.received.iter().map(|(_, message)| *message).collect();
+        let mut recorded = self.recorded(number);
         for (id, message) in self.owed(subscriber.since) {
             found.compared += 1;
-            if !arrived.contains(&id) {
+            if !arrived.contains(&id) && !self.is_recorded(message, subscriber, &mut recorded) {
                 let text = || format!("{id}, acknowledged at {}, for {}", at(message.acked), self.name(number));
                 found.missing.add_unless(self.lost_with_disk(message, subscriber), || self.example(id, text()));
             }
@@ -290,6 +316,7 @@ impl<'a> Group<'a> {
     fn arrive_while_connected(&self, number: usize, subscriber: &Subscriber, found: &mut Tallies) {
         let arrived: BTreeSet<usize> = subscriber.received.iter().map(|(_, message)| *message).collect();
         let is_of_site = |fault: &Fault| faults::is_in_site(self.evidence, &self.spec.node, fault);
+        let mut recorded = self.recorded(number);
         for login in &subscriber.logins {
             let ended = login.ended.min(self.evidence.stopped());
             for (id, message) in
@@ -307,6 +334,9 @@ impl<'a> Group<'a> {
                     };
                     faults::during(self.evidence, (login.at, ended), is_down)
                 });
+                if fault.is_none() && self.is_recorded(message, subscriber, &mut recorded) {
+                    continue;
+                }
                 let excused = fault.map(|injection| Excuse::Delayed.by(injection.fault.name()));
                 let text = || format!("{id}, acknowledged at {}, for {}", at(message.acked), self.name(number));
                 found.missed.add_unless(excused.or_else(|| self.lost_with_disk(message, subscriber)), || {
@@ -320,9 +350,10 @@ impl<'a> Group<'a> {
         let members = &self.chat.subscribers;
         let arrived: BTreeSet<usize> = members.iter().flat_map(|member| &member.received).map(|(_, id)| *id).collect();
         let Some(first) = members.iter().min_by_key(|member| member.since) else { return };
+        let mut recorded = (0..members.len()).map(|number| self.recorded(number)).sum();
         for (id, message) in self.owed(first.since) {
             found.compared += 1;
-            if !arrived.contains(&id) {
+            if !arrived.contains(&id) && !self.is_recorded(message, first, &mut recorded) {
                 let text = || format!("{id} of group {}, acknowledged at {}", self.number, at(message.acked));
                 found.unshared.add_unless(self.lost_with_disk(message, first), || self.example(id, text()));
             }
@@ -378,6 +409,6 @@ impl<'a> Group<'a> {
             faults::acknowledges_alone(evidence, loss.fault.node()?, message.acked, loss)
                 .then(|| Excuse::LastMoments.by(loss.fault.name()))
         };
-        too_many.or_else(session_lost).or_else(last_moments)
+        too_many.or_else(session_lost).or_else(last_moments).or_else(|| self.record_lost(message))
     }
 }

@@ -8,7 +8,8 @@ use super::{CLOUD, NODES, Plant, SITE, range};
 use crate::company::PLANTS;
 
 /// The other promises follow the readings of fleets, and assume right clocks.
-const PROMISES: [&str; 4] = ["one_answer", "recovers", "stays_bounded", "level_holds"];
+const PROMISES: [&str; 6] =
+    ["clocks_are_judged", "messages_arrive", "one_answer", "recovers", "stays_bounded", "level_holds"];
 const FAULTS: [&str; 6] = ["power_loss", "kill", "restart", "pause", "partition", "link"];
 const OTHER_NODES: [&str; 2] = ["anvil", "hearth"];
 const CLASSES: [&str; 4] = ["alert", "state", "pane", "raw"];
@@ -103,6 +104,7 @@ impl Plant<'_> {
                 }
                 self.at(at_s + 1, "clock_step", step);
                 self.at(later_s, "clock_set_right", toml! { node = node });
+                self.add("subscriber", toml! { node = node count = 2 away = (range(8000, 20_000)) });
             }
             "clone" => self.at(at_s, "clone", toml! { node = node lasts = "28s" }),
             "restore" => {

@@ -4,7 +4,7 @@ use millpond_core::{plant::clock::Clock, time::Span};
 use rand::RngExt;
 use toml::{Table, Value, toml};
 
-use super::{Plant, range};
+use super::{Plant, SITE, range};
 use crate::{floor::foreman, world::clock::EPOCH};
 
 impl Plant<'_> {
@@ -223,6 +223,27 @@ impl Plant<'_> {
             fleet.insert(key.into(), range(2000, 8000).into());
             fleet.insert("answers".into(), true.into());
         }
+    }
+
+    /// With a subscriber that is away for long enough to fill its queue.
+    pub(super) fn draw_small_queues(&mut self) {
+        for node in self.entries("node").filter(|node| node["site"].as_str() == Some(SITE)) {
+            if let Some(Value::Table(config)) = node.get_mut("config") {
+                config.extend(toml! { mqtt = { session_messages_max = 100 } });
+            }
+        }
+        let (node, others) = self.draw_home();
+        let group = toml! {
+            node = node
+            others = others
+            roams = (self.chance(0.5))
+            qos = (self.pick(&[1, 2]))
+            count = 1
+            every = (range(60, 160))
+            connected = (range(3000, 10_000))
+            away = (range(12_000, 25_000))
+        };
+        self.add("subscriber", group);
     }
 
     fn draw_subscribers(&mut self) {

@@ -217,3 +217,10 @@ fn another_site_gets_the_end_of_an_alert_whose_rule_was_withdrawn() {
 fn a_site_that_no_longer_hears_another_one_warns() {
     check_company(include_str!("../../regressions/other_site_unheard.toml"));
 }
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_wrong_clock_changes_no_answer_in_silence() {
+    check_company(include_str!("../../regressions/newest_from_the_future.toml"));
+    check_company(include_str!("../../regressions/slow_clock_rejects.toml"));
+}

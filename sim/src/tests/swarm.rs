@@ -83,14 +83,18 @@ fn the_faults_that_lost_or_repeated_messages_do_no_harm() {
 /// The swarm finds a bug within its first 100 seeds, in a run that is sound without it. To save time, the seeds whose
 /// scenarios have the `words` come first.
 fn finds(bug: Bug, words: &[&str]) {
+    finds_in(|seed| swarm::draw_site(seed, None), bug, words);
+}
+
+fn finds_in(draw: fn(u64) -> String, bug: Bug, words: &[&str]) {
     let first_violation = |seed: u64, bug: Option<Bug>| {
         plant(bug);
-        let report = run(&swarm::draw_site(seed, None), seed).report;
+        let report = run(&draw(seed), seed).report;
         plant(None);
-        report.broken.first().map(|broken| broken.detail.clone())
+        report.news().first().map(|broken| broken.detail.clone())
     };
     let mut seeds = Vec::from_iter(1..=100);
-    seeds.sort_by_cached_key(|seed| !words.iter().all(|word| swarm::draw_site(*seed, None).contains(word)));
+    seeds.sort_by_cached_key(|seed| !words.iter().all(|word| draw(*seed).contains(word)));
     for seed in seeds {
         if let Some(violation) = first_violation(seed, Some(bug))
             && first_violation(seed, None).is_none()
@@ -183,4 +187,16 @@ fn it_finds_a_cell_that_counts_once_for_each_node() {
 #[ignore = "slow: it hunts a planted bug"]
 fn it_finds_results_that_are_deleted_before_they_are_archived() {
     finds(Bug::DeleteUnarchivedResults, &["archive_every = \"1m\", hot = \"10s\"", "totals"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_a_full_session_that_tells_no_one() {
+    finds(Bug::DropInSilence, &["session_messages_max"]);
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_a_right_clock_that_is_doubted_for_a_wrong_peer() {
+    finds_in(|seed| swarm::draw(seed, None), Bug::DoubtForOneWitness, &["clock_step", "south"]);
 }
