@@ -35,7 +35,6 @@ use bytes::Bytes;
 use delivered::Delivered;
 use group::{Group, Next, Room};
 use millpond_core::{
-    age,
     clock::ClockState,
     ids::Seq,
     planted::{self, Bug},

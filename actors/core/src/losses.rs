@@ -244,7 +244,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(16))]
         #[test]
-        fn each_item_counts_on_disk_until_it_is_acknowledged(steps in prop::collection::vec((0..900, 0..400u64), 700)) {
+        fn each_item_counts_on_disk_until_it_is_acknowledged(steps in prop::collection::vec((0..900u32, 0..400u64), 700)) {
             let mut losses = Losses::default();
             let mut rows = BTreeMap::new();
             let mut open = 0;

@@ -33,7 +33,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_api::{Publisher, Reach};
-use millpond_broker::{Input, Message, Pressure};
+use millpond_broker::{Client, Input, Message, Pressure};
 pub use millpond_broker::{SessionState, topic};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_env::{Env, catalog::Register};

@@ -2,7 +2,6 @@
 
 use millpond_core::{
     age::{AgeClock, Dates, Saved},
-    batch::Batch,
     clock::datings::{Datings, SavedDatings},
     planted::{self, Bug},
     time::{Span, Timestamp},

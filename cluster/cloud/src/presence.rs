@@ -175,6 +175,11 @@ impl Presence {
             }
         }
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
 
     #[test]
     fn a_warning_of_a_site_is_repeated_for_its_subject_and_time() {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use millpond_broker::{
-    Broker as Machine, ConnectionId, Discard, Effect, Input, LogId, Settings, Site, Time, shelf::Shelf, wire::Receiver,
+    Broker as Machine, ConnectionId, Discard, Effect, Input, LogId, Site, Time, shelf::Shelf, wire::Receiver,
 };
 use millpond_core::{
     ids::Origin,

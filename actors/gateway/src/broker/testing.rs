@@ -28,6 +28,13 @@ pub struct Memory {
     pub unproven_ms: i64,
 }
 
+impl super::Broker {
+    pub fn losses(&self) -> Vec<String> {
+        let losses = self.hub().expect("it is open").env.losses.lock();
+        losses.open().map(ToString::to_string).collect()
+    }
+}
+
 impl MemoryStore {
     pub fn refuse(&self, refuses: bool) {
         self.0.lock().writes_left = refuses.then_some(0);

@@ -2,6 +2,7 @@
 
 mod client;
 mod earlier;
+mod losses;
 pub(crate) mod node;
 mod one_broker;
 mod site;

@@ -301,3 +301,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_command_that_a_fast_clock_has_dated_expires_when_the_clock_is_corrected() {
+    let mut commands = Commands::default();
+    for (id, ms) in [("right", 1_000), ("fast", 7_200_000)] {
+        give(&mut commands, ms, Input::Submit(command(id, "press", ms + 86_400_000, Hlc(0).tick(ms).0)));
+    }
+    give(&mut commands, 2_000, Input::Tick);
+    let states = ["right", "fast"].map(|id| commands.status(&CommandId(id.to_owned())));
+    assert_eq!(states, [Some(&Status::Queued), Some(&Status::Expired)]);
+}
