@@ -10,6 +10,7 @@ use millpond_actors::journal::read::search;
 use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{
     ids::{Origin, Seq},
+    planted::{self, Bug},
     record::{Class, Track},
     time::{Span, Timestamp},
 };
@@ -272,7 +273,7 @@ impl Mesh {
             Some(member) if self.core.name_of(origin) == origin.short() => member.node.clone(),
             _ => self.core.name_of(origin),
         };
-        let of_restore = self.awaits_refill(start).then(|| {
+        let of_restore = (self.awaits_refill(start) && !planted::is(Bug::HideGaps)).then(|| {
             let node = name_of(self.context.me.origin);
             let message =
                 format!("{} of {node} may be missing: it was restored, and only its cloud has them", noun(missing));

@@ -198,6 +198,7 @@ fn restores_clones_and_a_deleted_log_change_no_answer() {
         include_str!("../../regressions/restore_splits_revisions.toml"),
         include_str!("../../regressions/clone_loses_and_repeats.toml"),
         include_str!("../../regressions/deleted_log.toml"),
+        include_str!("../../regressions/clone_without_cloud.toml"),
         include_str!("../../regressions/other_site_restored.toml"),
         include_str!("../../regressions/resent_to_a_clone.toml"),
         include_str!("../../regressions/restored_before_confirmation.toml"),
@@ -223,4 +224,15 @@ fn a_site_that_no_longer_hears_another_one_warns() {
 fn a_wrong_clock_changes_no_answer_in_silence() {
     check_company(include_str!("../../regressions/newest_from_the_future.toml"));
     check_company(include_str!("../../regressions/slow_clock_rejects.toml"));
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn an_only_box_warns_of_what_it_cannot_get_back_yet() {
+    let scenario = include_str!("../../regressions/only_box_without_refill.toml");
+    check_company(scenario);
+    plant(Some(Bug::HideGaps));
+    let is_found = !run(scenario, 1).report.news().is_empty();
+    plant(None);
+    assert!(is_found);
 }

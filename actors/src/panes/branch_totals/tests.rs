@@ -2,11 +2,12 @@ use std::sync::Arc;
 
 use millpond_core::{
     batch::{BatchBuilder, DeviceRef},
+    record::{self, LeftOut, RecordKind},
     value::Value,
     window::{self, Slicer, WindowEffect},
 };
 use millpond_env::testing::Memory;
-use millpond_store::{Commit, Options, Store};
+use millpond_store::{Append, Commit, Options, Store};
 
 use super::*;
 use crate::{panes::site_windows::Shares, pipeline::failover};
@@ -105,4 +106,18 @@ fn a_total_shrinks_by_an_exclusion_but_not_by_retention() {
     assert_eq!(node.sum(), Some(131.0));
     node.total(vec![pane(0, &[20.0])], true);
     assert_eq!(node.sum(), Some(121.0));
+}
+
+#[test]
+fn a_total_shrinks_when_a_clone_has_excluded_all_its_events_of_the_pane() {
+    let mut node = Restored { branch: journal(&[]), ..Restored::new() };
+    node.total(vec![pane(0, &[100.0])], true);
+    assert_eq!(node.sum(), Some(201.0));
+    let events =
+        Append { rows: 1, min_time: Timestamp(0), max_time: Timestamp(0), ..Append::new(RecordKind::Events, vec![0]) };
+    let excluded = vec![LeftOut { record: 1, device: "press".to_owned(), seqs: vec![1], times: Vec::new() }];
+    let records = vec![events, Append::new(RecordKind::LeftOut, record::encode(&excluded))];
+    node.branch.commit(&Commit { records, ..Commit::default() }).expect("they are stored");
+    node.total(Vec::new(), true);
+    assert_eq!(node.sum(), Some(101.0));
 }
