@@ -58,6 +58,9 @@ const PAUSE: Span = Span::from_secs(5);
 /// How often leftovers of interrupted uploads are searched, which is also done after a start.
 const DRAFTS_EVERY: Span = Span::from_secs(86_400);
 
+/// The first commit names the columns of the tables for good. So it waits for the events that are on their way.
+const FIRST_EVENTS: Span = Span::from_secs(2);
+
 const STOPPING: &str = "the node is stopping";
 
 /// How long a starting node waits for the object store before it continues without it.
@@ -284,16 +287,17 @@ impl Archive {
     async fn move_all(&self, cloud: &Cloud, mut seen: Option<&mut Seen>) -> Result<(), Failure> {
         let _writing = self.writing.lock().await;
         self.lake.refresh().await?;
-        let mut journals = Vec::new();
-        for (site, _) in cloud.inner.replicas.all() {
-            for mut journal in self.archivable(cloud, &site).await.unwrap_or_default() {
-                if let Some(rounds) = seen.as_mut().map(|seen| seen.entry(journal.journal_id).or_default()) {
-                    let [ripe, _] = std::mem::replace(rounds, [rounds[1], journal.sure.last()]);
-                    if !journal.is_delivered_here {
-                        journal.sure.remove(ripe + 1, u64::MAX - 1);
-                    }
+        let mut journals = self.journals(cloud).await;
+        if self.has_first_events(&journals) {
+            self.env.sleep(FIRST_EVENTS).await;
+            journals = self.journals(cloud).await;
+        }
+        for (_, journal) in &mut journals {
+            if let Some(rounds) = seen.as_mut().map(|seen| seen.entry(journal.journal_id).or_default()) {
+                let [ripe, _] = std::mem::replace(rounds, [rounds[1], journal.sure.last()]);
+                if !journal.is_delivered_here {
+                    journal.sure.remove(ripe + 1, u64::MAX - 1);
                 }
-                journals.push((site.clone(), journal));
             }
         }
         let mut moved = self.move_once(cloud, &journals).await;
@@ -305,6 +309,24 @@ impl Archive {
         self.tell_sites(cloud, &journals).await;
         moved?;
         self.show().await
+    }
+
+    /// With the names of their sites.
+    async fn journals(&self, cloud: &Cloud) -> Vec<(String, Archivable)> {
+        let mut all = Vec::new();
+        for (site, _) in cloud.inner.replicas.all() {
+            let journals = self.archivable(cloud, &site).await.unwrap_or_default();
+            all.extend(journals.into_iter().map(|journal| (site.clone(), journal)));
+        }
+        all
+    }
+
+    fn has_first_events(&self, journals: &[(String, Archivable)]) -> bool {
+        let has_events =
+            |journal: &Archivable| journal.reader.stats().is_ok_and(|usage| usage.class(Class::Raw).events > 0);
+        self.class == Class::Raw
+            && self.lake.newest().files() == 0
+            && journals.iter().any(|(_, journal)| has_events(journal))
     }
 
     /// Returns whether all that was read is committed.
