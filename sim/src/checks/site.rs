@@ -123,6 +123,8 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             | Promise::FirmwareInWaves
             | Promise::StatusIsTrue
             | Promise::Recovers
+            | Promise::ClocksAreJudged
+            | Promise::LossesAreTold
             | Promise::ThinnedNotLost => {}
         }
         said.finish(verdicts);
