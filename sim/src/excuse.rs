@@ -147,6 +147,7 @@ mod tests {
                 "operations/archive.md" => include_str!("../../docs/operations/archive.md"),
                 "reference/mqtt.md" => include_str!("../../docs/reference/mqtt.md"),
                 "operations/restores.md" => include_str!("../../docs/operations/restores.md"),
+                "errors/MP0408.md" => include_str!("../../docs/errors/MP0408.md"),
                 other => panic!("{other} is not included here"),
             };
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");

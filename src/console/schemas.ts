@@ -198,6 +198,10 @@ export type ClockSynchronization = {
   offset_ms: number;
   synchronized: boolean;
 }
+export type ClockVerdict = {
+  message: string;
+  state: string;
+}
 export type CloudDefinition = {
   kind: string;
   name: string;
@@ -478,7 +482,8 @@ export type DoubtReason =
   | 'performance'
   | 'correction'
   | 'unexplained'
-  | 'product';
+  | 'product'
+  | 'clock';
 export type DropRange = {
   class: Class;
   events: number;
@@ -542,7 +547,7 @@ export type Figures = {
   is_machine: boolean;
   known: number | null;
   label: string;
-  losses?: Losses;
+  losses?: Losses2;
   name: string;
   no_data_s: number;
   oee: number | null;
@@ -873,7 +878,36 @@ export type Left = {
 export type LoginMethods = {
   oidc: boolean;
 }
+export type Loss = {
+  count: number;
+  first: number;
+  last: number;
+  message: string;
+  node: string;
+  revision: number;
+  what: LossKind;
+  whose: string;
+  why: string;
+}
+export type LossKind =
+  | 'messages'
+  | 'sessions'
+  | 'events'
+  | 'pane_records'
+  | 'alert_records'
+  | 'sink_items'
+  | 'sink_records'
+  | 'dead_letters'
+  | 'notifications'
+  | 'audit_records'
+  | 'commits'
+  | 'files'
+  | 'clones';
 export type Losses = {
+  losses: Loss[];
+  warnings?: Warnings;
+}
+export type Losses2 = {
   fault_s: number;
   good_s: number;
   idle_s: number;
@@ -1064,6 +1098,7 @@ export type NodeHealth = {
     [k: string]: string;
   };
   version: string;
+  warnings?: Warnings;
 }
 export type NoteBody = {
   note: string | null;
@@ -1083,6 +1118,7 @@ export type Origin = number[];
 export type Overview = {
   alerts: AlertCount;
   clock: ClockSynchronization | null;
+  clock_verdict: ClockVerdict;
   dead_letters: number;
   devices: DeviceCount;
   disk: DiskUse;
@@ -1496,6 +1532,11 @@ export type Secret = {
   password_hash?: string;
   token?: string;
   token_hash?: string;
+}
+export type SeenLosses = {
+  revisions: {
+    [k: string]: number;
+  } | null;
 }
 export type ServerCertificate = {
   fingerprint: string;

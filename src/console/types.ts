@@ -65,6 +65,7 @@ export type Action =
   | 'sinks_change'
   | 'mute'
   | 'quarantine'
+  | 'losses'
   | 'refusals'
   | 'replay'
   | 'undo';

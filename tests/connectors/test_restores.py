@@ -63,4 +63,5 @@ class Restores(Case):
         self.cloud.start()
         self.each_event_counts_once()
         # The stop may have left an older checkpoint too.
-        until("the warning", lambda: "sent again after a restore" in json.dumps(self.mill.call(PANES)) or in_panes(self.mill) == 80)
+        nodes = (self.mill, self.cloud)
+        until("the warnings", lambda: all("again after a restore" in json.dumps(of.call(PANES)) or in_panes(of) == 80 for of in nodes))

@@ -37,8 +37,8 @@ pub(crate) const REFUSED_CLIENTS: Call<(), Vec<RefusedClient>> =
     Call::json(VIEW).variant("refused_clients").within(POLL_TIMEOUT);
 pub(crate) const CLIENTS: Call<ClientsPage, Vec<clients::Client>> = Call::json(VIEW).variant("clients");
 pub(crate) const DISCONNECT: Call<clients::Disconnect, clients::Disconnected> = Call::json(VIEW).variant("disconnect");
-pub(crate) const LOSSES: Call<(), Vec<losses::Loss>> = Call::json(VIEW).variant("losses").within(POLL_TIMEOUT);
-pub(crate) const ACKNOWLEDGE_LOSSES: Call<losses::SeenLosses, Vec<losses::Loss>> =
+pub(crate) const LOSSES: Call<(), Vec<losses::DataLoss>> = Call::json(VIEW).variant("losses").within(POLL_TIMEOUT);
+pub(crate) const ACKNOWLEDGE_LOSSES: Call<losses::SeenLosses, Vec<losses::DataLoss>> =
     Call::json(VIEW).variant("acknowledge_losses");
 pub(crate) const BUDGET: Call<BudgetChange, Budget> = Call::json(VIEW).variant("budget");
 /// The number of dead letters, and the hashes of the unread topics.

@@ -97,6 +97,7 @@ export function ofError(text: string): string {
 /** By the words in a reason of a node's health. */
 export const OF_HEALTH: Record<string, string> = {
   'node remove': TOPICS.replace,
+  'the clock ': 'operations/clocks',
   'MQTT client': 'reference/mqtt#sessions',
   'the source ': 'guides/connect/sources',
   'the sink ': 'guides/connect/sinks#when-the-destination-fails',

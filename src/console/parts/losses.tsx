@@ -11,7 +11,7 @@ import { useAction } from './action';
 import { Ago, Card, Name, Problem } from './basics';
 
 export function Losses() {
-  const { data, reload } = useLoaded<Api.Losses>(can('losses') ? '/v1/losses' : null, 5000);
+  const { data, reload } = useLoaded<Api.DataLosses>(can('losses') ? '/v1/losses' : null, 5000);
   const { run, isBusy, error } = useAction();
   const losses = data?.losses ?? [];
   if (losses.length === 0) return null;

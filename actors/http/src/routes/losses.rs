@@ -12,15 +12,15 @@ use crate::{Access::Operator, Call, JsonBody, Problem, Route, Server, endpoint, 
 
 /// The latest first.
 #[derive(Serialize, JsonSchema)]
-pub(crate) struct Losses {
-    pub losses: Vec<Loss>,
+pub(crate) struct DataLosses {
+    pub losses: Vec<DataLoss>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     warnings: Warnings,
 }
 
 /// Acknowledged data that a node has discarded.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Loss {
+pub(crate) struct DataLoss {
     node: String,
     pub what: LossKind,
     pub count: u64,
@@ -43,9 +43,9 @@ pub(crate) struct SeenLosses {
     revisions: Option<BTreeMap<String, u64>>,
 }
 
-impl Loss {
-    fn new(node: &str, entry: &LossEntry) -> Loss {
-        Loss {
+impl DataLoss {
+    fn new(node: &str, entry: &LossEntry) -> DataLoss {
+        DataLoss {
             node: node.to_owned(),
             what: entry.cause.what,
             count: entry.count(),
@@ -59,37 +59,37 @@ impl Loss {
     }
 }
 
-impl Losses {
-    fn new(mut losses: Vec<Loss>, of_peers: Answers<Vec<Loss>>) -> Losses {
+impl DataLosses {
+    fn new(mut losses: Vec<DataLoss>, of_peers: Answers<Vec<DataLoss>>) -> DataLosses {
         let warnings = of_peers.warnings("losses");
         losses.extend(of_peers.given.into_iter().flat_map(|(_, losses)| losses));
         losses.sort_by_key(|loss| Reverse(loss.last));
-        Losses { losses, warnings }
+        DataLosses { losses, warnings }
     }
 }
 
-pub(crate) fn here(server: &Server) -> Vec<Loss> {
+pub(crate) fn here(server: &Server) -> Vec<DataLoss> {
     let me = server.node.peers.me().name;
-    server.env.losses.lock().open().map(|entry| Loss::new(&me, entry)).collect()
+    server.env.losses.lock().open().map(|entry| DataLoss::new(&me, entry)).collect()
 }
 
-pub(super) async fn of_site(server: &Server) -> Result<Losses, ApiError> {
-    Ok(Losses::new(here(server), server.ask_peers(peers::LOSSES, &()).await?))
+pub(super) async fn of_site(server: &Server) -> Result<DataLosses, ApiError> {
+    Ok(DataLosses::new(here(server), server.ask_peers(peers::LOSSES, &()).await?))
 }
 
-pub(crate) async fn acknowledge_here(server: &Server, seen: &SeenLosses) -> Result<Vec<Loss>, ApiError> {
+pub(crate) async fn acknowledge_here(server: &Server, seen: &SeenLosses) -> Result<Vec<DataLoss>, ApiError> {
     let me = server.node.peers.me().name;
     let revision = seen.revisions.as_ref().map_or(u64::MAX, |all| all.get(&me).copied().unwrap_or(0));
     let closed = server.env.losses.lock().acknowledge(revision);
     if !server.env.save_losses().await {
         return Err(ApiError::Failed(format!("the disk of {me} has not stored the acknowledgement yet")));
     }
-    Ok(closed.iter().map(|entry| Loss::new(&me, entry)).collect())
+    Ok(closed.iter().map(|entry| DataLoss::new(&me, entry)).collect())
 }
 
-async fn acknowledge(call: Call, JsonBody(seen): JsonBody<SeenLosses>) -> Result<Losses, Problem> {
+async fn acknowledge(call: Call, JsonBody(seen): JsonBody<SeenLosses>) -> Result<DataLosses, Problem> {
     let here = acknowledge_here(call.server(), &seen).await?;
-    Ok(Losses::new(here, call.server().ask_peers(peers::ACKNOWLEDGE_LOSSES, &seen).await?))
+    Ok(DataLosses::new(here, call.server().ask_peers(peers::ACKNOWLEDGE_LOSSES, &seen).await?))
 }
 
 pub(super) fn routes() -> Vec<Route> {

@@ -48,6 +48,7 @@ async fn a_browser_logs_in_by_a_cookie_that_its_pages_cannot_read() {
             "firmware_undo",
             "mute",
             "refusals",
+            "losses",
             "sources",
             "sinks"
         ])

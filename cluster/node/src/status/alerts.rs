@@ -63,6 +63,8 @@ impl Status {
     pub async fn raise_alerts(self: Arc<Status>) {
         let env = &self.plane.env;
         let mut watch = Watch::new(env.now());
+        // A person may acknowledge the losses of the last run before the first look.
+        watch.look(env.now(), |topic| topic == Topic::Loss && env.losses.lock().open().next().is_some());
         let mut known_site = None;
         loop {
             env.sleep(EVERY).await;
