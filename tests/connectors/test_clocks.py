@@ -65,6 +65,7 @@ class Clocks(Case):
         until("both readings", lambda: cloud.values("oven", "heat", 4000 * DAY) == [250, 21])
         self.assertEqual([node.latest("oven") for node in (mill, cloud)], [{"heat": 250}] * 2)
         self.assertIn('"doubt": "clock"', json.dumps(mill.call("/v1/devices/oven/values")))
+        self.assertLess(mill.call("/v1/devices/oven")["last_seen"], START + 1000 * DAY)
         # A kernel with a time server vouches for any clock.
         if not mill.metric("clock_synchronized"):
             query = f"/v1/query?device_id=oven&metric=heat&start={START + 2000 * DAY}&end={START + 4000 * DAY}"

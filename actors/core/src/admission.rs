@@ -37,6 +37,7 @@ use std::sync::Arc;
 use crate::{
     age::Dates,
     batch::{Batch, DeviceRef, Run, UNTIMED},
+    clock::judge::TOLERANCE,
     dead_letter::Reason,
     limits::DEVICE_NAME_BYTES_MAX,
     planted::{self, Bug},
@@ -515,6 +516,13 @@ impl Gate {
 }
 
 impl Slot {
+    /// Connections can overtake each other. A much later time is from before a correction of the clock.
+    fn see(&mut self, received: Timestamp) {
+        if received >= self.last_seen || self.last_seen.since(received) >= TOLERANCE {
+            self.last_seen = received;
+        }
+    }
+
     fn device(&self, index: u32) -> DeviceRef {
         let device_type = if self.device_type == NO_TYPE { DeviceRef::UNTYPED } else { u32::from(self.device_type) };
         DeviceRef { index, device_type }

@@ -247,6 +247,9 @@ impl Auth {
                 let mut login = self.look_up(of).await?;
                 self.check_session(login.id(), *number).await?;
                 let until = Timestamp::from_millis(*until_ms);
+                if session::is_from_future(until, self.env.time().latest) {
+                    return Err(Reason::Expired);
+                }
                 login.expires = Some(login.expires.map_or(until, |end| end.min(until)));
                 login
             }

@@ -114,7 +114,7 @@ pub(super) fn admit(
         out.accepted += accepted;
         if accepted > 0 {
             slot.accepted += u64::from(accepted);
-            slot.last_seen = slot.last_seen.max(received);
+            slot.see(received);
             smooth_skew(slot, undo.last_time, received, batch, run, out);
         }
         out.undo.push(undo);
@@ -374,6 +374,6 @@ pub(super) fn observe(gate: &mut Gate, received: Timestamp, batch: &Batch, devic
             slot.last_time = slot.last_time.max(time);
         }
         slot.accepted += u64::from(run.end - run.start);
-        slot.last_seen = slot.last_seen.max(received);
+        slot.see(received);
     }
 }

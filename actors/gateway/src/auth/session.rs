@@ -90,6 +90,11 @@ impl Sessions {
     }
 }
 
+/// Whether a clock that was ahead has given a cookie this end, so that it would last too long.
+pub(super) fn is_from_future(until: Timestamp, now: Timestamp) -> bool {
+    until.since(now) > SESSION_LASTS + Span::from_secs(86_400)
+}
+
 impl Auth {
     /// The cookie of a new session.
     ///
