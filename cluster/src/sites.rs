@@ -41,7 +41,7 @@ use millpond_api::{
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
-use millpond_core::{ids::Origin, ids::Seq, record::Track};
+use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track};
 use millpond_env::{Env, catalog::Register};
 use millpond_macros::boxed_async;
 use millpond_proto::{
@@ -148,6 +148,8 @@ pub(crate) struct State {
     /// The known records of each site from which this node fetches.
     ledger: BTreeMap<String, Vec<Row>>,
     contacts: BTreeMap<String, Contact>,
+    /// What their nodes have last reported against their records.
+    cautions: BTreeMap<String, BTreeMap<String, Cautions>>,
     /// The state of the deliveries, by cloud.
     pub upward: BTreeMap<String, Upward>,
     /// Why the trust files could not be read the last time.
@@ -428,7 +430,14 @@ impl Sites {
             ))));
         }
         let contact = self.0.state.lock().contacts.get(site).copied();
-        let mut warnings = Vec::new();
+        let mut warnings = self
+            .0
+            .state
+            .lock()
+            .cautions
+            .get(site)
+            .map(|all| other_sites::cautioned(&question, all))
+            .unwrap_or_default();
         if !contact.is_some_and(|contact| contact.is_current(self.0.env.now())) {
             let message = format!("the newest records of {site} may be missing: this node does not hear that site");
             warnings.push(Warning::new(String::new(), other_sites::subject_of(&question), message));
@@ -509,6 +518,7 @@ impl State {
             entry.ended.cancel();
             self.ledger.remove(&site);
             self.upward.remove(&site);
+            self.cautions.remove(&site);
         }
         begun
     }

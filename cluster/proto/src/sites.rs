@@ -18,8 +18,11 @@ pub mod pull;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use millpond_core::{
+    caution::Cautions,
     ids::{Incarnation, Origin, Seq},
     record::{Class, Track},
     window::WindowSpec,
@@ -160,6 +163,9 @@ pub struct Offers {
     pub revoked: Bytes,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timelines: Vec<Told>,
+    /// By node. `None` when the responding node could not ask its peers in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cautions: Option<BTreeMap<String, Cautions>>,
 }
 
 /// The available records of one track of a journal.

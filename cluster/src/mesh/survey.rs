@@ -3,12 +3,18 @@
 //! In every plan, a node that responds searches its own store. So these searches begin with the survey, and a query in
 //! a healthy site takes one round trip.
 
-use std::{collections::BTreeSet, ops::ControlFlow, pin::pin, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    pin::pin,
+    sync::Arc,
+};
 
 use bytes::Bytes;
-use millpond_actors::journal::read::search;
+use millpond_actors::journal::{read::search, read::unreadable};
 use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{
+    caution::Cautions,
     ids::{Origin, Seq},
     planted::{self, Bug},
     record::{Class, Track},
@@ -78,11 +84,23 @@ impl MeshApi {
                 format!("records of {node} are missing: after a restore, they wait until the upgrade is confirmed");
             warnings.add([Warning::new(node, Missing::Events, message)]);
         }
+        if self.sites.has_lost_records() {
+            let first = self.node.reader.stamp_from(Class::Raw, Seq(0)).map_err(unreadable)?;
+            let cause = Cause::NoCopy { before_ms: first.map(|(_, first)| first.wall_ms()) };
+            warnings.add([warning(self.node.settings.now().name.clone(), Missing::Panes, cause)]);
+        }
         if self.read(|mesh| mesh.core.keeps_recalled()).await? {
             let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
             warnings.add(self.read(move |mesh| mesh.warnings_of_branches(&survey)).await?);
         }
         Ok(warnings)
+    }
+
+    /// By the name of their node.
+    pub(crate) async fn cautions_of_site(&self) -> Result<BTreeMap<String, Cautions>, ApiError> {
+        let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
+        let cautious = survey.responses.into_iter().filter(|(_, of)| !of.cautions.is_empty());
+        self.read(move |mesh| cautious.map(|(node, of)| (mesh.core.name_of(node), of.cautions)).collect()).await
     }
 
     /// Asks all linked peers what they have, except for those in `silent`. Adds those that do not respond to it.
@@ -166,6 +184,10 @@ async fn ask(
 }
 
 impl Mesh {
+    pub(crate) fn api(&self) -> MeshApi {
+        self.context.api.clone()
+    }
+
     /// The stores that their own nodes will search, and the peers to ask.
     fn respondents(
         &self,

@@ -15,6 +15,7 @@ use millpond_api::{
 };
 use millpond_core::{
     alert::{Alert, AlertState},
+    caution::Cautions,
     content,
     record::{Class, RecordKind},
     time::Timestamp,
@@ -27,6 +28,9 @@ use millpond_query::{
 };
 use millpond_store::Reader;
 use serde_json::json;
+
+/// A response repeats so many.
+const CAUTIONS_MAX: usize = 20;
 
 /// The field that confirms the order of values. Nodes of version 0.2 and earlier always return the oldest first.
 pub(crate) const NEWEST_FIRST: &str = "newest_first";
@@ -69,6 +73,19 @@ pub(super) fn subject_of(question: &Question) -> Missing {
         Question::Panes { .. } => Missing::Panes,
         Question::Alerts { .. } => Missing::Alerts,
     }
+}
+
+/// The warnings for a question, from the cautions of the other site's nodes.
+pub(super) fn cautioned(question: &Question, all: &BTreeMap<String, Cautions>) -> Vec<Warning> {
+    let times = match question {
+        Question::Query { query } => [query.start, query.end],
+        Question::Panes { start, end, .. } => [start.unwrap_or(Timestamp::MIN), end.unwrap_or(Timestamp::MAX)],
+        Question::Alerts { .. } => return Vec::new(),
+    };
+    all.iter()
+        .flat_map(|(node, of)| Warning::of_cautions(node, of, subject_of(question), times))
+        .take(CAUTIONS_MAX)
+        .collect()
 }
 
 pub fn listed_panes(shares: &Shares, asked: PaneQuery, mut warnings: Warnings) -> Json {

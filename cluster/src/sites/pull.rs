@@ -269,7 +269,10 @@ impl Taker {
     }
 
     async fn offered(&mut self, address: usize, offers: Offers) {
-        let Offers { offers, mut windows, revoked, .. } = offers;
+        let Offers { offers, mut windows, revoked, cautions, .. } = offers;
+        if let Some(cautions) = cautions {
+            self.sites.state.lock().cautions.insert(self.trusted.site.clone(), cautions);
+        }
         self.hear();
         self.sites.told_of_revocations(&self.trusted.site, &revoked);
         self.names.extend(offers.iter().map(|offer| (offer.origin, offer.name.clone())));

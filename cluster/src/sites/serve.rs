@@ -1,11 +1,13 @@
 //! Serves requests of other sites' nodes, within the sharing policy for their site.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
+    caution::Cautions,
     ids::{Origin, Seq},
     record::{Class, Track, Undecodable},
+    time::Span,
 };
 use millpond_proto::{
     RangeSet,
@@ -31,6 +33,8 @@ use crate::{
     transport::Replies,
 };
 
+/// A peer that does not respond must not hold up another site.
+const CAUTIONS_WITHIN: Span = Span::from_millis(500);
 const RETRY_MS: u32 = 500;
 /// Maximum number of bytes of records that are read for one response.
 const BYTES_MAX: usize = 8 << 20;
@@ -96,7 +100,8 @@ impl Inner {
                         on_offer = on_offer.iter().filter(|offer| !offer.has_branch_among(&on_offer)).cloned().collect()
                     }
                 }
-                vec![wire::encode(&Answer::Offers(Offers { timelines, ..self.offers(trusted, &on_offer) }))]
+                let cautions = self.cautions().await;
+                vec![wire::encode(&Answer::Offers(Offers { timelines, cautions, ..self.offers(trusted, &on_offer) }))]
             }
             Question::Range { origin, incarnation, track, first, last, classes } => {
                 let source = Source {
@@ -149,6 +154,11 @@ impl Inner {
         told.await.unwrap_or_default()
     }
 
+    async fn cautions(&self) -> Option<BTreeMap<String, Cautions>> {
+        let api = self.ask_mesh(|mesh, reply| _ = reply.send(mesh.api())).await?;
+        self.env.timeout(CAUTIONS_WITHIN, api.cautions_of_site()).await.ok()?.ok()
+    }
+
     fn offers(&self, trusted: &Trusted, on_offer: &[OnOffer]) -> Offers {
         let terms = &trusted.terms;
         let mut offers = Vec::new();
@@ -164,7 +174,7 @@ impl Inner {
         }
         let settings = self.settings.now();
         let windows = settings.windows.iter().filter(|spec| terms.has_window(spec)).take(WINDOWS_MAX);
-        Offers { offers, windows: windows.cloned().collect(), revoked: self.revoked(), timelines: Vec::new() }
+        Offers { offers, windows: windows.cloned().collect(), revoked: self.revoked(), ..Offers::default() }
     }
 
     pub(super) fn revoked(&self) -> Bytes {

@@ -353,7 +353,7 @@ fn answer() -> impl Strategy<Value = Answer> {
             ..offer(journal_id(origin), Track::Raw, &ranges)
         };
         let offers = all.into_iter().map(one).collect();
-        Offers { offers, windows: windows(), revoked: Bytes::from_static(b"r"), timelines: Vec::new() }
+        Offers { offers, windows: windows(), revoked: Bytes::from_static(b"r"), ..Offers::default() }
     });
     prop_oneof![
         offers.prop_map(Answer::Offers),
