@@ -342,6 +342,21 @@ export type DashboardSpec = {
   name: string;
   tiles: TileSpec[];
 }
+export type DataLoss = {
+  count: number;
+  first: number;
+  last: number;
+  message: string;
+  node: string;
+  revision: number;
+  what: LossKind;
+  whose: string;
+  why: string;
+}
+export type DataLosses = {
+  losses: DataLoss[];
+  warnings?: Warnings;
+}
 export type DeadLetter = {
   bytes: number;
   code: string;
@@ -547,7 +562,7 @@ export type Figures = {
   is_machine: boolean;
   known: number | null;
   label: string;
-  losses?: Losses2;
+  losses?: Losses;
   name: string;
   no_data_s: number;
   oee: number | null;
@@ -878,17 +893,6 @@ export type Left = {
 export type LoginMethods = {
   oidc: boolean;
 }
-export type Loss = {
-  count: number;
-  first: number;
-  last: number;
-  message: string;
-  node: string;
-  revision: number;
-  what: LossKind;
-  whose: string;
-  why: string;
-}
 export type LossKind =
   | 'messages'
   | 'sessions'
@@ -904,10 +908,6 @@ export type LossKind =
   | 'files'
   | 'clones';
 export type Losses = {
-  losses: Loss[];
-  warnings?: Warnings;
-}
-export type Losses2 = {
   fault_s: number;
   good_s: number;
   idle_s: number;
