@@ -139,6 +139,10 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     // Mistakes in a scenario show before the first run.
     let plans: Vec<Plan> =
         (0..work.names.len()).map(|at| work.plan(at, work.args.seeds.0)).collect::<Result<_, _>>()?;
+    if !work.args.traces.is_dir() {
+        let missing = UserError::new(format!("the directory {} for traces does not exist", work.args.traces.display()));
+        return Err(missing.into());
+    }
     let totals = look_for(&env, &work).await?;
     out(totals.promises())?;
     out(totals.known_faults())?;
@@ -175,7 +179,8 @@ async fn look_for(env: &Env, work: &Arc<Work>) -> anyhow::Result<Totals> {
         if is_broken {
             let file = format!("millpond-sim-{}-{seed}.toml", stage::file_name(&ran.report.scenario));
             eprintln!("\n{}\n{}", ran.report.line(), summary::broken(&ran.report));
-            write_trace(&plan, &ran, Some(&work.args.traces.join(file)))?;
+            let written = write_trace(&plan, &ran, Some(&work.args.traces.join(file)));
+            written.inspect_err(|_| work.enough.store(true, Ordering::Relaxed))?;
             if ran.report.news().is_empty() {
                 eprintln!("hint: all of these faults are known; --skip-known searches past them");
             }
