@@ -116,8 +116,7 @@ impl OpenJournal {
                 return Err(StartError::Foreign { certificate, journal: opened.origin });
             }
             let reader = store.reader();
-            *env.losses.lock() = losses::read(&reader).map_err(tree)?;
-            losses::follow_store(&env, &reader).map_err(tree)?;
+            *env.losses.lock() = losses::read(&reader, env.wall()).map_err(tree)?;
             let problems = note_schemas(&env, &mut store, &mut settings)?;
             let settings = Arc::new(settings);
             let metrics = Metrics::new(&registry)?;

@@ -435,7 +435,8 @@ impl State {
                 self.tell(outcome.units, Some(at));
                 self.barrier_if_due();
             }
-            Err(CommitError::Full { .. }) => {
+            Err(CommitError::Full { shed, .. }) => {
+                self.metrics.dropped(&shed);
                 tracing::warn!(outcome.gave_way, "the disk is full (MP0401)");
                 self.metrics.full.inc();
                 let refused = self.group.failed_full(now, outcome.units, outcome.gave_way);
@@ -498,16 +499,16 @@ impl State {
         if self.waking_at.is_some_and(|at| at <= now) {
             self.waking_at = None;
         }
-        if now >= self.losses_due && losses::follow_store(&self.env, &self.reader).is_ok() {
-            self.losses_due = now.after(LOSSES_EVERY);
-        }
+
         if self.group.is_idle() && !matches!(self.group.room(), Room::Failing { .. }) {
             self.health.beat(now);
-            let has_losses = self.env.losses.lock().unsaved().next().is_some();
-            if has_losses || self.ages.to_save().is_some() || self.log.is_held_up_by_journal() {
+            if losses::are_due(&self.env) || self.ages.to_save().is_some() || self.log.is_held_up_by_journal() {
                 // Any commit writes the losses and the clock state, and frees the log; here an empty unit causes one.
                 self.append(Unit::other(Class::State, Work::default()));
             }
+        }
+        if now >= self.losses_due && losses::follow_store(&self.env, &self.reader).is_ok() {
+            self.losses_due = now.after(LOSSES_EVERY);
         }
         let (disk, me) = (self.env.disk.clone(), me.clone());
         self.env.blocking.run(Box::new(move || {

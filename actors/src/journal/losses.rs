@@ -1,19 +1,36 @@
 //! Stores the [record of losses](millpond_core::losses) with the journal's commits, and adds what the store deletes.
 
 use millpond_core::{
-    losses::{LossEntry, LossKind, Losses},
+    losses::{LossCause, LossEntry, LossKind, Losses},
     record::{Class, DropReason},
+    time::Timestamp,
 };
 use millpond_env::Env;
 use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 
 /// By slot.
 const LOSSES: Rows<LossEntry> = Rows::new(RowKind::Loss);
+/// Records of state are not among them, because tables have the state.
+const CLASSES: [(Class, LossKind); 3] =
+    [(Class::Raw, LossKind::Events), (Class::Pane, LossKind::PaneRecords), (Class::Alert, LossKind::AlertRecords)];
 
+/// With what the store has deleted since the record was saved.
+///
 /// # Errors
 /// When the store cannot be read.
-pub fn read(reader: &Reader) -> Result<Losses, ReadError> {
-    LOSSES.values(reader).map(Losses::new)
+pub fn read(reader: &Reader, now: Timestamp) -> Result<Losses, ReadError> {
+    let mut losses = Losses::new(LOSSES.values(reader)?);
+    for (cause, total) in of_store(reader)? {
+        losses.follow(now, cause, total);
+    }
+    Ok(losses)
+}
+
+/// Whether the record needs a commit of its own. What the store has counted does not, and on a full disk that commit would
+/// delete more.
+pub(super) fn are_due(env: &Env) -> bool {
+    let is_of_store = |kind| kind == LossKind::DeadLetters || CLASSES.iter().any(|(_, of)| *of == kind);
+    env.losses.lock().unsaved().any(|entry| entry.count() == 0 || !is_of_store(entry.cause.what))
 }
 
 /// Adds the changed entries to a commit, and returns the revision that it saves.
@@ -23,12 +40,16 @@ pub(super) fn stage(env: &Env, puts: &mut Vec<Put>) -> u64 {
     losses.revision()
 }
 
-/// Records of state are not among them, because tables have the state.
-pub(crate) fn follow_store(env: &Env, reader: &Reader) -> Result<(), ReadError> {
+pub(super) fn follow_store(env: &Env, reader: &Reader) -> Result<(), ReadError> {
+    of_store(reader)?.into_iter().for_each(|(cause, total)| env.follow_loss(cause, total));
+    Ok(())
+}
+
+/// The totals since the store was created.
+fn of_store(reader: &Reader) -> Result<Vec<(LossCause, u64)>, ReadError> {
     let usage = reader.stats()?;
-    let kinds =
-        [(Class::Raw, LossKind::Events), (Class::Pane, LossKind::PaneRecords), (Class::Alert, LossKind::AlertRecords)];
-    for (class, kind) in kinds {
+    let mut totals = vec![(LossKind::DeadLetters.of("", "newer ones needed their space"), usage.dead_letters.dropped)];
+    for (class, kind) in CLASSES {
         let quota = format!("the history exceeded `retention.{}.max_bytes`", class.name());
         let reasons = [
             (DropReason::Quota, quota.as_str()),
@@ -39,9 +60,8 @@ pub(crate) fn follow_store(env: &Env, reader: &Reader) -> Result<(), ReadError> 
             let dropped = usage.class(class).dropped_for(reason);
             // A damaged record may not tell how many events it had.
             let total = if class == Class::Raw { dropped.events.max(dropped.records) } else { dropped.records };
-            env.follow_loss(kind.of("", why), total);
+            totals.push((kind.of("", why), total));
         }
     }
-    env.follow_loss(LossKind::DeadLetters.of("", "newer ones needed their space"), usage.dead_letters.dropped);
-    Ok(())
+    Ok(totals)
 }

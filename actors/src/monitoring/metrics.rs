@@ -7,7 +7,7 @@ use millpond_core::{
     alert::{Alert, AlertState},
     clock::{Synchronization, judge::Verdict},
     dead_letter::{DeadLetter, Reason},
-    record::Class,
+    record::{Class, DropRange},
     time::Span,
 };
 use millpond_env::catalog::Register;
@@ -286,7 +286,11 @@ impl JournalMetrics {
         self.records.inc_by(committed.records);
         self.bytes.inc_by(committed.bytes);
         self.dropped_letters.inc_by(committed.dead_letters_dropped);
-        for drop in &committed.dropped {
+        self.dropped(&committed.dropped);
+    }
+
+    pub fn dropped(&self, ranges: &[DropRange]) {
+        for drop in ranges {
             self.dropped_records.with_label_values(&[drop.class.name()]).inc_by(drop.records);
             self.dropped_events.with_label_values(&[drop.class.name()]).inc_by(drop.events);
         }

@@ -81,7 +81,7 @@ pub(crate) async fn acknowledge_here(server: &Server, seen: &SeenLosses) -> Resu
     let me = server.node.peers.me().name;
     let revision = seen.revisions.as_ref().map_or(u64::MAX, |all| all.get(&me).copied().unwrap_or(0));
     let closed = server.env.losses.lock().acknowledge(revision);
-    if !server.env.save_losses().await {
+    if !closed.is_empty() && !server.env.save_losses().await {
         return Err(ApiError::Failed(format!("the disk of {me} has not stored the acknowledgement yet")));
     }
     Ok(closed.iter().map(|entry| DataLoss::new(&me, entry)).collect())
