@@ -22,6 +22,11 @@ fn of_site<'a>(evidence: &'a Evidence, node: &'a str) -> impl Iterator<Item = &'
     evidence.nodes.iter().filter(move |other| evidence.are_mates(&other.name, node))
 }
 
+/// Whether the record of a node has a loss. Only small queues may cost messages.
+pub fn has_cause(node: &NodeEvidence) -> bool {
+    recorded(node, &|cause| cause.what != LossKind::Messages) > 0
+}
+
 /// No run fills those of the default size.
 pub fn has_small_queues(evidence: &Evidence, node: &str) -> bool {
     of_site(evidence, node).any(|node| node.config.mqtt.session_messages_max.is_some())

@@ -23,6 +23,7 @@ use crate::{
     checks::{
         calm::RECOVERY_NS,
         faults::{self, Period},
+        losses_are_told,
         nothing_lost::describe,
         outages::Outages,
         stays_bounded::metric,
@@ -171,6 +172,12 @@ fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
         "millpond-sink-lost" => {
             let has_aged = site.deleted_until() > true_time(Instant(0));
             has_aged || !faults::disk_losses(site.evidence, site.any_node()).is_empty()
+        }
+        "millpond-data-lost" => {
+            let may_lose = |of: &Member<'_>| losses_are_told::has_cause(of.node);
+            losses_are_told::has_small_queues(site.evidence, site.any_node())
+                || site.members.iter().any(may_lose)
+                || waits_for_operator(site, "millpond-sink-lost")
         }
         "millpond-archive" => site.members.iter().any(|member| has_lost_last_copy(site, member)),
         _ => false,
