@@ -40,6 +40,8 @@ pub struct Devices {
     me: Origin,
     /// The number of moves of each device, and its home.
     homes: BTreeMap<String, (u64, Origin)>,
+    /// The same for the last other home of the devices that have moved.
+    former: BTreeMap<String, (u64, Origin)>,
     /// Devices of this node that another node has asked for.
     leaving: BTreeMap<String, Origin>,
     /// Devices whose home this node is only according to a journal that it has lost.
@@ -56,6 +58,7 @@ impl Devices {
         Devices {
             me,
             homes: BTreeMap::new(),
+            former: BTreeMap::new(),
             leaving: BTreeMap::new(),
             inherited: BTreeSet::new(),
             subscribers: BTreeMap::new(),
@@ -67,7 +70,12 @@ impl Devices {
     /// Applies a record that `origin` wrote. Returns whether the device has moved to `origin`.
     pub fn learn(&mut self, origin: Origin, home: &Home) -> bool {
         let rank = (home.moves, origin);
-        if self.homes.get(&home.device).is_some_and(|known| *known >= rank) {
+        let known = self.homes.get(&home.device).copied();
+        if let Some(earlier) = known.filter(|(_, at)| *at != origin).map(|known| known.min(rank)) {
+            let former = self.former.entry(home.device.clone()).or_insert(earlier);
+            *former = earlier.max(*former);
+        }
+        if known >= Some(rank) {
             return false;
         }
         self.leaving.remove(&home.device);
@@ -113,6 +121,11 @@ impl Devices {
     /// The node that may have events of the device that are not known here: the one it is moving to, otherwise its home.
     pub fn bound_for(&self, device: &str) -> Option<Origin> {
         self.leaving.get(device).copied().or_else(|| self.home(device))
+    }
+
+    /// The home before the present one.
+    pub fn former_home(&self, device: &str) -> Option<Origin> {
+        self.former.get(device).map(|(_, origin)| *origin)
     }
 
     /// The home to record when the device publishes to this node. The number of moves increases only if its home was

@@ -84,6 +84,9 @@ impl<R: RngExt> MeshCore<R> {
                 };
                 arrival.ask.push(Asked { origin, devices: devices.clone(), peers, needed: 1 });
             }
+            if !is_there {
+                arrival.ask.extend(self.former_homes(origin, &devices));
+            }
             let is_wanted =
                 |journal_id: JournalId| journal_id.origin == origin && (!is_there || self.is_lost(journal_id));
             let here: Vec<JournalId> = self.failover.held(origin).filter(|journal_id| is_wanted(*journal_id)).collect();
@@ -105,6 +108,18 @@ impl<R: RngExt> MeshCore<R> {
             }
         }
         arrival
+    }
+
+    /// The replica of a failed node lacks what that node had learned from the homes before it.
+    fn former_homes(&self, failed: Origin, devices: &[String]) -> Vec<Asked> {
+        let is_usable = |home: &Origin| ![failed, self.me.origin].contains(home) && self.is_reachable(*home);
+        let mut by_home: BTreeMap<Origin, Vec<String>> = BTreeMap::new();
+        for device in devices {
+            if let Some(home) = self.devices.former_home(device).filter(is_usable) {
+                by_home.entry(home).or_default().push(device.clone());
+            }
+        }
+        by_home.into_iter().map(|(origin, devices)| Asked { origin, devices, peers: vec![origin], needed: 1 }).collect()
     }
 
     fn reachable(&self, peers: Vec<Origin>) -> Vec<Origin> {

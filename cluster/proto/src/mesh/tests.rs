@@ -121,6 +121,21 @@ fn an_edited_entry_is_read_again_beside_unchanged_ones() {
 }
 
 #[test]
+fn an_event_that_is_resent_by_way_of_a_failing_node_is_known_from_the_first_home() {
+    let mut site = Site::new(4, 3);
+    site.run(4_000);
+    site.publish(0, "press", true);
+    for home in [0, 1] {
+        site.publish(home, "press", false);
+        site.run(3_000);
+    }
+    site.crash(1);
+    site.run(6_000);
+    site.publish(2, "press", true);
+    assert_eq!(site.known(2, "press"), [(1, 2)]);
+}
+
+#[test]
 fn a_node_that_fails_is_replaced_by_one_holder_until_it_is_back() {
     let mut site = Site::new(4, 4);
     site.run(4_000);
