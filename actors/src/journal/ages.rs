@@ -114,6 +114,7 @@ impl Ages {
         let now = self.env.now();
         let time = self.env.time_at(now);
         clock.set_verdict(time.verdict);
+        self.metrics.show_verdict(time.verdict);
         let jump = clock.read(now, time.wall);
         self.env.judge.lock().set_past(clock.calendar_zero());
         if let Some(by) = jump {
