@@ -51,7 +51,7 @@ use millpond_env::{Env, Marks};
 pub use millpond_proto::wire::Dialect;
 use millpond_proto::{
     identity::Subject,
-    links::clones::{Cloned, Clones},
+    links::clones::{Cloned, Clones, Refusal},
     wire,
 };
 use parking_lot::Mutex;
@@ -102,6 +102,9 @@ const REFUSED: u32 = 1;
 const DUPLICATE: u32 = 2;
 const MALFORMED: u32 = 3;
 const ABANDONED: u32 = 4;
+const CLONED: u32 = 5;
+
+const IS_CLONED: &str = "another node with this identity is running";
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -212,6 +215,7 @@ struct State {
     dialect: Dialect,
     links: BTreeMap<Origin, Link>,
     clones: Clones,
+    refusal: Refusal,
     strangers: usize,
     closed: bool,
 }
@@ -240,6 +244,11 @@ impl Transport {
             request.remote(),
             false,
         );
+    }
+
+    /// Whether the peers are up, and work with another node that has this one's identity.
+    pub fn is_refused_as_clone(&self) -> bool {
+        self.shared.state.lock().refusal.holds(self.shared.env.now())
     }
 
     pub fn clones(&self) -> Vec<Cloned> {
@@ -284,6 +293,7 @@ impl Transport {
             identity,
             links: BTreeMap::new(),
             clones: Clones::default(),
+            refusal: Refusal::default(),
             strangers: 0,
             closed: false,
         };
@@ -525,21 +535,37 @@ impl Shared {
         Ok(peer)
     }
 
-    /// Starts to use a connection, replacing any earlier one to the same peer. `None` when the earlier one must be
-    /// kept.
-    fn admit(&self, peer: Origin, mark: Mark, connection: &Connection) -> Option<Link> {
+    fn note_close(&self, connection: &Connection) {
+        if let Some(quinn::ConnectionError::ApplicationClosed(close)) = connection.close_reason()
+            && close.error_code == VarInt::from_u32(CLONED)
+        {
+            self.state.lock().refusal = Refusal::at(self.env.now());
+        }
+    }
+
+    /// Starts to use a connection, replacing any earlier one to the same peer.
+    ///
+    /// # Errors
+    /// The code and the reason to close it with, when the earlier one must be kept.
+    fn admit(&self, peer: Origin, mark: Mark, connection: &Connection) -> Result<Link, (u32, &'static str)> {
+        let duplicate = (DUPLICATE, "there is a better connection already");
         let mut state = self.state.lock();
         if state.closed || (state.revoked.contains(&peer) && !planted::is(Bug::SkipIdentityCheck)) {
-            return None;
+            return Err(duplicate);
         }
+        let boot = mark.boot_of(peer);
+        let has_returned = state.clones.has_met(&(None, peer), boot);
         let is_linked = state.links.get(&peer).is_some_and(|link| !link.is_closed());
-        if !state.clones.meet(self.env.now(), (None, peer), mark.boot_of(peer), connection.remote_address(), is_linked)
-        {
-            return None;
+        if !state.clones.meet(self.env.now(), (None, peer), boot, connection.remote_address(), is_linked) {
+            return Err((CLONED, IS_CLONED));
         }
+        state.refusal = Refusal::default();
         let before = state.links.get(&peer);
         if before.is_some_and(|before| !mark.replaces(before.mark(), peer)) {
-            return None;
+            return Err(duplicate);
+        }
+        if let Some(clone) = before.filter(|before| has_returned && before.mark().boot_of(peer) != boot) {
+            clone.end(CLONED, IS_CLONED);
         }
         let lanes = before.map_or_else(|| Arc::new(Lanes::new()), |before| before.lanes().clone());
         let id = LinkId(self.links.fetch_add(1, Ordering::Relaxed));
@@ -547,7 +573,7 @@ impl Shared {
         if let Some(before) = state.links.insert(peer, link.clone()) {
             before.retired().cancel();
         }
-        Some(link)
+        Ok(link)
     }
 
     /// Runs a connection until it closes.
@@ -574,6 +600,7 @@ impl Shared {
                 closed.map_or_else(|_| "another connection took over".to_owned(), |closed| closed.to_string())
             }
         };
+        self.note_close(link.connection());
         link.set_peer_express(None);
         {
             let mut state = self.state.lock();

@@ -55,7 +55,12 @@ impl Mesh {
         self.core.review_duties(time, board.take_offers(), &mut effects);
         self.carry_out(effects);
         if !self.context.node.progress.is_alone() {
-            board.assign(self.core.duties().held());
+            let mut held = self.core.duties().held();
+            // A clone takes the peers that refuse it for dead, and would do their work a second time.
+            if self.context.transport.is_refused_as_clone() {
+                held.retain(|duty, _| duty.is_of_box);
+            }
+            board.assign(held);
         }
         self.cursors.save_if_due(time.now, &mut self.core, &self.journal);
     }

@@ -7,7 +7,7 @@ use quinn::{Connection, VarInt};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::{DUPLICATE, Event, GOODBYE, MEETING, REFUSED, Shared, handshake};
+use super::{Event, GOODBYE, MEETING, REFUSED, Shared, handshake};
 
 /// Delay before the next address is tried in parallel (RFC 8305).
 const STAGGER: Span = Span::from_millis(250);
@@ -82,17 +82,20 @@ async fn meet(shared: &Arc<Shared>, connection: &Connection) -> Result<(), Strin
     let mut mark = shared.next_mark();
     match shared.env.timeout(MEETING, handshake::greet(connection, &mut mark)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => return Err(format!("{addr}: {error}")),
+        Ok(Err(error)) => {
+            shared.note_close(connection);
+            return Err(format!("{addr}: {error}"));
+        }
         Err(_) => return Err(format!("{addr}: no response to the greeting")),
     }
     match shared.admit(peer, mark, connection) {
-        Some(link) => {
+        Ok(link) => {
             let running = shared.clone();
             shared.env.spawn(async move { running.run(link).await });
             Ok(())
         }
-        None => {
-            connection.close(VarInt::from_u32(DUPLICATE), b"there is a better connection already");
+        Err((code, why)) => {
+            connection.close(VarInt::from_u32(code), why.as_bytes());
             Err(format!("{addr}: already connected to {peer}"))
         }
     }

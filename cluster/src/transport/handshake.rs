@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 pub(super) use millpond_proto::links::connection::Mark;
 use quinn::{Connection, VarInt};
 
-use super::{DUPLICATE, Link, MALFORMED, MEETING, REFUSED, Shared, frame::LinkError};
+use super::{Link, MALFORMED, MEETING, REFUSED, Shared, frame::LinkError};
 
 const GREETING: u8 = 0xf0;
 const WELCOME: u8 = 0xf1;
@@ -78,10 +78,7 @@ async fn try_welcome(shared: &Shared, connection: &Connection) -> Result<Welcome
     let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|n| greeting[at + n]));
     let mark = Mark { dialler: peer, boot: number(1), dial: number(9), answered: shared.boot };
     let welcomed = match greeting[0] {
-        GREETING => shared
-            .admit(peer, mark, connection)
-            .map(Welcomed::Link)
-            .ok_or((DUPLICATE, "there is a better connection already")),
+        GREETING => shared.admit(peer, mark, connection).map(Welcomed::Link),
         EXPRESS => {
             shared.state.lock().links.get(&peer).cloned().map(Welcomed::Express).ok_or((REFUSED, "there is no link"))
         }

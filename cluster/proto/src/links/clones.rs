@@ -37,7 +37,25 @@ pub struct Cloned {
     pub addresses: [SocketAddr; 2],
 }
 
+/// When a peer has last refused this node as a clone.
+#[derive(Debug, Default)]
+pub struct Refusal(Option<Mono>);
+
+impl Refusal {
+    pub fn at(now: Mono) -> Refusal {
+        Refusal(Some(now))
+    }
+
+    pub fn holds(&self, now: Mono) -> bool {
+        self.0.is_some_and(|at| now.since(at) < SILENCE)
+    }
+}
+
 impl Clones {
+    pub fn has_met(&self, identity: &Identity, boot: u64) -> bool {
+        self.0.get(identity).is_some_and(|boots| boots.all.iter().any(|(known, _)| *known == boot))
+    }
+
     /// Returns whether the node is admitted. `is_linked`: the one that was admitted last still has its connection.
     pub fn meet(&mut self, now: Mono, identity: Identity, boot: u64, address: SocketAddr, is_linked: bool) -> bool {
         let boots = self.0.entry(identity).or_default();
@@ -93,6 +111,13 @@ mod tests {
         assert_eq!(meet(&mut clones, [1, 2, 1, 2, 2]), [true, true, true, false, false]);
         assert_eq!(clones.found(Mono(0)), [Cloned { identity: NODE, addresses: [address(1), address(2)] }]);
         assert_eq!(clones.found(Mono(0).after(SILENCE)), []);
+    }
+
+    #[test]
+    fn a_refusal_ends_unless_it_is_repeated() {
+        assert!(!Refusal::default().holds(Mono(0)));
+        assert!(Refusal::at(Mono(0)).holds(Mono(1)));
+        assert!(!Refusal::at(Mono(0)).holds(Mono(0).after(SILENCE)));
     }
 
     #[test]
