@@ -149,11 +149,22 @@ impl Rehearsal {
         for trust in self.plan.scenario.trusts_of(name).into_iter().filter(|trust| trust.uplink) {
             let is_left =
                 |cloud: &NodeSpec| self.nodes.iter().any(|node| node.name == cloud.name && !node.is_destroyed);
-            if self.plan.scenario.cloud_of(&trust.site).any(is_left) {
+            if self.plan.scenario.cloud_of(&trust.site).any(is_left) && !self.awaits_confirmation(spec, witness) {
                 let connected = metrics.get(&format!("millpond_uplink_connected{{cloud=\"{}\"}}", trust.site));
                 recovery.expect(connected == Some(&1.0), || format!("a node is not connected to its cloud: {name}"));
             }
         }
+    }
+
+    /// The records of a node that is restored below the current level wait for an operator. A restore can undo a confirmation.
+    fn awaits_confirmation(&self, spec: &NodeSpec, witness: &Witness) -> bool {
+        let restores =
+            |of: &&Injection| matches!(&of.fault, Fault::Wipe { node, before: Some(_), .. } if *node == spec.name);
+        let is_of_site =
+            |name: &str| self.plan.scenario.nodes.iter().any(|node| node.name == name && node.site == spec.site);
+        let confirmed = witness.levels.iter().rfind(|look| look.confirms && is_of_site(&look.node));
+        let restored = self.injections.iter().rfind(restores);
+        spec.upgraded && restored.is_some_and(|restored| confirmed.is_none_or(|look| look.at.0 < restored.at_ns))
     }
 
     fn check_devices(&self, witness: &Witness, recovery: &mut Recovery) {
