@@ -283,8 +283,12 @@ impl Sites {
 
     pub fn held_back(&self) -> Option<String> {
         let state = self.0.state.lock();
-        let (site, why) = state.held_back.iter().find(|(site, _)| state.trusted.contains_key(*site))?;
-        let site = if *why == (HeldBack::Parted { has_epochs: false }) { "this site" } else { site };
+        let site = match state.held_back.iter().find(|(site, _)| state.trusted.contains_key(*site)) {
+            Some((_, HeldBack::Parted { has_epochs: false })) => "this site",
+            Some((site, _)) => site,
+            None if state.contacts.values().any(|contact| contact.awaits_upgrade) => "this site",
+            None => return None,
+        };
         Some(format!(
             "the records of a restored node wait for the upgrade of {site}: confirm it with `millpond upgrade --confirm` (MP0404)"
         ))
@@ -439,7 +443,11 @@ impl Sites {
             .map(|all| other_sites::cautioned(&question, all))
             .unwrap_or_default();
         if !contact.is_some_and(|contact| contact.is_current(self.0.env.now())) {
-            let message = format!("the newest records of {site} may be missing: this node does not hear that site");
+            let why = match contact.is_some_and(|contact| contact.awaits_upgrade) {
+                true => "those of a restored node wait for `millpond upgrade --confirm` at this site",
+                false => "this node does not hear that site",
+            };
+            let message = format!("the newest records of {site} may be missing: {why}");
             warnings.push(Warning::new(String::new(), other_sites::subject_of(&question), message));
         }
         let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question, warnings)).await;

@@ -46,6 +46,8 @@ struct Taker {
     names: BTreeMap<Origin, String>,
     contact: Contact,
     timelines: Timelines,
+    /// What the site has told while the files here had no epochs.
+    watched: Timelines,
     /// The trunks whose files do not follow their timelines yet, and take no records.
     unsettled: BTreeSet<JournalId>,
     /// The journals here that the site has not listed last time.
@@ -82,6 +84,7 @@ impl SiteActor {
             names: BTreeMap::new(),
             contact: Contact::new(env.now()),
             timelines: Timelines::default(),
+            watched: Timelines::default(),
             unsettled: BTreeSet::new(),
             unlisted: Vec::new(),
         };
@@ -151,10 +154,11 @@ impl Taker {
 
     async fn look(&mut self, address: usize) -> Result<Offers, String> {
         if self.sites.own.node.site.level() < Level::EPOCHS {
-            return self.ask_offers(address, None).await;
+            return self.look_before_upgrade(address).await;
         }
+        self.contact.awaits_upgrade = false;
         for extent in [Extent::Recent, Extent::Whole] {
-            let offers = self.ask_offers(address, Some(extent)).await?;
+            let offers = self.ask_offers(address, extent).await?;
             if let Some(told) = Told::complete_all(&offers.timelines, self.timelines.iter()) {
                 self.learn(self.links[address].as_ref().map(|link| link.peer), told).await?;
                 return Ok(offers);
@@ -163,31 +167,28 @@ impl Taker {
         Err("the node has sent malformed timelines".to_owned())
     }
 
+    /// Files without epochs cannot follow a restore. So this only notices one, and leaves out the restored node.
+    async fn look_before_upgrade(&mut self, address: usize) -> Result<Offers, String> {
+        let mut offers = self.ask_offers(address, Extent::Whole).await?;
+        let mut told = Told::complete_all(&offers.timelines, self.watched.iter()).unwrap_or_default();
+        told.retain(|timeline| !timeline.is_blank());
+        told.truncate(JOURNALS_MAX);
+        learn_families(&mut self.watched, self.links[address].as_ref().map(|link| link.peer), &told);
+        self.unlisted = unlisted(&self.watched, &told);
+        let branches = self.watched.iter().filter(|timeline| timeline.is_branch());
+        let restored = BTreeSet::from_iter(branches.map(|branch| JournalId::of(branch).origin));
+        offers.offers.retain(|offer| !restored.contains(&offer.origin));
+        self.contact.awaits_upgrade = !restored.is_empty();
+        Ok(offers)
+    }
+
     /// Has the replicas follow the timelines that a node has told.
     async fn learn(&mut self, teller: Option<Origin>, mut told: Vec<Timeline>) -> Result<(), String> {
         told.truncate(JOURNALS_MAX);
         let mut changed = self.learn_of_files(&told).await?;
-        for trunk in BTreeSet::from_iter(told.iter().map(JournalId::trunk_of)) {
-            let family = told.iter().filter(|timeline| JournalId::trunk_of(timeline) == trunk).cloned().collect();
-            let teller = if teller == Some(trunk.origin) { Teller::Writer(trunk) } else { Teller::Holder };
-            if self.timelines.iter().count() < JOURNALS_MAX || self.timelines.get(trunk).is_some() {
-                changed.extend(self.timelines.learn(family, teller).into_iter().map(|(trunk, _)| trunk));
-            }
-        }
+        changed.extend(learn_families(&mut self.timelines, teller, &told));
         self.unsettled.extend(changed);
-        let is_listed = |here: &Timeline| {
-            told.iter().any(|there| {
-                JournalId::of(there) == JournalId::of(here) && (!here.is_branch() || there.last() >= here.last())
-            })
-        };
-        let unlisted = self
-            .timelines
-            .iter()
-            .filter(|here| !told.is_empty() && !here.is_blank() && here.last() > Seq(0) && !is_listed(here));
-        self.unlisted = unlisted.map(Told::from_fork).collect();
-        while wire::encode(&self.unlisted).len() > QUESTION_BYTES_MAX / 2 {
-            self.unlisted.pop();
-        }
+        self.unlisted = unlisted(&self.timelines, &told);
         while let Some(&trunk) = self.unsettled.first() {
             let family = self.timelines.family(trunk);
             let conform = move |replicas: &SiteReplicas, site: &str| {
@@ -234,14 +235,15 @@ impl Taker {
         self.sites.env.unblock(move || work(&replicas, &site)).await.ok_or("the node is stopping")?
     }
 
-    async fn ask_offers(&mut self, address: usize, timelines: Option<Extent>) -> Result<Offers, String> {
+    async fn ask_offers(&mut self, address: usize, extent: Extent) -> Result<Offers, String> {
         if self.links[address].as_ref().is_none_or(SiteLink::is_over) {
             self.links[address] = Some(self.connect(address).await?);
         }
         let revoked = self.sites.revoked();
         let branches = Some(self.unlisted.clone()).filter(|unlisted| !unlisted.is_empty());
-        let mut answers =
-            self.ask(address, &Question::Offers { version: VERSION, revoked, timelines, branches }).await?;
+        let mut answers = self
+            .ask(address, &Question::Offers { version: VERSION, revoked, timelines: Some(extent), branches })
+            .await?;
         match self.sites.env.timeout(TIMEOUT, answers.next()).await {
             Ok(Ok(Some(frame))) => match wire::decode::<Answer>(&frame) {
                 Ok(Answer::Offers(offers)) => Ok(offers),
@@ -364,4 +366,33 @@ impl Taker {
         let rows = rows.collect();
         self.sites.state.lock().ledger.insert(site.clone(), rows);
     }
+}
+
+/// Returns the trunks that have changed.
+fn learn_families(known: &mut Timelines, teller: Option<Origin>, told: &[Timeline]) -> Vec<JournalId> {
+    let mut changed = Vec::new();
+    for trunk in BTreeSet::from_iter(told.iter().map(JournalId::trunk_of)) {
+        let family = told.iter().filter(|timeline| JournalId::trunk_of(timeline) == trunk).cloned().collect();
+        let teller = if teller == Some(trunk.origin) { Teller::Writer(trunk) } else { Teller::Holder };
+        if known.iter().count() < JOURNALS_MAX || known.get(trunk).is_some() {
+            changed.extend(known.learn(family, teller).into_iter().map(|(trunk, _)| trunk));
+        }
+    }
+    changed
+}
+
+/// The known journals that a site has not listed, as far as they fit into a request.
+fn unlisted(known: &Timelines, told: &[Timeline]) -> Vec<Told> {
+    let is_listed = |here: &Timeline| {
+        told.iter().any(|there| {
+            JournalId::of(there) == JournalId::of(here) && (!here.is_branch() || there.last() >= here.last())
+        })
+    };
+    let unlisted =
+        known.iter().filter(|here| !told.is_empty() && !here.is_blank() && here.last() > Seq(0) && !is_listed(here));
+    let mut unlisted: Vec<Told> = unlisted.map(Told::from_fork).collect();
+    while wire::encode(&unlisted).len() > QUESTION_BYTES_MAX / 2 {
+        unlisted.pop();
+    }
+    unlisted
 }

@@ -12,12 +12,14 @@ const LOST_AFTER: Span = Span::from_secs(45);
 pub struct Contact {
     begun: Mono,
     heard_at: Option<Mono>,
+    /// The site has a restored node, whose records this node cannot store at its format level.
+    pub awaits_upgrade: bool,
 }
 
 impl Contact {
     /// This node begins to fetch.
     pub fn new(now: Mono) -> Contact {
-        Contact { begun: now, heard_at: None }
+        Contact { begun: now, heard_at: None, awaits_upgrade: false }
     }
 
     pub fn hear(&mut self, now: Mono) {
@@ -30,7 +32,7 @@ impl Contact {
 
     /// Whether answers about the site need no warning.
     pub fn is_current(&self, now: Mono) -> bool {
-        self.heard_at.is_some() && self.silence(now) < STALE_AFTER
+        self.heard_at.is_some() && self.silence(now) < STALE_AFTER && !self.awaits_upgrade
     }
 
     /// Whether a person should look after it.
