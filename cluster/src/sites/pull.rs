@@ -173,6 +173,15 @@ impl Taker {
         let mut told = Told::complete_all(&offers.timelines, self.watched.iter()).unwrap_or_default();
         told.retain(|timeline| !timeline.is_blank());
         told.truncate(JOURNALS_MAX);
+        // A node does not tell how far its own journal has come.
+        for offer in &offers.offers {
+            let journal_id = JournalId { origin: offer.origin, incarnation: offer.incarnation };
+            let mut ends = [Seq(0); 2];
+            ends[offer.track as usize] = Seq(offer.ranges.last().map_or(0, |(_, last)| *last));
+            if let Some(timeline) = told.iter_mut().find(|timeline| JournalId::of(timeline) == journal_id) {
+                timeline.raise(ends);
+            }
+        }
         learn_families(&mut self.watched, self.links[address].as_ref().map(|link| link.peer), &told);
         self.unlisted = unlisted(&self.watched, &told);
         let branches = self.watched.iter().filter(|timeline| timeline.is_branch());
