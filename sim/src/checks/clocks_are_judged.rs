@@ -53,6 +53,10 @@ fn errors(node: &NodeEvidence, (from, to): Period) -> impl Iterator<Item = i64> 
     later.map(|(_, error)| *error).chain([at_start])
 }
 
+pub(super) fn stays_wrong(node: &NodeEvidence) -> bool {
+    node.clock_errors.last().is_some_and(|(_, error)| error.unsigned_abs() >= RIGHT_NS)
+}
+
 fn is_right(node: &NodeEvidence, period: Period) -> bool {
     errors(node, period).all(|error| error.unsigned_abs() < RIGHT_NS)
 }

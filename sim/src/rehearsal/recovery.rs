@@ -162,7 +162,8 @@ impl Rehearsal {
             |of: &&Injection| matches!(&of.fault, Fault::Wipe { node, before: Some(_), .. } if *node == spec.name);
         let is_of_site =
             |name: &str| self.plan.scenario.nodes.iter().any(|node| node.name == name && node.site == spec.site);
-        let confirmed = witness.levels.iter().rfind(|look| look.confirms && is_of_site(&look.node));
+        let confirmed =
+            witness.levels.iter().rfind(|look| look.confirms && look.level.is_some() && is_of_site(&look.node));
         let restored = self.injections.iter().rfind(restores);
         spec.upgraded && restored.is_some_and(|restored| confirmed.is_none_or(|look| look.at.0 < restored.at_ns))
     }

@@ -22,6 +22,7 @@ use super::{Member, Site};
 use crate::{
     checks::{
         calm::RECOVERY_NS,
+        clocks_are_judged,
         faults::{self, Period},
         losses_are_told,
         nothing_lost::describe,
@@ -179,6 +180,7 @@ fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
                 || site.members.iter().any(may_lose)
                 || waits_for_operator(site, "millpond-sink-lost")
         }
+        "millpond-clock" => site.evidence.nodes.iter().any(clocks_are_judged::stays_wrong),
         "millpond-archive" => site.members.iter().any(|member| has_lost_last_copy(site, member)),
         _ => false,
     }
