@@ -198,5 +198,10 @@ fn it_finds_a_full_session_that_tells_no_one() {
 #[test]
 #[ignore = "slow: it hunts a planted bug"]
 fn it_finds_a_right_clock_that_is_doubted_for_a_wrong_peer() {
-    finds_in(|seed| swarm::draw(seed, None), Bug::DoubtForOneWitness, &["clock_step", "south"]);
+    // Few draws have a wrong clock, a peer and a cloud.
+    fn draw(number: u64) -> String {
+        let fits = |text: &String| ["clock_set_right", "south", "uplink"].iter().all(|word| text.contains(word));
+        (1..).map(|seed| swarm::draw(seed, None)).filter(fits).nth(number as usize - 1).unwrap()
+    }
+    finds_in(draw, Bug::DoubtForOneWitness, &[]);
 }
