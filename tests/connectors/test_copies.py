@@ -56,6 +56,12 @@ def is_whole(node: Node, size: int) -> bool:
     return states == [("up", True)] * size and not is_fetching and is_healthy
 
 
+def is_whole_but_for_losses(node: Node, size: int) -> bool:
+    """What a quota deletes keeps a node degraded until it is acknowledged."""
+    node.cli("losses", "--acknowledge")
+    return is_whole(node, size)
+
+
 def lose(node: Node, name: str, witness: Node) -> None:
     node.kill()
     shutil.rmtree(node.data)
@@ -137,7 +143,7 @@ class History(Pair):
         before = daily(north)["points"]
         assert count(north) == EVENTS
         south = Node(self, config, "south", joins=north)
-        until("the copies", lambda: is_whole(north, 2) and is_whole(south, 2))
+        until("the copies", lambda: is_whole_but_for_losses(north, 2) and is_whole(south, 2))
         lose(north, "north", south)
         south.cli("node", "remove", "north")
         assert daily(south)["points"] == before and not daily(south).get("warnings"), daily(south)
