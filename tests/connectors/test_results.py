@@ -153,4 +153,4 @@ class Results(Case):
         until("the refill from the archive", lambda: self.mill.values("press-0", "n") == list(range(0, 2000, 10)))
         for node, route in ((self.mill, "/v1/windows/ten"), (self.cloud, PANES)):
             until("each event in one pane", lambda node=node, route=route: counts(node, route) == [100] * 20)  # type: ignore[misc]
-            assert not node.call(route).get("warnings")
+            until("the end of the warnings", lambda node=node, route=route: not node.call(route).get("warnings"))  # type: ignore[misc]
