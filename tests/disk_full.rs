@@ -143,5 +143,9 @@ fn a_full_disk_gives_way_by_class_with_receipts() {
     let counted: u64 = panes.iter().map(|pane| pane["metrics"]["v"]["count"].as_u64().expect("a number")).sum();
     assert!(counted + 12_000 > acked && counted <= acked, "panes count {counted} of {acked} events");
     small.remove_filler(mount.path());
-    node.wait_for("health after recovery", |node| (health(node)["status"] == "ok").then_some(()));
+    node.wait_for("the loss in health", |node| health(node)["reasons"].to_string().contains("MP0408").then_some(()));
+    node.wait_for("health after recovery", |node| {
+        node.post("/v1/losses/acknowledge", "application/json", "{}");
+        (health(node)["status"] == "ok").then_some(())
+    });
 }
