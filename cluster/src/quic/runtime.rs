@@ -23,6 +23,8 @@ pub struct QuinnRuntime {
 }
 
 impl QuinnRuntime {
+    // The simulation's count of real clock readings knows this one by its name in a backtrace.
+    #[inline(never)]
     #[expect(clippy::disallowed_methods, reason = "only this creates an Instant, and its value has no effect")]
     pub fn new(env: Env) -> QuinnRuntime {
         QuinnRuntime { env, beginning: Instant::now() }
