@@ -98,5 +98,12 @@ fn has_right_witnesses(node: &NodeEvidence, evidence: &Evidence, period: Period)
     let mut all = Vec::from_iter(witnesses(node, evidence));
     let are_right = !all.is_empty() && all.iter().all(|other| is_right(other, (Instant(0), period.1)));
     all.push(node);
-    are_right && are_in_touch(&all, evidence, period)
+    are_right && are_in_touch(&all, evidence, period) && !outlives_certificates(node, evidence, period)
+}
+
+/// By such a clock all certificates have expired, so the node cannot link with any witness.
+fn outlives_certificates(node: &NodeEvidence, evidence: &Evidence, period: Period) -> bool {
+    let life =
+        evidence.scenario.nodes.iter().find(|spec| spec.name == node.name).and_then(|spec| spec.certificate_life);
+    life.is_some_and(|life| errors(node, period).any(|error| error > life.0))
 }
