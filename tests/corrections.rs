@@ -337,8 +337,13 @@ fn the_cloud_applies_a_correction_to_the_events_of_its_site_also_in_the_archive(
     succeeds(&north, &format!("correct undo {voided}"));
     has("stamper", CORRECTED + 20.0);
 
+    assert_eq!(north.post("/v1/telemetry", "application/json", r#"{"device":"press","load":0}"#), Some(200));
+    let has_successor =
+        |above: &Node| above.get("/v1/query?device_id=press&metric=load&site=mill")["points"][0][1] == 0.0;
+    above.wait_for("the next press", |above| has_successor(above).then_some(()));
     assert!(millpond(&above, "device forget stamper").2.contains("another device has events"));
-    succeeds(&above, "device forget press");
-    assert_eq!(load(&above, day, "*"), 0.0);
+    assert!(millpond(&above, "device forget press").2.contains("several sites have `press`"));
+    succeeds(&above, "device forget press --site mill");
+    assert_eq!(load(&above, day, "*"), SENT);
     assert_eq!(above.get("/v1/corrections")["corrections"], json!([]));
 }

@@ -230,6 +230,8 @@ fn a_cloud_compares_the_shifts_of_its_sites() {
     assert_eq!(report(&above, day, "&site=mill")["rows"], stored(&north, day)["rows"]);
     post(&north, "/v1/devices/press/scrap", &json!({ "pieces": 240, "at": day + 7 * HOUR }));
     has(&[("All", 0.5), ("forge", 0.5), ("mill", 0.5)]);
-    succeeds(&above, "device forget press");
+    succeeds(&above, "device forget press --site mill");
+    has(&[("All", 0.5), ("forge", 0.5)]);
+    succeeds(&above, "device forget press --site forge");
     has(&[]);
 }

@@ -33,8 +33,8 @@ use rustls::{
 pub(crate) use self::trusted::{Mirrored, load_revoked_of, mirror_trusted, save_revoked_of};
 pub use self::{
     enrollment_server::{
-        EnrolError, EnrollmentServer, Guests, Newcomer, accept, begin_joining, connect, finish_joining, found,
-        found_alone, invite, renew, renew_own,
+        EnrolError, EnrollmentServer, Guests, Newcomer, accept, begin_joining, connect, connect_neighbor,
+        finish_joining, found, found_alone, invite, renew, renew_own,
     },
     files::IdentityError,
     ticket::{Guest, Terms},

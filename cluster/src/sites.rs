@@ -7,7 +7,7 @@
 //!                                                                             queries ──► results from these replicas
 //! ```
 //!
-//! Fetching from a site is a duty of one node. The other nodes of its site forward queries to it.
+//! Fetching from a site is a duty of one node. The other nodes of its site copy from it, and forward queries to it.
 //! Nothing of another site enters the mesh, or this site's windows, rules and documents. The replicas are in their own
 //! folder per site, and are read only for queries that name the site.
 //!
@@ -21,11 +21,15 @@ pub mod answer;
 mod audit;
 mod cloud_links;
 mod cloud_nodes;
+mod copies;
+pub mod days;
 mod firmware_links;
+mod links;
 mod metrics;
 mod open_files;
 mod pull;
 mod replica_store;
+mod rows;
 mod serve;
 
 use std::{
@@ -34,14 +38,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Branch};
+use millpond_actors::{
+    DataPlaneHandle, audit::Trail, journal::replica::Replica, settings::Current, supervision::Branch,
+};
 use millpond_api::{
     Services,
     calls::Handlers,
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
-use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track};
+use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track, time::Timestamp, window::WindowSpec};
 use millpond_env::{Env, catalog::Register};
 use millpond_macros::boxed_async;
 use millpond_proto::{
@@ -52,7 +58,10 @@ use millpond_proto::{
     uplink::{cloud_definitions::Outcome, progress::Progress},
     wire,
 };
-use millpond_query::{ApiError, Json, warnings::Warning};
+use millpond_query::{
+    ApiError, Json,
+    warnings::{Missing, Warnings},
+};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -62,7 +71,7 @@ use self::{
     answer::{self as other_sites, Question},
     metrics::Metrics,
 };
-pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
+pub(crate) use self::{audit::AUDIT, copies::COPY, firmware_links::FIRMWARE, pull::duty_of};
 pub use self::{
     cloud_links::CloudLinks,
     firmware_links::{FirmwareLinks, Responder},
@@ -89,6 +98,15 @@ pub(crate) fn handlers(sites: fn(&MeshApi) -> &Sites) -> Handlers<MeshApi> {
     Handlers::<MeshApi>::default()
         .on(AUDIT, move |api, from, message| async move {
             sites(&api).audit().respond(None, from, message).await.ok_or(ApiError::Unavailable)
+        })
+        .on(COPY, move |api, _, (site, question)| async move {
+            let Sites(inner) = sites(&api);
+            let replicas = inner.replicas.clone();
+            inner
+                .env
+                .unblock(move || copies::respond(&replicas, &site, &question))
+                .await
+                .unwrap_or(Err(ApiError::Unavailable))
         })
         .on(FIRMWARE, move |api, _, request| async move {
             sites(&api).0.firmware.respond(None, request).await.ok_or(ApiError::Unavailable)
@@ -195,6 +213,7 @@ pub(crate) struct Entry {
     pub trusted: Arc<Trusted>,
     pub revoked: Revocations,
     permits: Arc<Semaphore>,
+    links: Arc<links::Links>,
     ended: CancellationToken,
 }
 
@@ -274,7 +293,7 @@ impl Sites {
     pub fn unheard(&self) -> Option<String> {
         let now = self.0.env.now();
         let state = self.0.state.lock();
-        let is_fetched = |site: &str| state.trusted.get(site).is_some_and(|entry| !entry.trusted.addresses.is_empty());
+        let is_fetched = |site: &str| state.trusted.get(site).is_some_and(|entry| entry.trusted.is_fetched());
         let lost = state.contacts.iter().filter(|(site, contact)| is_fetched(site) && contact.is_lost(now));
         let names = Vec::from_iter(lost.map(|(site, _)| site.as_str())).join(", ");
         let hint = "check the addresses of `millpond site trust`";
@@ -357,14 +376,15 @@ impl Sites {
         self.0.believe();
         for (trusted, ended) in begun {
             self.0.metrics.begin_at_zero(&trusted);
-            tracing::info!(site = trusted.site, classes = ?trusted.terms.classes, devices = ?trusted.terms.devices, take = !trusted.addresses.is_empty(), "trusting site");
+            tracing::info!(site = trusted.site, classes = ?trusted.terms.classes, devices = ?trusted.terms.devices, take = trusted.is_fetched(), "trusting site");
             let (supervisor, site) = (&self.0.own.node.supervisor, &trusted.site);
-            if !trusted.addresses.is_empty() {
+            if trusted.is_fetched() {
+                let links = self.0.state.lock().trusted[site].links.clone();
                 supervisor.spawn_work(
                     Branch::Site,
                     site,
                     &ended,
-                    pull::SiteActor { sites: self.0.clone(), trusted: trusted.clone() },
+                    pull::SiteActor { sites: self.0.clone(), trusted: trusted.clone(), links },
                 );
             }
             if !trusted.uplink.is_empty() {
@@ -392,6 +412,11 @@ impl Sites {
             && let Some(nodes) = self.nodes_other_than(*known)
         {
             return self.respond_with_nodes(nodes, replies);
+        }
+        if let Ok(sites::Question::Reverse) = &question
+            && let Some(entry) = self.0.state.lock().trusted.get(site).filter(|entry| entry.trusted.is_mutual)
+        {
+            entry.links.add(links::Dialer::OtherSite, Arc::new(SiteLink::back_to(from, &more)));
         }
         use sites::Question::{Deliver, Instructions, Ledger, Obey, Stamps};
         match (intake, question) {
@@ -427,31 +452,53 @@ impl Sites {
         if let Some(cloud) = intake {
             return cloud.answer(site, question).await;
         }
-        let (copies, windows) = self.0.replicas.copies(site)?;
+        let (missing, times) = other_sites::subject_of(&question);
+        self.read(site, missing, times, move |copies, windows, warnings| {
+            other_sites::answer(copies, windows, &question, warnings)
+        })
+        .await
+    }
+
+    /// Calls `read` off the executor, with what the replicas lack between two times. `None` if there are none.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        site: &str,
+        missing: Missing,
+        times: [Timestamp; 2],
+        read: impl FnOnce(&[Replica], &[WindowSpec], Warnings) -> Result<T, ApiError> + Send + 'static,
+    ) -> Option<Result<T, ApiError>> {
+        let (copies, windows) = self.0.replicas.copies(site).filter(|_| !self.0.replicas.is_of_cloud())?;
         if self.0.replicas.is_moving(site) {
             return Some(Err(ApiError::Busy(format!(
                 "a node of {site} was restored, and its records are being sorted"
             ))));
         }
-        let contact = self.0.state.lock().contacts.get(site).copied();
-        let mut warnings = self
-            .0
-            .state
-            .lock()
-            .cautions
-            .get(site)
-            .map(|all| other_sites::cautioned(&question, all))
-            .unwrap_or_default();
-        if !contact.is_some_and(|contact| contact.is_current(self.0.env.now())) {
-            let why = match contact.is_some_and(|contact| contact.awaits_upgrade) {
-                true => "those of a restored node wait for `millpond upgrade --confirm` at this site",
-                false => "this node does not hear that site",
-            };
-            let message = format!("the newest records of {site} may be missing: {why}");
-            warnings.push(Warning::new(String::new(), other_sites::subject_of(&question), message));
-        }
-        let answer = self.0.env.unblock(move || other_sites::answer(&copies, &windows, &question, warnings)).await;
-        Some(answer.unwrap_or(Err(ApiError::Unavailable)))
+        let mut warnings = {
+            let state = self.0.state.lock();
+            let mut warnings = other_sites::of_contact(site, state.contacts.get(site), missing, self.0.env.now());
+            warnings
+                .add(state.cautions.get(site).into_iter().flat_map(|all| other_sites::cautioned(all, missing, times)));
+            warnings
+        };
+        let replicas = self.0.replicas.clone();
+        let site = site.to_owned();
+        let done = self.0.env.unblock(move || {
+            if missing == Missing::Events {
+                warnings.add(other_sites::of_gaps(&replicas, &site)?.filter(|gap| gap.touches(times)));
+            }
+            read(&copies, &windows, warnings)
+        });
+        Some(done.await.unwrap_or(Err(ApiError::Unavailable)))
+    }
+
+    /// Whether another site has this name.
+    pub fn knows(&self, site: &str) -> bool {
+        self.0.replicas.copies(site).is_some()
+            || self.0.state.lock().trusted.get(site).is_some_and(|entry| entry.trusted.uplink.is_empty())
+    }
+
+    pub fn accept_tunnels(&self) {
+        self.0.transport.accept_tunnels();
     }
 
     /// One row for each track of each journal of other sites.
@@ -514,6 +561,7 @@ impl State {
                         trusted,
                         revoked: Revocations::default(),
                         permits: Arc::new(Semaphore::new(PERMITS)),
+                        links: Arc::default(),
                         ended,
                     }
                 }

@@ -36,6 +36,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     sync::{
         Arc,
+        atomic::AtomicBool,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -196,6 +197,7 @@ pub(crate) struct Shared {
     links: AtomicU64,
     identities: AtomicU64,
     tunnels: AtomicU64,
+    accepts_tunnels: AtomicBool,
     /// Cancelled when the transport closes.
     closing: CancellationToken,
     /// Held while the identity or the trusted sites change: both changes rebuild the same settings.
@@ -311,6 +313,7 @@ impl Transport {
             links: AtomicU64::new(0),
             identities: AtomicU64::new(1),
             tunnels: AtomicU64::new(0),
+            accepts_tunnels: AtomicBool::new(false),
             closing: CancellationToken::new(),
             changing: Mutex::default(),
             state: Mutex::new(state),
@@ -398,8 +401,16 @@ impl Transport {
         site_link::call_over_tcp(&self.shared, site, address).await
     }
 
+    /// Accepts requests over a connection that this node has opened, until it closes.
+    pub async fn serve_back(&self, link: &SiteLink) {
+        site_link::serve_back(&self.shared, link).await;
+    }
+
     /// Also listens on the TCP port with the number of the UDP port, for the tunnels of other sites.
     pub fn accept_tunnels(&self) {
+        if self.shared.accepts_tunnels.swap(true, Ordering::Relaxed) {
+            return;
+        }
         let shared = self.shared.clone();
         let address = self.local_addr();
         self.shared.env.spawn(async move {

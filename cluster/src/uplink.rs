@@ -10,7 +10,7 @@
 //! [`takeover`] decides which journals a node delivers.
 
 pub(crate) mod bandwidth;
-mod choice;
+pub(crate) mod choice;
 pub(crate) mod cloud_definitions;
 pub(crate) mod cloud_entries;
 mod corrections;
@@ -110,7 +110,7 @@ impl Work for UplinkActor {
         let (mut uplink, mut failures) = (0, 0);
         loop {
             let (begun, session) = (env.now(), CancellationToken::new());
-            let addresses = choice::addresses(sites, trusted).await;
+            let addresses = choice::addresses(sites, trusted, &trusted.uplink).await;
             if uplink >= addresses.len() {
                 uplink = 0;
             }
@@ -381,7 +381,7 @@ async fn ask_and_follow(
 ) -> Result<Vec<Brought>, String> {
     let mut answer = ask(sites, link, Some(known.digest())).await?;
     if let Answer::Nodes(nodes) = answer {
-        match sites.env.timeout(TIMEOUT, choice::keep(sites, trusted, &nodes)).await {
+        match sites.env.timeout(TIMEOUT, choice::keep(sites, trusted, &trusted.uplink, &nodes)).await {
             Ok(Ok(())) => *known = nodes,
             failed => tracing::debug!(cloud = trusted.site, ?failed, "the cloud's addresses are not saved yet"),
         }

@@ -175,6 +175,7 @@ impl Name {
             addresses: Vec::new(),
             take: Class::ALL.to_vec(),
             uplink,
+            is_mutual: false,
             budget: None,
             permit: None,
         }

@@ -46,6 +46,8 @@ enum What {
         /// Name of the device
         device: String,
         #[command(flatten)]
+        at: AtSite,
+        #[command(flatten)]
         remote: Remote,
     },
     /// Send a command to a device
@@ -67,6 +69,8 @@ enum What {
         #[arg(long)]
         id: Option<String>,
         #[command(flatten)]
+        at: AtSite,
+        #[command(flatten)]
         remote: Remote,
     },
     /// Show the state of a command, or all commands that are not finished
@@ -75,6 +79,8 @@ enum What {
         device: String,
         /// ID of the command, as `send` printed it
         id: Option<String>,
+        #[command(flatten)]
+        at: AtSite,
         #[command(flatten)]
         remote: Remote,
     },
@@ -85,6 +91,8 @@ enum What {
         /// All fields of the device; the registry removes those that are not listed
         #[arg(value_name = "KEY=VALUE")]
         fields: Vec<String>,
+        #[command(flatten)]
+        at: AtSite,
         #[command(flatten)]
         remote: Remote,
     },
@@ -140,12 +148,16 @@ enum What {
         /// Name of the device
         device: String,
         #[command(flatten)]
+        at: AtSite,
+        #[command(flatten)]
         remote: Remote,
     },
     /// Release a device from quarantine
     Release {
         /// Name of the device
         device: String,
+        #[command(flatten)]
+        at: AtSite,
         #[command(flatten)]
         remote: Remote,
     },
@@ -157,6 +169,8 @@ enum What {
     Delete {
         /// Name of the device
         device: String,
+        #[command(flatten)]
+        at: AtSite,
         #[command(flatten)]
         remote: Remote,
     },
@@ -171,8 +185,23 @@ enum What {
         #[arg(long)]
         tenant: Option<String>,
         #[command(flatten)]
+        at: AtSite,
+        #[command(flatten)]
         remote: Remote,
     },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct AtSite {
+    /// Site of the device. A cloud needs it when several sites have this name
+    #[arg(long)]
+    site: Option<String>,
+}
+
+impl AtSite {
+    pub fn path(&self, device: &str, rest: &str) -> String {
+        path(device, rest) + &query_string(&[("site", self.site.clone())])
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -200,25 +229,25 @@ async fn claim(Claim { device, code_lasts, token_lasts, remote }: Claim) -> anyh
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
         What::List(args) => return devices::run(args).await,
-        What::Show { device, remote } => show(&remote, &remote.get(&path(&device, "")).await?)?,
-        What::Send { device, command, body, deadline, id, remote } => {
+        What::Show { device, at, remote } => show(&remote, &remote.get(&at.path(&device, "")).await?)?,
+        What::Send { device, command, body, deadline, id, at, remote } => {
             let body = body.map(|body| serde_json::from_str(&body).unwrap_or(Value::String(body)));
             let command = json!({ "id": id, "name": command, "body": body, "deadline_s": deadline });
-            show(&remote, &remote.post(&path(&device, "/commands"), &command).await?)?;
+            show(&remote, &remote.post(&at.path(&device, "/commands"), &command).await?)?;
         }
-        What::Quarantine { device, remote } => {
-            show(&remote, &remote.ask("POST", &path(&device, "/quarantine"), None).await?)?
+        What::Quarantine { device, at, remote } => {
+            show(&remote, &remote.ask("POST", &at.path(&device, "/quarantine"), None).await?)?
         }
-        What::Release { device, remote } => {
-            show(&remote, &remote.ask("POST", &path(&device, "/release"), None).await?)?
+        What::Release { device, at, remote } => {
+            show(&remote, &remote.ask("POST", &at.path(&device, "/release"), None).await?)?
         }
-        What::Sent { device, id, remote } => {
+        What::Sent { device, id, at, remote } => {
             let id = id.map_or(String::new(), |id| format!("/{}", escape(&id)));
-            show(&remote, &remote.get(&path(&device, &format!("/commands{id}"))).await?)?;
+            show(&remote, &remote.get(&at.path(&device, &format!("/commands{id}"))).await?)?;
         }
-        What::Set { device, fields, remote } => {
+        What::Set { device, fields, at, remote } => {
             let fields = assignments(&fields)?;
-            show(&remote, &remote.ask("PUT", &path(&device, ""), Some(fields.to_string())).await?)?;
+            show(&remote, &remote.ask("PUT", &at.path(&device, ""), Some(fields.to_string())).await?)?;
         }
         What::Export { only, remote } => sheet::export(&remote, &assignments(&only)?).await?,
         What::Import { file, form, remote } => sheet::import(&remote, &file, &form.form()).await?,
@@ -243,15 +272,19 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             args.remote.ask("PATCH", &path(&args.device, "/twin/reported"), Some(reported.to_string())).await?;
             claim(args).await?;
         }
-        What::Forget { device, tenant, remote } => {
-            let path = format!("/v1/cloud/devices/{}/events{}", escape(&device), query_string(&[("tenant", tenant)]));
+        What::Forget { device, tenant, at, remote } => {
+            let path = format!(
+                "/v1/cloud/devices/{}/events{}",
+                escape(&device),
+                query_string(&[("tenant", tenant), ("site", at.site)])
+            );
             show(&remote, &remote.ask("DELETE", &path, None).await?)?;
         }
         What::Rename { device, name, without_events, remote } => {
             rename::run(&remote, &device, &name, !without_events).await?;
         }
-        What::Delete { device, remote } => {
-            show(&remote, &remote.ask("DELETE", &path(&device, ""), None).await?)?;
+        What::Delete { device, at, remote } => {
+            show(&remote, &remote.ask("DELETE", &at.path(&device, ""), None).await?)?;
         }
     }
     Ok(exit::OK)

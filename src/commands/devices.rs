@@ -33,13 +33,17 @@ pub struct Args {
     /// On a cloud node: only devices of this tenant's sites
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
+    /// Devices of another site, whose records the node has
+    #[arg(long)]
+    site: Option<String>,
     #[command(flatten)]
     remote: Remote,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if let Some(device) = &args.device {
-        let answer = args.remote.get(&format!("/v1/devices/{}", escape(device))).await?;
+        let answer =
+            args.remote.get(&format!("/v1/devices/{}{}", escape(device), query_string(&[("site", args.site)]))).await?;
         out(if args.remote.json { format!("{answer}\n") } else { serde_json::to_string_pretty(&answer)? + "\n" })?;
         return Ok(exit::OK);
     }
@@ -47,6 +51,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         ("after", args.after),
         ("limit", args.limit.map(|limit| limit.to_string())),
         ("tenant", args.tenant),
+        ("site", args.site),
     ]);
     let answer = args.remote.get(&format!("/v1/devices{query}")).await?;
     let items = table::items(&answer);

@@ -48,7 +48,7 @@ pub struct Args {
     /// Only devices of this type
     #[arg(long = "type", value_name = "TYPE")]
     device_type: Option<String>,
-    /// For several devices, show one series for: none (all together), type or device. Default: device for a list
+    /// For several devices, show one series for: none (all together), site, type or device. Default: device for a list
     #[arg(long, value_name = "WHAT")]
     by: Option<String>,
     /// Maximum number of points, up to 500000. Default: 100000
@@ -58,7 +58,7 @@ pub struct Args {
     #[arg(long)]
     newest_first: bool,
     /// Show what the devices have sent, without corrections and renames
-    #[arg(long, conflicts_with = "site")]
+    #[arg(long)]
     as_sent: bool,
     /// Continue where the same command has reached its limit
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, conflicts_with = "format")]

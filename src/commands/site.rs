@@ -126,7 +126,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
             eprintln!("Next: start the node, then run `millpond node invite` for each further node.");
         }
         What::Invite { tenant, invitation, place } => {
-            invitation.issue_on(&place.data, Guests::Site, &Terms { tenant, replaces: None }).await?;
+            invitation.issue_on(&place.data, Guests::Site, &Terms { tenant, ..Terms::default() }).await?;
         }
         What::Move(args) => args.run().await?,
         What::Replace(args) => args.run().await?,

@@ -2,10 +2,9 @@
 
 use std::process::ExitCode;
 
-use millpond_client::http::escape;
 use serde_json::{Value, json};
 
-use super::device::{assignments, show};
+use super::device::{AtSite, assignments, show};
 use crate::{
     commands::{
         out,
@@ -38,6 +37,8 @@ enum What {
         /// Name of the device
         device: String,
         #[command(flatten)]
+        at: AtSite,
+        #[command(flatten)]
         remote: Remote,
     },
     /// Set the desired state of a device
@@ -47,6 +48,8 @@ enum What {
         /// Keys to set. Dots separate the keys of nested objects; a value is JSON, or else text; an empty value removes the key
         #[arg(value_name = "KEY=VALUE", required = true)]
         values: Vec<String>,
+        #[command(flatten)]
+        at: AtSite,
         #[command(flatten)]
         remote: Remote,
     },
@@ -72,11 +75,11 @@ enum What {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
-        What::Get { device, remote } => {
-            show(&remote, &remote.get(&format!("/v1/devices/{}/twin", escape(&device))).await?)?;
+        What::Get { device, at, remote } => {
+            show(&remote, &remote.get(&at.path(&device, "/twin")).await?)?;
         }
-        What::Set { device, values, remote } => {
-            let path = format!("/v1/devices/{}/twin/desired", escape(&device));
+        What::Set { device, values, at, remote } => {
+            let path = at.path(&device, "/twin/desired");
             show(&remote, &remote.ask("PATCH", &path, Some(assignments(&values)?.to_string())).await?)?;
         }
         What::Conflicts { remote } => conflicts(&remote).await?,

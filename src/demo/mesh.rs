@@ -168,8 +168,17 @@ impl Place {
         let terms =
             SharingPolicy { classes: classes.to_vec(), devices: vec!["*".to_owned()], masks: Default::default() };
         let (addresses, take) = (Vec::new(), Class::ALL.to_vec());
-        let trusted =
-            Trusted { site: other.site.clone(), authority, terms, addresses, take, uplink, budget: None, permit: None };
+        let trusted = Trusted {
+            site: other.site.clone(),
+            authority,
+            terms,
+            addresses,
+            is_mutual: false,
+            take,
+            uplink,
+            budget: None,
+            permit: None,
+        };
         Ok(identity::save_trusted(self.world()?.disk.as_ref(), &trusted)?)
     }
 

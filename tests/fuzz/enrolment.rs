@@ -38,7 +38,17 @@ static PEM: LazyLock<String> = LazyLock::new(|| {
     let addresses = vec!["oven.example:7800".to_owned()];
     let disk = Files::default();
     let (site, authority) = ("bakery".to_owned(), CERTIFICATE.clone());
-    let trusted = Trusted { site, authority, terms, addresses, take, uplink: Vec::new(), budget: None, permit: None };
+    let trusted = Trusted {
+        site,
+        authority,
+        terms,
+        addresses,
+        is_mutual: false,
+        take,
+        uplink: Vec::new(),
+        budget: None,
+        permit: None,
+    };
     save_trusted(&disk, &trusted).expect("it is written");
     let files = disk.0.into_inner().expect("nobody failed");
     let text = String::from_utf8(files["identity/trusted/bakery.toml"].clone()).expect("it is text");

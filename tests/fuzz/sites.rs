@@ -40,7 +40,7 @@ fuzz_target!(|data: &[u8]| {
     }
     match millpond_core::record::decode(bytes) {
         Ok(shifts::Request::Offer(blocks)) => _ = shifts::compare(&Default::default(), &blocks),
-        Ok(shifts::Request::List(after)) => _ = shifts::list(&Default::default(), after.as_ref()),
+        Ok(shifts::Request::List(after)) => _ = shifts::list(&Default::default(), after.as_ref(), |_| true),
         Ok(shifts::Request::Fetch(blocks, differing)) => {
             assert!(shifts::wanted(&Default::default(), &blocks, &differing).is_empty())
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millpond_macros::boxed_async;
-use millpond_query::{ApiError, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
+use millpond_query::{ApiError, budget::Meter, scope::Scope, sql::SqlAnswer, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +12,8 @@ use crate::rollouts::RolloutApi;
 /// With a `tenant`, only the sites of that tenant are visible.
 #[boxed_async]
 pub trait CloudApi: RolloutApi + Send + Sync {
-    /// What the corrections of one site have added to the query's metric of a device.
-    fn added_at(&self, site: &str, device: &str, query: &Query) -> Vec<millpond_core::correction::Added>;
+    /// An unknown site has the default tenant.
+    fn tenant_of(&self, site: &str) -> String;
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError>;
 
@@ -26,8 +26,8 @@ pub trait CloudApi: RolloutApi + Send + Sync {
 
     async fn repair_archive(&self, repair: Repair) -> Result<Repaired, ApiError>;
 
-    /// Deletes the events of a device.
-    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError>;
+    /// Deletes the events of a device. A name that several sites have needs its site.
+    async fn forget_device(&self, scope: &Scope, device: &str) -> Result<Forgotten, ApiError>;
 
     async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, ApiError>;
 }
@@ -149,6 +149,9 @@ pub struct ArchiveFile {
 pub struct Forgotten {
     pub device: String,
     pub tenant: String,
+    /// Absent when it holds for all sites of the tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
     /// Rows that no query returns any more. They are deleted when their files are rewritten.
     pub rows_in_files_to_be_swept: u64,
 }

@@ -104,7 +104,7 @@ pub struct Undo {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Correction {
     pub id: String,
-    /// On a cloud node: the site that has made it.
+    /// The site that has made it, unless that is this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     /// `void`, `scale`, `add`, `replace` or `rename`.

@@ -6,6 +6,7 @@ use millpond_core::{time::Timestamp, value::Quality};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, Json,
+    scope::{Directory, Scope},
     warnings::{Listed, Warnings},
 };
 use schemars::JsonSchema;
@@ -118,7 +119,7 @@ struct Registered {
     registry: Option<Fields>,
 }
 
-/// On a cloud node: the sites that know the device.
+/// For a device of other sites: those that have one of this name.
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 struct Sites {
@@ -197,8 +198,7 @@ pub struct Revocation {
 pub struct DeviceQuery {
     /// Only names after this one.
     pub after: Option<String>,
-    /// On a cloud node: the tenant of the devices' sites.
-    pub tenant: Option<String>,
+    pub scope: Scope,
     pub only: DeviceFilter,
     pub limit: usize,
 }
@@ -272,8 +272,11 @@ pub trait DeviceApi: Send + Sync {
     /// All devices, by name.
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError>;
 
-    /// Only the names of all devices, in order. `tenant` is as in a [`DeviceQuery`].
-    async fn device_names(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError>;
+    /// Only the names of all devices, in order.
+    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError>;
+
+    /// The sites of these devices, or of all.
+    async fn directory(&self, scope: &Scope, names: Option<&[String]>) -> Result<(Directory, Warnings), ApiError>;
 
     async fn device(&self, device: &str) -> Result<Device, ApiError>;
 

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 #[boxed_async]
 pub trait OtherSiteApi: Send + Sync {
+    /// Whether a name stands for the node's own site.
+    fn is_own_site(&self, name: &str) -> bool;
+
     async fn uplinks(&self) -> Result<Uplinks, ApiError>;
 
     /// Runs a query on this node's records of another site. The response has the same form as that of the other site.

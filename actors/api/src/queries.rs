@@ -5,6 +5,7 @@ use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, MetricUnits,
     read::Pages,
+    scope::Scope,
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -20,9 +21,9 @@ pub trait QueryApi: Pages {
     /// The device types in their order. A device has the first type with a matching pattern.
     fn device_types(&self) -> Vec<TypePatterns>;
 
-    /// The metrics that devices (of a tenant) send, with their units, as far as they are known without reading all
+    /// The metrics that devices send, with their units, as far as they are known without reading all
     /// events.
-    async fn metric_units(&self, tenant: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError>;
+    async fn metric_units(&self, scope: &Scope) -> Result<(MetricUnits, Warnings), ApiError>;
 
     /// The alerts that a rule would have raised.
     async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError>;

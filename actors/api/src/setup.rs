@@ -1,6 +1,7 @@
 //! What helps to set a node up from a browser.
 
 use bytes::Bytes;
+use millpond_core::record::Class;
 use millpond_macros::boxed_async;
 use millpond_query::{ApiError, Json};
 use schemars::JsonSchema;
@@ -21,7 +22,13 @@ pub trait SetupApi: Send + Sync {
 
     async fn invite(&self, wanted: NewInvitation) -> Result<Invitation, ApiError>;
 
-    async fn accept(&self, invitation: Invitation) -> Result<Joined, ApiError>;
+    async fn accept(&self, acceptance: Acceptance) -> Result<Joined, ApiError>;
+
+    /// The trusted sites that are no clouds. A cloud has none.
+    async fn neighbors(&self) -> Result<Vec<Neighbor>, ApiError>;
+
+    /// Without a policy, the site is no longer trusted.
+    async fn share_with(&self, site: &str, policy: Option<Policy>) -> Result<Neighbor, ApiError>;
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -91,6 +98,8 @@ pub struct NewInvitation {
     pub tenant: Option<String>,
     /// The name of a site: the ticket is for its new box. Unless the old one is connected, its alerts end.
     pub replaces: Option<String>,
+    /// At a site: a ticket for another site, which may then fetch this.
+    pub policy: Option<Policy>,
     /// How long it is valid, such as `7d`. Default: 1h.
     pub expires: Option<millpond_core::time::Span>,
 }
@@ -104,6 +113,47 @@ pub struct Invitation {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Joined {
-    /// The cloud of a ticket. Without one, the node restarts as a member of the inviting site.
+    /// The cloud of a ticket. Without it and `site`, the node restarts as a member of the inviting site.
     pub cloud: Option<String>,
+    /// The other site of a ticket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Acceptance {
+    pub token: String,
+    /// What this site shares. Required with the ticket of another site, and only there.
+    pub policy: Option<Policy>,
+}
+
+/// What another site may fetch from this one.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "SharingPolicy")]
+pub struct Policy {
+    /// With `raw` come corrections and, unless there are masks, stored shifts.
+    pub classes: Vec<Class>,
+    /// Names, with `*` for any run of characters.
+    pub devices: Vec<String>,
+    /// Such as `drop:operator*@press-*`, `token:badge`, `round/1:temperature` or `names@press-*`.
+    #[serde(default)]
+    pub masks: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Neighbors {
+    pub neighbors: Vec<Neighbor>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Neighbor {
+    pub site: String,
+    /// This site fetches its records.
+    #[serde(rename = "fetched")]
+    pub is_fetched: bool,
+    /// Empty when that site opens the connections.
+    pub addresses: Vec<String>,
+    pub policy: Policy,
 }

@@ -38,6 +38,8 @@ pub const LEVELS: [Described; 2] = [
             "refills from the cloud",
             "a check for missing files",
             "sharing the alerts of removed rules by device",
+            "forgetting a device of one site",
+            "tickets between sites, and copies of their records",
         ],
     },
 ];
@@ -50,6 +52,10 @@ impl Level {
     pub const EPOCHS: Level = Level(5);
     /// From it on, an alert stores whether its key is a device.
     pub const ALERTS_OF_DEVICES: Level = Level(5);
+    /// From it on, the tombstone of a device can name its site.
+    pub const TOMBSTONES_OF_SITES: Level = Level(5);
+    /// From it on, a trust file can be `mutual`.
+    pub const NEIGHBORS: Level = Level(5);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

@@ -30,7 +30,7 @@ use millpond_api::{
     plant::{ComputedPreview, PlantApi, ProductChoice, Report, ReportQuery, ScrapEntry, StopReason, Timeline},
     queries::QueryApi,
     rules::Preview,
-    setup::{self, SetupApi},
+    setup::{self, Acceptance, Neighbor, Policy, SetupApi},
     sinks::{RefusedItem, Sink, SinkAction, SinkApi},
     sources,
     twins::{Reported, Twin, TwinApi},
@@ -47,6 +47,7 @@ use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     budget::Meter,
     read::Pages,
+    scope::{Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -146,7 +147,15 @@ impl SetupApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
-    async fn accept(&self, _: setup::Invitation) -> Result<setup::Joined, ApiError> {
+    async fn neighbors(&self) -> Result<Vec<Neighbor>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn share_with(&self, _: &str, _: Option<Policy>) -> Result<Neighbor, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn accept(&self, _: Acceptance) -> Result<setup::Joined, ApiError> {
         Err(ApiError::Unavailable)
     }
 }
@@ -195,7 +204,7 @@ impl QueryApi for Unavailable {
         Vec::new()
     }
 
-    async fn metric_units(&self, _: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError> {
+    async fn metric_units(&self, _: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
         Err(ApiError::Unavailable)
     }
 
@@ -210,7 +219,11 @@ impl DeviceApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
-    async fn device_names(&self, _: Option<&str>) -> Result<Listed<String>, ApiError> {
+    async fn directory(&self, _: &Scope, _: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn device_names(&self, _: &Scope) -> Result<Listed<String>, ApiError> {
         Err(ApiError::Unavailable)
     }
 
@@ -514,6 +527,10 @@ impl MemberApi for Unavailable {
 
 #[boxed_async]
 impl OtherSiteApi for Unavailable {
+    fn is_own_site(&self, _: &str) -> bool {
+        false
+    }
+
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Err(ApiError::Unavailable)
     }

@@ -36,6 +36,7 @@ use crate::{
     params,
     problem::{Code, Problem},
     routes::Route,
+    scope::Named,
 };
 
 /// How long a change waits for the value of its object.
@@ -208,7 +209,7 @@ impl Audited {
             }
             record.request["dry_run"] = dry_run.into();
         }
-        let tenant = params::read(request.uri()).ok().and_then(|OfTenant { tenant }| tenant);
+        let tenant = params::read_all(request.uri()).ok().and_then(|Named { tenant, .. }| tenant);
         let tenant = tenant.or_else(|| Some(record.request["tenant"].as_str()?.to_owned()));
         record.object = self.object(path.as_ref(), &[&record.request]);
         let turns = &self.server.turns.0;
@@ -279,11 +280,6 @@ impl Audited {
         let of_path = of_path.rfind('}').map_or(of_path, |end| &of_path[..=end]);
         self.recording.object.into_iter().chain([of_path]).find_map(fill).unwrap_or_else(|| of_path.to_owned())
     }
-}
-
-#[derive(Deserialize)]
-struct OfTenant {
-    tenant: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -16,7 +16,10 @@ use hyper::{Uri, http::request::Parts};
 use millpond_api::{Services, SiteApi, audit::Author, cloud::CloudApi};
 use millpond_core::{erased::Erased, time::Timestamp};
 use millpond_gateway::{broker::Broker, listeners::Caller};
-use millpond_query::budget::{Budget, Charge};
+use millpond_query::{
+    budget::{Budget, Charge},
+    scope::Scope,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -34,6 +37,7 @@ use crate::{
 pub(crate) struct Call {
     server: Arc<Server>,
     pub who: Who,
+    pub scope: Scope,
     pub address: Option<IpAddr>,
     path: Arc<RawPathParams>,
     uri: Uri,
@@ -47,7 +51,8 @@ impl FromRequestParts<Arc<Server>> for Call {
         let path = Arc::new(path.map_err(|error| Problem::new(Code::BadParameter).because(error.body_text()))?);
         let who = parts.extensions.get::<Who>().ok_or_else(|| Problem::new(Code::LoginNeeded))?.clone();
         let address = parts.extensions.get::<Caller>().map(|caller| caller.peer.ip());
-        Ok(Call { server: server.clone(), who, address, path, uri: parts.uri.clone() })
+        let scope = parts.extensions.get::<Scope>().ok_or_else(|| Problem::new(Code::LoginNeeded))?.clone();
+        Ok(Call { server: server.clone(), who, scope, address, path, uri: parts.uri.clone() })
     }
 }
 
@@ -99,6 +104,20 @@ impl Call {
 
     pub fn server(&self) -> &Server {
         &self.server
+    }
+
+    pub fn tenant(&self) -> Option<&str> {
+        self.scope.tenant.as_deref()
+    }
+
+    /// For a body that can name a tenant too.
+    pub fn tenant_with(&self, of_body: Option<String>) -> Result<Option<String>, Problem> {
+        match (self.who.tenant(of_body)?, self.scope.tenant.clone()) {
+            (Some(one), Some(other)) if one != other => {
+                Err(Problem::new(Code::BadParameter).because("the body names another `tenant`"))
+            }
+            (one, other) => Ok(one.or(other)),
+        }
     }
 
     /// The operations of a cloud node.

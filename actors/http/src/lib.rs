@@ -25,6 +25,7 @@ mod prometheus;
 mod query;
 mod reference;
 mod routes;
+mod scope;
 mod screens;
 mod session;
 mod settings;

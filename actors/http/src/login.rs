@@ -16,11 +16,13 @@ use millpond_gateway::{
     auth::{Login, Reason, Refusal, Role, Way, telemetry_of},
     listeners::Caller,
 };
+use millpond_query::scope::Scope;
 
 use crate::{
     Server,
     origin::is_from_another_site,
     problem::{Code, Problem},
+    scope::{self, Sites},
     session,
 };
 
@@ -86,18 +88,6 @@ impl Who {
         }
     }
 
-    /// The same for a request that may concern another site. Other sites have no tenants.
-    pub fn tenant_here(&self, asked: Option<String>, site: Option<&str>) -> Result<Option<String>, Problem> {
-        let tenant = self.tenant(asked)?;
-        if site.is_some() && tenant.is_some() {
-            let code = if self.login.tenant.is_some() { Code::NotAllowed } else { Code::BadParameter };
-            return Err(
-                Problem::new(code).because("`site` and `tenant` exclude each other: other sites have no tenants")
-            );
-        }
-        Ok(tenant)
-    }
-
     pub fn may(&self, access: Access) -> bool {
         self.anonymous || access.least().is_none_or(|least| self.login.role >= least)
     }
@@ -112,13 +102,14 @@ pub(super) struct Gate {
     /// The handler restricts the response to the tenant of the login.
     pub of_tenants: bool,
     pub of_places: bool,
+    pub sites: Sites,
 }
 
 pub(super) const OF_DEVICE: &str = "/v1/devices/{device}";
 
 impl Gate {
-    /// Returns the user in the roles that permit the request.
-    fn check(&self, who: &Who, method: &Method, uri: &Uri) -> Result<Who, Problem> {
+    /// Returns the user in the roles that permit the request, and the sites that it is about.
+    fn check(&self, who: &Who, method: &Method, uri: &Uri) -> Result<(Who, Scope), Problem> {
         let path = uri.path();
         let refusal = |login: &Login| {
             if !(Who { login: login.clone(), ..*who }).may(self.access) || !login.may_call(method.as_str(), path) {
@@ -139,7 +130,11 @@ impl Gate {
         let device = device.map(|device| percent_encoding::percent_decode_str(device).decode_utf8_lossy());
         device.iter().try_for_each(|device| who.must_see(&self.server, device))?;
         who.must_be_on_screen(&self.server, self.path, device.as_deref(), uri)?;
-        Ok(who)
+        if !scope::applies_to(self.path) {
+            return Ok((who, Scope::default()));
+        }
+        let scope = scope::resolve(&self.server, &who, uri, self.sites, self.of_tenants)?;
+        Ok((who, scope))
     }
 }
 
@@ -152,7 +147,8 @@ pub(super) async fn admit(State(gate): State<Gate>, mut request: Request, next: 
     who.iter().flatten().for_each(|who| crate::audited::identified(&request, who));
     let mut response = match who {
         Ok(Some(who)) => match gate.check(&who, request.method(), request.uri()) {
-            Ok(who) => {
+            Ok((who, scope)) => {
+                request.extensions_mut().insert(scope);
                 request.extensions_mut().insert(who.clone());
                 while_permitted(&gate, &who, request, next).await
             }
@@ -183,7 +179,7 @@ async fn while_permitted(gate: &Gate, who: &Who, request: Request, next: Next) -
     let is_enough = move |login: &Login| {
         let who = Who { login: login.clone(), anonymous: false };
         gate.access != Access::Anyone
-            && gate.check(&who, &method, &uri).is_ok_and(|who| who.login.places() == places.as_deref())
+            && gate.check(&who, &method, &uri).is_ok_and(|(who, _)| who.login.places() == places.as_deref())
     };
     const WITHDRAWN: &str = "the login was withdrawn or changed while the request was running";
     let response = tokio::select! {

@@ -7,6 +7,7 @@ use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use crate::{
+    TENANT,
     endpoint::BodyOf,
     problem::Code,
     routes::{Answer, Route, routes},
@@ -58,7 +59,9 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
     let mut parameters: Vec<Value> = in_path
         .map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
         .collect();
-    parameters.extend(route.params.iter().map(|param| {
+    let tenant =
+        Some(&TENANT).filter(|_| route.of_tenants && route.params.iter().all(|param| param.name != TENANT.name));
+    parameters.extend(route.params.iter().chain(tenant).map(|param| {
         let kind = if param.name == "limit" { "integer" } else { "string" };
         json!({
             "name": param.name,

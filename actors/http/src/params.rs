@@ -8,7 +8,10 @@ use millpond_core::{
 };
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 
-use crate::problem::{Code, Problem};
+use crate::{
+    problem::{Code, Problem},
+    scope,
+};
 
 /// Parameters as a struct; unknown ones are refused with a problem document.
 pub(super) struct Params<T>(pub T);
@@ -21,7 +24,18 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {
     }
 }
 
+/// Without those that make the request's [`scope`].
 pub(super) fn read<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    let is_of_scope = |pair: &str| pair.split('=').next().is_some_and(|name| scope::PARAMETERS.contains(&name));
+    if !pairs.clone().any(is_of_scope) {
+        return read_all(uri);
+    }
+    let others = Vec::from_iter(pairs.filter(|pair| !is_of_scope(pair))).join("&");
+    read_all(&format!("/?{others}").parse().map_err(|_| Problem::new(Code::BadParameter))?)
+}
+
+pub(super) fn read_all<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     Query::try_from_uri(uri).map(|Query(params)| params).map_err(|rejection| {
         let text = rejection.body_text();
         let text = text.strip_prefix("Failed to deserialize query string: ").unwrap_or(&text);

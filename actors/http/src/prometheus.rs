@@ -1,7 +1,8 @@
 //! Prometheus' own query API over the metrics of devices, so that Grafana's Prometheus data source can read a node.
 //!
 //! A metric of a device is a series with the labels `__name__`, `device` and `type` (the device type). On a cloud node it
-//! also has `site` where the expression may need it. The metric `ALERTS` has the alerts, as in Prometheus.
+//! also has `site` where the expression may need it, or the device has namesakes. A site has the series of another one only for a
+//! selector that names it. The metric `ALERTS` has the alerts, as in Prometheus.
 //!
 //! At a time t an expression uses the values in `(t − range, t]`. A selector
 //! without a function takes the newest value of the last five minutes, or of one step when that is longer.
@@ -36,6 +37,7 @@ use millpond_query::{
         tree::{DEVICE, NAME, Order, Plan, SITE, Selector, TYPE},
         window::is_absent,
     },
+    scope::{DeviceId, Scope},
     warnings::Warnings,
 };
 use parking_lot::Mutex;
@@ -87,6 +89,8 @@ impl Asked {
 struct Asking<'a> {
     server: &'a Server,
     tenant: &'a str,
+    /// The login or the request has named it.
+    is_of_tenant: bool,
     /// What the reads so far may lack.
     warnings: Mutex<Warnings>,
     view: View,
@@ -94,9 +98,20 @@ struct Asking<'a> {
 }
 
 impl<'a> Asking<'a> {
-    fn new(server: &'a Server, who: &'a Who) -> Result<Asking<'a>, Refused> {
-        let tenant = who.login.tenant.as_deref().unwrap_or(DEFAULT_TENANT);
-        Ok(Asking { server, tenant, warnings: Mutex::default(), view: View::marking(), meter: server.meter(who)? })
+    fn new(server: &'a Server, who: &Who, scope: &'a Scope) -> Result<Asking<'a>, Refused> {
+        let tenant = scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT);
+        Ok(Asking {
+            server,
+            tenant,
+            is_of_tenant: scope.tenant.is_some(),
+            warnings: Mutex::default(),
+            view: View::marking(),
+            meter: server.meter(who)?,
+        })
+    }
+
+    fn scope(&self, site: Option<&str>) -> Scope {
+        Scope { tenant: Some(self.tenant.to_owned()), site: site.map(str::to_owned) }
     }
 
     fn warn(&self, warnings: Warnings) {
@@ -111,12 +126,12 @@ impl<'a> Asking<'a> {
         Ok(response::success(&answer?, &self.remarks()))
     }
 
-    async fn metric_names(&self) -> Result<Vec<String>, Refused> {
-        Ok(self.metric_units().await?.into_keys().collect())
+    async fn metric_names(&self, site: Option<&str>) -> Result<Vec<String>, Refused> {
+        Ok(self.metric_units(site).await?.into_keys().collect())
     }
 
-    async fn metric_units(&self) -> Result<MetricUnits, Refused> {
-        let (units, warnings) = self.server.node.queries.metric_units(Some(self.tenant)).await?;
+    async fn metric_units(&self, site: Option<&str>) -> Result<MetricUnits, Refused> {
+        let (units, warnings) = self.server.node.queries.metric_units(&self.scope(site)).await?;
         self.warn(warnings);
         Ok(units)
     }
@@ -125,9 +140,9 @@ impl<'a> Asking<'a> {
     async fn with_values(
         &self,
         metric: &str,
-        devices: Vec<String>,
+        devices: Vec<DeviceId>,
         (start, end): (Timestamp, Timestamp),
-    ) -> Result<Vec<String>, Refused> {
+    ) -> Result<Vec<DeviceId>, Refused> {
         let newest = end.saturating_sub(NEWEST_RANGE).max(start);
         let mut found = Vec::new();
         for device in devices {
@@ -140,10 +155,17 @@ impl<'a> Asking<'a> {
         Ok(found)
     }
 
-    async fn has_values(&self, metric: &str, device: &str, start: Timestamp, end: Timestamp) -> Result<bool, Refused> {
+    async fn has_values(
+        &self,
+        metric: &str,
+        device: &DeviceId,
+        start: Timestamp,
+        end: Timestamp,
+    ) -> Result<bool, Refused> {
         let query = Query {
             tenant: Some(self.tenant.to_owned()),
-            device_id: device.to_owned(),
+            device_id: device.name.clone(),
+            site: device.site.clone(),
             metric: metric.to_owned(),
             start,
             end,
@@ -204,18 +226,20 @@ impl<'a> Asking<'a> {
 pub(super) async fn query(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
+    Extension(scope): Extension<Scope>,
     request: Request<Body>,
 ) -> Result<Response, Refused> {
-    let asking = Asking::new(&server, &who)?;
+    let asking = Asking::new(&server, &who, &scope)?;
     instant(&asking, request).await
 }
 
 pub(super) async fn query_range(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
+    Extension(scope): Extension<Scope>,
     request: Request<Body>,
 ) -> Result<Response, Refused> {
-    let asking = Asking::new(&server, &who)?;
+    let asking = Asking::new(&server, &who, &scope)?;
     let series = range(&asking, request).await?;
     response::matrix(series, &asking.remarks(), asking.meter.clone()).await
 }
@@ -223,41 +247,45 @@ pub(super) async fn query_range(
 pub(super) async fn labels(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
+    Extension(scope): Extension<Scope>,
 ) -> Result<Response, Refused> {
-    let asking = Asking::new(&server, &who)?;
+    let asking = Asking::new(&server, &who, &scope)?;
     asking.respond(label_names(&asking).await)
 }
 
 pub(super) async fn label_values(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
+    Extension(scope): Extension<Scope>,
     Path(label): Path<String>,
     request: Request<Body>,
 ) -> Result<Response, Refused> {
-    let asking = Asking::new(&server, &who)?;
+    let asking = Asking::new(&server, &who, &scope)?;
     asking.respond(values_of(&asking, &label, request).await)
 }
 
 pub(super) async fn series(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
+    Extension(scope): Extension<Scope>,
     request: Request<Body>,
 ) -> Result<Response, Refused> {
-    let asking = Asking::new(&server, &who)?;
+    let asking = Asking::new(&server, &who, &scope)?;
     asking.respond(all_series(&asking, request).await)
 }
 
 pub(super) async fn metadata(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
+    Extension(scope): Extension<Scope>,
 ) -> Result<Response, Refused> {
-    let asking = Asking::new(&server, &who)?;
+    let asking = Asking::new(&server, &who, &scope)?;
     asking.respond(described(&asking).await)
 }
 
 /// All metrics, each with one entry for each unit that schemas name or that came with its values.
 async fn described(asking: &Asking<'_>) -> Answer {
-    let units = asking.metric_units().await?;
+    let units = asking.metric_units(None).await?;
     let gauge = |name: String| {
         let entry = |unit: &str| json!({ "type": "gauge", "help": "", "unit": unit });
         let entries = match units.get(&name).filter(|units| !units.is_empty()) {
@@ -416,7 +444,7 @@ async fn matched(
     let (known, mut all) = (Devices::all(asking, with_sites || names_site).await?, BTreeSet::new());
     for selector in selectors {
         let devices = known.matching(asking, selector).await?;
-        for metric in devices::metrics(asking, selector).await? {
+        for metric in devices::metrics(asking, selector, &devices).await? {
             let found = match devices.len() <= CHECKED_MAX {
                 true => asking.with_values(&metric, devices.clone(), range).await?,
                 false => devices.clone(),
@@ -442,8 +470,8 @@ async fn values_of(asking: &Asking<'_>, label: &str, request: Request<Body>) -> 
     let selectors = asking.selectors(&asked).await?;
     if selectors.is_empty() {
         return Ok(match label {
-            NAME => json!(asking.metric_names().await?),
-            DEVICE => json!(devices::all_devices(asking).await?),
+            NAME => json!(asking.metric_names(None).await?),
+            DEVICE => json!(devices::all_devices(asking, None).await?),
             _ => json!(Devices::all(asking, true).await?.values_of(label)),
         });
     }

@@ -11,6 +11,7 @@ use millpond_query::{
     WHOLE_EVENTS,
     corrected::Mark,
     read::{Devices, SERIES_MAX, too_many_series},
+    scope::Scope,
     warnings::Warnings,
 };
 
@@ -31,11 +32,12 @@ use crate::{Server, login::Who, params::Params, problem::Problem};
 pub(super) async fn query(
     State(server): State<Arc<Server>>,
     Extension(who): Extension<Who>,
+    Extension(scope): Extension<Scope>,
     uri: Uri,
     headers: HeaderMap,
     Params(mut asked): Params<Parameters>,
 ) -> Result<Response, Problem> {
-    asked.tenant = who.tenant_here(asked.tenant, asked.site.as_deref())?;
+    asked.scope = scope;
     let format = *asked.format.get_or_insert_with(|| Format::accepted(&headers));
     let (metrics, zone, meter) = (asked.metric_names()?, asked.zone()?, server.meter(&who)?);
     let mut plan = request::plan(&server, &asked, &uri, &zone, metrics.len(), meter.clone())?;

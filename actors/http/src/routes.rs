@@ -54,7 +54,9 @@ use crate::{
     influx,
     login::{Access, Gate, admit},
     problem::{Code, Problem},
-    prometheus, query, session, status, tap, telemetry, websocket,
+    prometheus, query,
+    scope::Sites,
+    session, status, tap, telemetry, websocket,
 };
 
 /// One route.
@@ -75,6 +77,7 @@ pub(crate) struct Route {
     pub of_tenants: bool,
     /// The same for the places of a login. For the routes of one device, the login check does that.
     pub of_places: bool,
+    pub sites: Sites,
     /// `None`: the audit trail omits the route.
     pub recording: Option<Recording>,
 }
@@ -103,7 +106,8 @@ pub(crate) const LIMIT: Param = param("limit", "Maximum number of lines to retur
 pub(crate) const START: Param = param("start", "Inclusive: RFC 3339, or epoch seconds or milliseconds.");
 pub(crate) const END: Param = param("end", "Exclusive, in the same forms.");
 pub(crate) const TENANT: Param = param("tenant", "On a cloud node: only the sites of this tenant.");
-pub(crate) const SITE: Param = param("site", "Another site, whose records this node fetches. Default: this site.");
+pub(crate) const SITE: Param =
+    param("site", "Another site, whose records this node has. Default: this site, and in a cloud all.");
 
 pub(super) fn routes() -> Vec<Route> {
     let mut routes = data();
@@ -259,7 +263,7 @@ fn data() -> Vec<Route> {
                     crate::places::PLACE,
                     param(
                         "by",
-                        "For many devices, one series for: none (all together), type or device. Default: device for a list.",
+                        "For many devices, one series for: none (all together), site, type or device. Default: device for a list.",
                     ),
                     param(
                         "tz",
@@ -277,6 +281,7 @@ fn data() -> Vec<Route> {
                 ]
             },
         )
+        .of_other_sites()
         .of_tenants()
         .of_places(),
         route(
@@ -439,6 +444,7 @@ impl Route {
             body: None,
             answer,
             of_tenants: false,
+            sites: Sites::None,
             of_places,
             recording,
         }
@@ -453,7 +459,13 @@ impl Route {
     }
 
     pub fn params(self, params: &'static [Param]) -> Route {
-        Route { params, ..self }
+        let sites = if params.iter().any(|param| param.name == SITE.name) { Sites::OfCloud } else { Sites::None };
+        Route { params, sites, ..self }
+    }
+
+    /// Its parameter `site` also works at a site that receives the records of another.
+    pub fn of_other_sites(self) -> Route {
+        Route { sites: Sites::Received, ..self }
     }
 
     /// The handler restricts the response to the tenant of the login.
@@ -476,6 +488,7 @@ pub(super) fn router(server: Arc<Server>) -> Router {
             access: route.access,
             of_tenants: route.of_tenants,
             of_places: route.of_places,
+            sites: route.sites,
         };
         let audited = Audited::of(&server, &route);
         let mut handler = route.handler;

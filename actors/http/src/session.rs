@@ -27,7 +27,7 @@ use crate::{
 const COOKIE: &str = "millpond_session";
 
 /// What a page may offer, and the route that does it.
-const ABILITIES: [(&str, &str, &str); 23] = [
+const ABILITIES: [(&str, &str, &str); 24] = [
     ("acknowledge", "post", "/v1/alerts/{alert}/acknowledge"),
     ("audit", "get", "/v1/audit"),
     ("command", "post", "/v1/devices/{device}/commands"),
@@ -42,6 +42,7 @@ const ABILITIES: [(&str, &str, &str); 23] = [
     ("firmware", "post", "/v1/ota/rollout"),
     ("firmware_undo", "post", "/v1/ota/rollout/{id}/undo"),
     ("mute", "post", "/v1/mutes"),
+    ("neighbors", "get", "/v1/site/neighbors"),
     ("quarantine", "post", "/v1/devices/{device}/quarantine"),
     ("refusals", "get", "/v1/clients/refused"),
     ("losses", "get", "/v1/losses"),

@@ -3,6 +3,7 @@ mod compressed;
 mod events;
 mod influx;
 mod node;
+mod scope;
 mod session;
 mod site;
 mod site_node;

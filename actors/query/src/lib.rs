@@ -17,6 +17,7 @@ pub mod read;
 mod request;
 mod rows;
 mod samples;
+pub mod scope;
 pub mod series;
 pub mod sql;
 mod steps;
@@ -107,6 +108,19 @@ impl PartialResult {
         }
     }
 
+    /// Whether it has no values.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            PartialResult::Points(all) | PartialResult::Page(all, _) | PartialResult::LastPage(all, _) => {
+                all.iter().all(Vec::is_empty)
+            }
+            PartialResult::Steps(steps) => steps.is_empty(),
+            PartialResult::Rows(rows) => rows.is_empty(),
+            PartialResult::Samples(page) => page.bytes() == 0,
+            PartialResult::Coarse(found, _) => found.is_empty(),
+        }
+    }
+
     /// The reverse of [`split`](Self::split).
     #[must_use]
     pub fn with(self, coarse: Coarse) -> PartialResult {
@@ -143,6 +157,17 @@ pub fn join(found: &mut PartialResult, more: PartialResult) {
         }
     };
     *found = values.with(coarse);
+}
+
+/// Joins the results of sites.
+///
+/// # Errors
+/// When the query contradicts itself.
+pub fn join_sites(query: &Query, found: Vec<(String, PartialResult)>) -> Result<PartialResult, ApiError> {
+    let mut found = found.into_iter().map(|(_, of_site)| of_site);
+    let Some(mut all) = found.next() else { return Ok(Collector::new(query)?.finish()) };
+    found.for_each(|more| join(&mut all, more));
+    Ok(all)
 }
 
 /// Adds the result from later records of the same journal. Their values are no duplicates of the earlier ones.

@@ -29,8 +29,9 @@ pub use self::{
 use crate::{
     ApiError, NEWEST_VALUES, Query, QueryAnswer, WHOLE_EVENTS,
     historian::{Fill, Statistic, Steps},
+    scope::{DeviceId, Directory, Scope},
     series::{Selection, Series, SeriesQuery, TypePatterns},
-    warnings::Listed,
+    warnings::{Listed, Warnings},
 };
 
 /// Answers the queries for one metric of one device.
@@ -49,12 +50,16 @@ pub trait Pages: Send + Sync {
 pub trait Source: Pages {
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
 
-    /// The names of all devices (of a tenant).
-    async fn devices(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError>;
+    /// The names of all devices.
+    async fn devices(&self, scope: &Scope) -> Result<Listed<String>, ApiError>;
+
+    /// The sites of these devices.
+    async fn directory(&self, scope: &Scope, names: &[String]) -> Result<(Directory, Warnings), ApiError>;
 
     fn device_types(&self) -> Vec<TypePatterns>;
 
-    fn meaning(&self, device: &str, metric: &str) -> Meaning;
+    /// What the metric of a query means for its device.
+    fn meaning(&self, query: &Query) -> Meaning;
 
     async fn sleep(&self, pause: Span);
 }
@@ -95,9 +100,9 @@ impl Plan {
     }
 
     /// The query for the single values of a device, with their quality.
-    fn values_of(&self, device: &str) -> Query {
+    fn values_of(&self, device: &DeviceId) -> Query {
         let marks_quality = !is_of_events(&self.query.metric);
-        Query { device_id: device.to_owned(), marks_quality, ..self.query.clone() }
+        Query { marks_quality, ..device.query(&self.query) }
     }
 
     /// The last point of a series in earlier responses.

@@ -11,7 +11,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{budget::Meter, corrected::View, warnings::Warnings};
+use crate::{budget::Meter, corrected::View, scope::Scope, warnings::Warnings};
 
 /// Used in place of a metric's name to query whole events.
 pub const WHOLE_EVENTS: &str = "*";
@@ -28,6 +28,12 @@ pub struct Query {
     /// On a cloud node: the tenant of the device. Default: `default`.
     #[serde(default)]
     pub tenant: Option<String>,
+    /// As in a [`Scope`]. The node that is asked resolves it.
+    #[serde(skip)]
+    pub site: Option<String>,
+    /// A cloud keeps the results of its sites apart, also where that takes more work.
+    #[serde(skip)]
+    pub is_by_site: bool,
     /// A choice of many devices, which replaces `device_id`. Only nodes set it, for their peers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub many: Option<String>,
@@ -84,6 +90,10 @@ impl Query {
             view: View::as_sent(),
             ..Query::default()
         }
+    }
+
+    pub fn scope(&self) -> Scope {
+        Scope { tenant: self.tenant.clone(), site: self.site.clone() }
     }
 
     /// Whether the order of values of equal time can change the result.

@@ -215,6 +215,15 @@ impl Rows {
         self.rows.iter().map(|row| ROW_BYTES + row.cells.len() * CELL_BYTES).sum()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows.iter().all(|row| row.cells.is_empty())
+    }
+
+    /// Removes and returns the rows with some names.
+    pub(crate) fn split_off(&mut self, is_taken: impl Fn(&str) -> bool) -> Rows {
+        Rows::of(self.aggregate, self.rows.extract_if(.., |row| is_taken(&row.name)).collect())
+    }
+
     pub fn merge(&mut self, more: Rows) {
         let places: FixedMap<&str, usize> = self.rows.iter().enumerate().map(|(at, row)| (&*row.name, at)).collect();
         let places: Vec<_> = more.rows.iter().map(|row| places.get(&*row.name).copied()).collect();
@@ -287,7 +296,12 @@ impl Rows {
         let point = |cell: &Cell| (cell.step.saturating_mul(length).max(query.start.0), cell.value(self.aggregate));
         let series = |row: Row| {
             let truncated = row.cut.is_some() || row.cells.len() > query.limit;
-            Series { points: row.cells.iter().take(query.limit).map(point).collect(), name: row.name, truncated }
+            Series {
+                points: row.cells.iter().take(query.limit).map(point).collect(),
+                name: row.name,
+                site: None,
+                truncated,
+            }
         };
         Ok(self.rows.into_iter().map(series).collect())
     }

@@ -7,7 +7,11 @@ use millpond_core::{map::FixedSet, schema::Pattern};
 use serde::{Deserialize, Serialize};
 
 pub use crate::rows::Rows;
-use crate::{ApiError, Query};
+use crate::{
+    ApiError, PartialResult, Query,
+    scope::{DeviceId, Directory},
+    warnings::Listed,
+};
 
 /// What a peer needs to know of a query over many devices, in addition to [`Query`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -20,7 +24,11 @@ pub struct Sought {
 
 /// The query that a peer gets.
 pub fn question(asked: &SeriesQuery, types: Vec<TypePatterns>) -> Query {
-    let SeriesQuery { selection, query, series_max, values_max } = asked.clone();
+    let SeriesQuery { mut selection, query, series_max, values_max } = asked.clone();
+    // A search is about one site.
+    if selection.by == By::Site {
+        selection.by = By::None;
+    }
     let sought = Sought { selection, types, series_max, values_max };
     let text = serde_json::to_string(&sought).unwrap_or_default();
     Query { many: Some(text), ..query }
@@ -49,10 +57,7 @@ impl Sought {
 
     /// The sorted names of the devices, unless a pattern or only a type selects them.
     pub fn names(&self) -> Option<Vec<String>> {
-        let mut names = self.selection.devices.clone();
-        names.sort();
-        names.dedup();
-        (!names.is_empty() && !names.iter().any(|name| name.contains('*'))).then_some(names)
+        self.selection.names()
     }
 
     /// Finds the series of devices.
@@ -100,7 +105,7 @@ impl Classes {
             return None;
         }
         Some(match self.by {
-            By::None => "",
+            By::None | By::Site => "",
             By::Type => device_type.unwrap_or_default(),
             By::Device => device,
         })
@@ -120,6 +125,16 @@ pub struct Selection {
     pub by: By,
 }
 
+impl Selection {
+    /// The sorted names of the devices, unless a pattern or only a type selects them.
+    pub fn names(&self) -> Option<Vec<String>> {
+        let mut names = self.devices.clone();
+        names.sort();
+        names.dedup();
+        (!names.is_empty() && !names.iter().any(|name| name.contains('*'))).then_some(names)
+    }
+}
+
 /// Which devices form a series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -131,6 +146,8 @@ pub enum By {
     Type,
     /// Each one.
     Device,
+    /// Those of the same site.
+    Site,
 }
 
 /// A range of one metric of many devices.
@@ -147,12 +164,60 @@ pub struct SeriesQuery {
 /// The aggregated values of some devices.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Series {
-    /// The device or the type; empty for devices without a type, and for all devices.
+    /// The device, the type or the site; empty for devices without a type, and for all devices.
     pub name: String,
+    /// The site of a device that has namesakes.
+    pub site: Option<String>,
     /// (start of the step in ns, value), in order of time.
     pub points: Vec<(i64, f64)>,
     /// There are more steps than the limit.
     pub truncated: bool,
+}
+
+impl Series {
+    /// Its name among the others of its result.
+    pub fn key(&self) -> String {
+        DeviceId { name: self.name.clone(), site: self.site.clone() }.to_string()
+    }
+}
+
+/// Makes the series of a query from the results of sites. Namesakes stay apart.
+///
+/// # Errors
+/// When there are more series than the limit.
+pub fn of_sites(
+    asked: &SeriesQuery,
+    question: &Query,
+    directory: &Directory,
+    found: Vec<(String, PartialResult)>,
+) -> Result<Listed<Series>, ApiError> {
+    let by = asked.selection.by;
+    let mut listed = Listed::complete(Vec::new());
+    let mut together: Option<Rows> = None;
+    for (site, found) in found {
+        let PartialResult::Rows(mut rows) = found else { return Err(ApiError::Unavailable) };
+        let apart = rows.split_off(|name| by == By::Site || by == By::Device && directory.is_ambiguous(name));
+        listed.warnings.add(apart.warnings(question));
+        for series in apart.answer(question, asked.series_max)? {
+            listed.items.push(match by {
+                By::Site => Series { name: site.clone(), ..series },
+                _ => Series { site: Some(site.clone()), ..series },
+            });
+        }
+        match &mut together {
+            Some(earlier) => earlier.merge(rows),
+            None => together = Some(rows),
+        }
+    }
+    if let Some(rows) = together {
+        listed.warnings.add(rows.warnings(question));
+        listed.items.extend(rows.answer(question, asked.series_max)?);
+    }
+    if listed.items.len() > asked.series_max {
+        return Err(too_many(asked.series_max));
+    }
+    listed.items.sort_by(|a, b| (&a.name, &a.site).cmp(&(&b.name, &b.site)));
+    Ok(listed)
 }
 
 /// A device type: its name, and the patterns of its devices' names.

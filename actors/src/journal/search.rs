@@ -2,7 +2,13 @@
 
 mod summaries;
 
-use millpond_core::{ranges::RangeSet, readings::Part, time::Span};
+use std::{collections::BTreeSet, ops::Range};
+
+use millpond_core::{
+    ranges::RangeSet,
+    readings::{Part, Run, Sink},
+    time::Span,
+};
 use millpond_query::{
     ApiError, Coarse, Collector, NEWEST_VALUES, PartialResult, Query, QueryAggregate, Resolution, WHOLE_EVENTS, join,
     step_length, widen,
@@ -61,6 +67,28 @@ pub fn find_in(journals: &[Journal], query: &Query) -> Result<PartialResult, Api
         other => other,
     };
     Ok(all.with(coarse))
+}
+
+/// The devices that have readings in a journal.
+///
+/// # Errors
+/// When the journal cannot be read.
+pub fn devices_in(journal: &Journal) -> Result<BTreeSet<String>, ApiError> {
+    struct Names(BTreeSet<String>);
+    impl Sink for Names {
+        fn range(&self) -> Range<i64> {
+            i64::MIN..i64::MAX
+        }
+
+        fn run(&mut self, run: &Run<'_>) {
+            if !self.0.contains(run.device) {
+                self.0.insert(run.device.to_owned());
+            }
+        }
+    }
+    let mut names = Names(BTreeSet::new());
+    journal.reader.search(None, &journal.without).and_then(|search| search.newest(&mut names)).map_err(unreadable)?;
+    Ok(names.0)
 }
 
 fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError> {

@@ -2,32 +2,24 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_api::{
-    cloud::{
-        self, ArchiveFile, CloudApi, Forgotten, JournalLedger, Repair, Repaired, SiteLedger, SiteOfCloud, Sites,
-        SqlQuery,
-    },
-    peers::Answers,
+use millpond_api::cloud::{
+    self, ArchiveFile, CloudApi, Forgotten, JournalLedger, Repair, Repaired, SiteLedger, SiteOfCloud, Sites, SqlQuery,
 };
-use millpond_core::{correction::Added, record::Class};
+use millpond_core::record::Class;
 use millpond_lake::{Commit, File, Lake, Tier, results::noun};
 use millpond_macros::boxed_async;
 use millpond_proto::uplink::account::Balance;
-use millpond_query::{ApiError, DEFAULT_TENANT, Query, budget::Meter, sql::SqlAnswer, warnings::Warnings};
+use millpond_query::{ApiError, budget::Meter, scope::Scope, sql::SqlAnswer, warnings::Warnings};
 
-use crate::{
-    Cloud, JournalBalance,
-    archive::Archive,
-    peers::{FETCH, FORGET, Forget, LEDGERS},
-};
+use crate::{Cloud, JournalBalance, archive::Archive, peers::LEDGERS};
 
 /// By site.
 pub(crate) type Ledgers = BTreeMap<String, Vec<JournalLedger>>;
 
 #[boxed_async]
 impl CloudApi for Cloud {
-    fn added_at(&self, site: &str, device: &str, query: &Query) -> Vec<Added> {
-        self.added(Some(site), device, query)
+    fn tenant_of(&self, site: &str) -> String {
+        self.inner.settings.site(site).tenant
     }
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
@@ -67,26 +59,8 @@ impl CloudApi for Cloud {
         Ok(Repaired { changes, problems: self.inner.archives.iter().flat_map(|archive| archive.problems()).collect() })
     }
 
-    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
-        let tenant = tenant.unwrap_or(DEFAULT_TENANT);
-        let of_all = |answers: Answers<()>| match answers.missing.first() {
-            Some((peer, why)) => Err(ApiError::Failed(format!(
-                "the node {} may still have events of {device}, so repeat this later: {why}",
-                peer.name
-            ))),
-            None => Ok(()),
-        };
-        // Forgetting empties the replicas, from which an absent peer has yet to copy the events of other devices.
-        of_all(self.peers().ask(FETCH, &()).await?)?;
-        let names = self.stored_names(tenant, device).await?;
-        let mut rows_in_files_to_be_swept = 0;
-        for name in &names {
-            rows_in_files_to_be_swept += self.forget_here(tenant, name).await?;
-            of_all(self.peers().ask(FORGET, &Forget { tenant: tenant.to_owned(), device: name.clone() }).await?)?;
-        }
-        self.erase_shifts(tenant, &names).await?;
-        self.erase_corrections(tenant, &names).await?;
-        Ok(Forgotten { device: device.to_owned(), tenant: tenant.to_owned(), rows_in_files_to_be_swept })
+    async fn forget_device(&self, scope: &Scope, device: &str) -> Result<Forgotten, ApiError> {
+        crate::forget::forget(self, scope, device).await
     }
 
     /// Queries run one after the other, for a limited time, so that they do not impede deliveries.
@@ -99,7 +73,8 @@ impl CloudApi for Cloud {
         if !(1..=ROWS_MAX).contains(&limit) {
             return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
         }
-        let (tenant, blocking) = (tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()), self.inner.env.blocking.clone());
+        let (tenant, blocking) =
+            (tenant.unwrap_or_else(|| millpond_query::DEFAULT_TENANT.to_owned()), self.inner.env.blocking.clone());
         self.check_not_moving(&tenant)?;
         // The response has no warnings.
         let always = [millpond_core::time::Timestamp::MIN, millpond_core::time::Timestamp::MAX];
@@ -111,12 +86,12 @@ impl CloudApi for Cloud {
             let crate::query::Tiers { journals, archived } = self.read_tiers(&tenant, None, Ok).await?;
             let journals = journals.into_iter().map(|(source, journal)| (source.site.to_string(), journal)).collect();
             let unblock = Arc::new(move |job| blocking.run(job));
-            let all = Query {
+            let all = millpond_query::Query {
                 metric: millpond_query::WHOLE_EVENTS.to_owned(),
                 many: Some(millpond_query::series::everything()),
                 start: millpond_core::time::Timestamp::MIN,
                 end: millpond_core::time::Timestamp::MAX,
-                ..Query::default()
+                ..Default::default()
             };
             let corrections = Arc::new(self.select(&tenant, None, &all).into_iter().collect());
             let readings = millpond_sql::Readings { tenant, journals, archived, corrections, unblock };
@@ -143,13 +118,7 @@ impl Cloud {
         tenant.is_none_or(|tenant| self.inner.settings.tenants.belongs_to(site, tenant))
     }
 
-    /// Returns the number of rows in files that the next sweep deletes.
-    pub(crate) async fn forget_here(&self, tenant: &str, device: &str) -> Result<u64, ApiError> {
-        let remains = self.opened_archive()?.forget(self, tenant, device).await.map_err(ApiError::Failed)?;
-        Ok(remains.iter().map(|remains| remains.rows).sum())
-    }
-
-    fn opened_archive(&self) -> Result<&Archive, ApiError> {
+    pub(crate) fn opened_archive(&self) -> Result<&Archive, ApiError> {
         self.inner.archive(Class::Raw).ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
     }
 

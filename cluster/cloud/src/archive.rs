@@ -42,7 +42,7 @@ use self::{
     problems::{Failing, Failure, Work},
     refill::Refill,
 };
-use crate::{Cloud, Consumer, Settings, site::SiteMsg};
+use crate::{Cloud, Consumer, Settings, forget::Forget, site::SiteMsg};
 
 /// A round commits once, unless it has more loads than this.
 const LOADS_MAX: usize = 256;
@@ -511,7 +511,8 @@ impl Archive {
     /// # Errors
     /// A description, when the object store could not be read or written, or when rows of the device remain in files
     /// that count. Repeat the call in that case.
-    pub async fn forget(&self, cloud: &Cloud, tenant: &str, device: &str) -> Result<Vec<Remains>, String> {
+    pub(crate) async fn forget(&self, cloud: &Cloud, forget: &Forget) -> Result<Vec<Remains>, String> {
+        let Forget { tenant, site, device } = forget;
         // The cause may name a file of another tenant.
         if !self.report(Work::Archiving, self.move_all(cloud, None).await) {
             return Err("the newest events could not be archived: see the log of the cloud".to_owned());
@@ -525,7 +526,7 @@ impl Archive {
             return Err(format!("repeat this later: {}", warning.message));
         }
         for (site, _) in cloud.inner.replicas.all() {
-            if self.settings.site(&site).tenant != tenant {
+            if self.settings.site(&site).tenant != *tenant || !forget.holds_at(&site) {
                 continue;
             }
             let (failures, mut failed) = tokio::sync::mpsc::unbounded_channel();
@@ -538,9 +539,10 @@ impl Archive {
             }
         }
         let _writing = self.writing.lock().await;
-        self.lake.forget(tenant, device, self.now_ms()).await.map_err(|error| error.to_string())?;
+        self.lake.forget(tenant, site.as_deref(), device, self.now_ms()).await.map_err(|error| error.to_string())?;
         self.show().await.map_err(|failure| failure.why)?;
-        let remains = self.lake.prove_forgotten(tenant, device).await.map_err(|error| error.to_string())?;
+        let remains =
+            self.lake.prove_forgotten(tenant, site.as_deref(), device).await.map_err(|error| error.to_string())?;
         match remains.iter().find(|remains| remains.counts) {
             Some(left) => Err(format!("{} still has {} rows of {device}", left.path, left.rows)),
             None => Ok(remains),

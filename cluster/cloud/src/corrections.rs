@@ -11,11 +11,11 @@ use millpond_core::{
 };
 use millpond_proto::{
     sites::Answer,
-    uplink::corrections::{Request, Response, compare, first_batch},
+    uplink::corrections::{Request, Response, compare, first_batch, problem_of},
 };
-use millpond_query::{ApiError, DEFAULT_TENANT, PartialResult, Query, WHOLE_EVENTS, answer, corrected};
+use millpond_query::{ApiError, DEFAULT_TENANT, Query, corrected, corrected::View};
 
-use crate::Cloud;
+use crate::{Cloud, forget::Forget};
 
 impl Cloud {
     /// The corrections of the sites of a tenant, or of all.
@@ -27,12 +27,11 @@ impl Cloud {
         all
     }
 
-    /// What the sites of the query's tenant, or one site, have added to its metric of a device.
-    pub fn added(&self, only: Option<&str>, device: &str, query: &Query) -> Vec<Added> {
-        let tenant = only.is_none().then(|| query.tenant.as_deref().unwrap_or(DEFAULT_TENANT));
+    /// What the sites of the query's tenant have added to its metric of a device.
+    pub fn added(&self, device: &str, query: &Query) -> Vec<Added> {
         let mut all = Vec::new();
-        self.each_book(tenant, |site, book| {
-            if only.is_none_or(|only| only == site) && book.concerns(device) {
+        self.each_book(Some(query.tenant.as_deref().unwrap_or(DEFAULT_TENANT)), |site, book| {
+            if book.concerns(device) {
                 all.extend(corrected::added(book, site, device, query));
             }
         });
@@ -61,7 +60,7 @@ impl Cloud {
         let entries = match record::decode(request) {
             Err(_) => return refused("it cannot read them"),
             Ok(Request::Compare(theirs)) => {
-                return Answer::Corrections(compare(plane.site.rows.corrections().of(site), theirs));
+                return Answer::Corrections(compare(plane.site.rows.corrections().of(site).entries(), theirs));
             }
             Ok(Request::Fetch(wanted)) => {
                 let books = plane.site.rows.corrections();
@@ -75,11 +74,8 @@ impl Cloud {
         if self.inner.settings.kept_out(site).contains(&record::Class::Raw) {
             return Answer::Corrections(Response::Has);
         }
-        if let Some(problem) = entries.iter().find_map(Entry::problem) {
+        if let Some(problem) = problem_of(plane.site.rows.corrections().of(site), &entries) {
             return refused(&problem);
-        }
-        if entries.iter().any(|entry| plane.site.rows.corrections().of(site).is_too_full_for(entry)) {
-            return refused("it has as many of this site as it keeps");
         }
         let forgotten = self.inner.forgotten(site);
         let row = |entry: Entry| {
@@ -106,23 +102,19 @@ impl Cloud {
     ///
     /// # Errors
     /// When another device has used a former name since. Events are forgotten by name, so its events would be too.
-    pub(crate) async fn stored_names(&self, tenant: &str, device: &str) -> Result<BTreeSet<String>, ApiError> {
+    pub(crate) async fn stored_names(&self, forget: &Forget) -> Result<BTreeSet<String>, ApiError> {
+        let Forget { tenant, site, device } = forget;
         let mut names = BTreeSet::new();
-        self.each_book(Some(tenant), |_, book| {
-            names.extend(book.targets(device, Timestamp::MIN..Timestamp::MAX).into_iter().map(|target| target.device));
+        self.each_book(Some(tenant), |site, book| {
+            if forget.holds_at(site) {
+                names.extend(
+                    book.targets(device, Timestamp::MIN..Timestamp::MAX).into_iter().map(|target| target.device),
+                );
+            }
         });
         names.remove(device);
         for name in &names {
-            let query = Query {
-                device_id: name.clone(),
-                metric: WHOLE_EVENTS.to_owned(),
-                start: Timestamp::MIN,
-                end: Timestamp::MAX,
-                limit: 1,
-                ..Query::default()
-            };
-            let found: PartialResult = self.search(tenant, None, &query).await?;
-            if !answer(&query, found).points.is_empty() {
+            if self.has_events(tenant, site.as_deref(), name, Timestamp::MIN, View::default()).await? {
                 return Err(ApiError::Invalid(format!(
                     "{device} was called {name}, and another device has events under that name: forgetting {name} \
                      deletes those of both"
@@ -134,9 +126,12 @@ impl Cloud {
     }
 
     /// Erases the corrections of forgotten devices, because they have values and names.
-    pub(crate) async fn erase_corrections(&self, tenant: &str, names: &BTreeSet<String>) -> Result<(), ApiError> {
+    pub(crate) async fn erase_corrections(&self, forget: &Forget, names: &BTreeSet<String>) -> Result<(), ApiError> {
         let mut rows = Vec::new();
-        self.each_book(Some(tenant), |site, book| {
+        self.each_book(Some(&forget.tenant), |site, book| {
+            if !forget.holds_at(site) {
+                return;
+            }
             let own = book.all().filter(|(made, _)| made.targets.iter().any(|target| names.contains(&target.device)));
             rows.extend(
                 own.map(|(made, _)| Row { site: site.to_owned(), entry: Entry::Erased { id: made.id.clone() } }),

@@ -1,59 +1,181 @@
-//! Lists the devices of the sites: those for which a node has recorded a home, and those with archived events.
+//! Which site has which devices: those for which a node has recorded a home, and those with events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_actors::journal::units::metric_units;
+use millpond_actors::journal::{
+    search::{Journal, devices_in},
+    units::metric_units,
+};
+use millpond_core::{ranges::RangeSet, record::Track, time::Timestamp};
 use millpond_env::Boxed;
-use millpond_query::{self as query, ApiError, Json, MetricUnits};
+use millpond_query::{
+    self as query, ApiError, DEFAULT_TENANT, Json, MetricUnits, Query, WHOLE_EVENTS,
+    corrected::View,
+    scope::{Directory, Scope},
+};
 use serde_json::json;
 
-use crate::{Cloud, query::Tiers};
+use crate::{Cloud, board::Place, query::Tiers};
+
+type SitesByDevice = BTreeMap<String, BTreeSet<String>>;
+
+/// What the events of a tenant have shown so far. A site that shares no state records no homes.
+#[derive(Default)]
+pub(crate) struct Sightings {
+    sites: SitesByDevice,
+    /// The number of the archive's commit, and the digest of the tenants at that time.
+    archived: Option<(u64, u64)>,
+    read: BTreeMap<Place, RangeSet>,
+}
 
 impl Cloud {
-    /// Lists the devices of a tenant, or of all tenants, by name, with the tenant and the known sites. Devices whose
-    /// events were all deleted by `forget` are omitted.
+    /// Lists the devices by name, with their tenant and their sites. Those whose events were all deleted by `forget` are omitted.
     ///
     /// # Errors
-    /// When a file of the archive cannot be read.
-    pub fn devices<'a>(&'a self, tenant: Option<&'a str>) -> Boxed<'a, Result<Vec<Json>, ApiError>> {
+    /// When a replica or a file of the archive cannot be read.
+    pub fn devices<'a>(&'a self, scope: &'a Scope) -> Boxed<'a, Result<Vec<Json>, ApiError>> {
         Box::pin(async move {
-            let tenants = match tenant {
-                Some(tenant) => BTreeSet::from([tenant.to_owned()]),
-                None => self
-                    .inner
-                    .known_sites()?
-                    .iter()
-                    .chain(&self.inner.control.sites())
-                    .map(|site| self.inner.settings.site(site).tenant)
-                    .collect(),
+            let tenants = match scope {
+                Scope { tenant: None, site: None } => {
+                    let sites = self.inner.known_sites()?.into_iter().chain(self.inner.control.sites());
+                    sites.map(|site| self.inner.settings.site(&site).tenant).collect()
+                }
+                _ => BTreeSet::from([self.tenant_in(scope)]),
             };
-            let border = self.inner.border()?;
             let mut rows = Vec::new();
             for tenant in tenants {
-                let mut devices =
-                    self.inner.facts.0.lock().devices(|site| self.inner.settings.site(site).tenant == tenant);
-                if let Some((lake, commit)) = &border {
-                    for stone in commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
-                        devices.remove(&*stone.device);
-                    }
-                    for device in lake.devices(commit, &tenant).await? {
-                        devices.entry((*device).to_owned()).or_default();
+                for (device, mut sites) in self.sites_by_device(&tenant, None).await? {
+                    sites.retain(|site| scope.site.as_ref().is_none_or(|asked| asked == site));
+                    if !sites.is_empty() {
+                        rows.push(json!({ "device_id": device, "tenant": tenant, "sites": sites }));
                     }
                 }
-                self.each_book(Some(&tenant), |site, book| {
-                    for name in book.new_names() {
-                        let sites = devices.entry(name.to_owned()).or_default();
-                        if !sites.iter().any(|known| known == site) {
-                            sites.push(site.to_owned());
-                        }
-                    }
-                });
-                let row = |(device, sites)| json!({ "device_id": device, "tenant": tenant, "sites": sites });
-                rows.extend(devices.into_iter().map(row));
             }
             rows.sort_by(|a, b| a["device_id"].as_str().cmp(&b["device_id"].as_str()));
             Ok(rows)
         })
+    }
+
+    /// The sites of these devices of a tenant, or of all. It has no home.
+    ///
+    /// # Errors
+    /// As for [`devices`](Self::devices).
+    pub fn directory<'a>(
+        &'a self,
+        tenant: &'a str,
+        names: Option<&'a [String]>,
+    ) -> Boxed<'a, Result<Directory, ApiError>> {
+        Box::pin(async move {
+            let sites = self.sites_by_device(tenant, names).await?.into_iter().filter(|(_, sites)| !sites.is_empty());
+            let sites = sites.map(|(device, sites)| (device, Vec::from_iter(sites))).collect();
+            Ok(Directory { sites, home: String::new(), roaming: self.inner.settings.roaming.clone() })
+        })
+    }
+
+    pub fn is_roaming(&self, device: &str) -> bool {
+        self.inner.settings.roaming.iter().any(|pattern| pattern.matches(device))
+    }
+
+    pub(crate) fn tenant_in(&self, scope: &Scope) -> String {
+        match &scope.site {
+            Some(site) => self.inner.settings.site(site).tenant,
+            None => scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT).to_owned(),
+        }
+    }
+
+    /// Under this name, after corrections or as it was sent.
+    pub(crate) async fn has_events(
+        &self,
+        tenant: &str,
+        site: Option<&str>,
+        device: &str,
+        start: Timestamp,
+        view: View,
+    ) -> Result<bool, ApiError> {
+        let query = Query {
+            device_id: device.to_owned(),
+            metric: WHOLE_EVENTS.to_owned(),
+            start,
+            end: Timestamp::MAX,
+            limit: 1,
+            view,
+            ..Query::default()
+        };
+        Ok(self.search(tenant, site, &query).await?.iter().any(|(_, found)| !found.is_empty()))
+    }
+
+    async fn sites_by_device(&self, tenant: &str, names: Option<&[String]>) -> Result<SitesByDevice, ApiError> {
+        let names = names.map(|names| BTreeSet::from_iter(names.iter().map(String::as_str)));
+        let is_wanted = |name: &str| names.as_ref().is_none_or(|names| names.contains(name));
+        let mut devices: SitesByDevice = {
+            let mut all = self.inner.sightings.lock().await;
+            let sightings = all.entry(tenant.to_owned()).or_default();
+            self.look_for_devices(tenant, sightings).await?;
+            let wanted = sightings.sites.iter().filter(|(name, _)| is_wanted(name));
+            wanted.map(|(name, sites)| (name.clone(), sites.clone())).collect()
+        };
+        let commit = self.inner.border()?.map(|(_, commit)| commit).unwrap_or_default();
+        for stone in commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
+            let Some(sites) = devices.get_mut(&*stone.device) else { continue };
+            for site in sites.clone() {
+                if stone.holds_at(&site)
+                    && !self.has_events(tenant, Some(&site), &stone.device, stone.until, View::as_sent()).await?
+                {
+                    sites.remove(&site);
+                }
+            }
+        }
+        self.each_book(Some(tenant), |site, book| {
+            for name in book.new_names().filter(|name| is_wanted(name)) {
+                devices.entry(name.to_owned()).or_default().insert(site.to_owned());
+            }
+        });
+        Ok(devices)
+    }
+
+    /// Reads only what is new since the last time.
+    async fn look_for_devices(&self, tenant: &str, sightings: &mut Sightings) -> Result<(), ApiError> {
+        let tenants = self.inner.settings.tenants.digest();
+        if sightings.archived.is_some_and(|(_, before)| before != tenants) || self.warning_of_move(tenant).is_some() {
+            *sightings = Sightings::default();
+        }
+        let mut without_homes = BTreeSet::from_iter(self.inner.replicas.sites());
+        without_homes.retain(|site| self.is_of(Some(tenant), site));
+        for (site, known) in self.inner.facts.0.lock().sites.iter().filter(|(_, known)| !known.devices.is_empty()) {
+            if without_homes.remove(site) {
+                known.devices.keys().for_each(|device| sightings.note(device, site));
+            }
+        }
+        for site in without_homes {
+            for journal_id in self.inner.replicas.journals_of(&site) {
+                self.look_into_replica((site.clone(), journal_id), sightings).await?;
+            }
+        }
+        let Some((lake, commit)) = self.inner.border()? else { return Ok(()) };
+        let after = sightings.archived.map(|(number, _)| number);
+        if after != Some(commit.number) {
+            lake.learn_sites(&commit, tenant, after, &mut sightings.sites).await?;
+            sightings.sites.values_mut().for_each(|sites| sites.retain(|site| self.is_of(Some(tenant), site)));
+            sightings.archived = Some((commit.number, tenants));
+        }
+        Ok(())
+    }
+
+    async fn look_into_replica(&self, place: Place, sightings: &mut Sightings) -> Result<(), ApiError> {
+        let without = sightings.read.get(&place).cloned().unwrap_or_default();
+        let replicas = self.inner.replicas.clone();
+        let (site, journal_id) = place.clone();
+        let read = self.inner.unblock(move || {
+            let open = replicas.copy(&site, journal_id).map_err(ApiError::Failed)?;
+            let held = open.replica.lock().held().track(Track::Raw).clone();
+            let devices =
+                if held == without { BTreeSet::new() } else { devices_in(&Journal { reader: open.reader, without })? };
+            Ok::<_, ApiError>((devices, held))
+        });
+        let (devices, held) = read.await.ok_or(ApiError::Unavailable)??;
+        devices.iter().for_each(|device| sightings.note(device, &place.0));
+        sightings.read.insert(place, held);
+        Ok(())
     }
 
     /// The metrics of a tenant's devices with their units, from the archive and the newest records.
@@ -78,5 +200,13 @@ impl Cloud {
             }
         }
         Ok(units)
+    }
+}
+
+impl Sightings {
+    fn note(&mut self, device: &str, site: &str) {
+        if !self.sites.get(device).is_some_and(|sites| sites.contains(site)) {
+            self.sites.entry(device.to_owned()).or_default().insert(site.to_owned());
+        }
     }
 }

@@ -28,7 +28,7 @@ const REPLACEMENT: &str = "replacement";
 impl FleetApi for Cloud {
     async fn move_site(&self, site: &str, tenant: &str) -> Result<Moved, ApiError> {
         self.check_known(site)?;
-        let terms = Terms { tenant: Some(tenant.to_owned()), replaces: None };
+        let terms = Terms { neighbor: None, tenant: Some(tenant.to_owned()), replaces: None };
         terms.problem().map_or(Ok(()), |problem| Err(ApiError::Invalid(problem)))?;
         let tenants = &self.inner.settings.tenants;
         let earlier_tenant = tenants.site(site).tenant;

@@ -127,9 +127,14 @@ pub(super) async fn answer(
         Question::Wishes(request) => respond(replies, &cloud.compare_wishes(site, &request).await).await,
         Question::Diagnostics(piece) => respond(replies, &cloud.take_diagnostics(site, &piece).await).await,
         Question::Obey { .. } => cloud.inner.control.clone().tell(site, from, more, replies).await,
-        Question::Offers { .. } | Question::Range { .. } | Question::Firmware(_) | Question::Audit(_) => {
-            respond(replies, &Answer::Unknown).await
-        }
+        Question::Offers { .. }
+        | Question::News { .. }
+        | Question::Reverse
+        | Question::SharedCorrections(_)
+        | Question::SharedShifts(_)
+        | Question::Range { .. }
+        | Question::Firmware(_)
+        | Question::Audit(_) => respond(replies, &Answer::Unknown).await,
     }
 }
 

@@ -27,6 +27,7 @@ mod devices;
 mod diagnostics;
 mod facts;
 mod fleet;
+mod forget;
 mod ingest;
 mod instructions;
 mod metrics;
@@ -68,7 +69,7 @@ use millpond_cluster::{
     sites::SiteReplicas,
     transport::{Replies, ReplyFrames},
 };
-use millpond_core::{ids::Origin, record::Class, time::Span};
+use millpond_core::{ids::Origin, record::Class, schema::Pattern, time::Span};
 use millpond_env::{Boxed, Env, catalog::Register};
 use millpond_lake::ObjectStore;
 use millpond_lake::{LakeError, Lakes, Options};
@@ -80,7 +81,7 @@ use millpond_proto::{
     uplink::account::{Account, Balance},
     wire::Record,
 };
-use millpond_query::{ApiError, DEFAULT_TENANT, Json, Query, warnings::Warning};
+use millpond_query::{ApiError, Json, Query, warnings::Listed};
 use millpond_store::{ReadError, Retention};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorRef};
@@ -127,6 +128,7 @@ pub struct Settings {
     pub warm: Span,
     pub cold: Span,
     pub tenants: Arc<Tenants>,
+    pub roaming: Vec<Pattern>,
     /// Their names.
     pub sinks: Vec<String>,
 }
@@ -194,6 +196,8 @@ pub(crate) struct Inner {
     writers: [Box<dyn millpond_env::Worker>; THREADS],
     readers: tokio::sync::Semaphore,
     facts: Arc<Facts>,
+    /// By tenant.
+    sightings: tokio::sync::Mutex<BTreeMap<String, devices::Sightings>>,
     presence: Mutex<Presence>,
     /// By site: wakes the polls that wait for instructions.
     polls: Mutex<BTreeMap<String, Arc<tokio::sync::Notify>>>,
@@ -251,13 +255,19 @@ impl Inner {
         Some(millpond_proto::uplink::beat::pause_ms(self.board.lock().rows.len())).filter(|ms| *ms > 0)
     }
 
-    /// The forgotten devices of a site's tenant.
+    /// The forgotten devices of a site.
     fn forgotten(&self, site: &str) -> Forgotten {
         let Some(archive) = self.archive(Class::Raw) else { return Forgotten::new() };
         let commit = archive.lake().newest();
         let tenant = self.settings.site(site).tenant;
-        let of_tenant = commit.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant);
-        of_tenant.map(|tombstone| (tombstone.device.clone(), tombstone.until)).collect()
+        let mut forgotten = Forgotten::new();
+        for tombstone in
+            commit.forgotten.iter().filter(|tombstone| *tombstone.tenant == *tenant && tombstone.holds_at(site))
+        {
+            let until = forgotten.entry(tombstone.device.clone()).or_insert(tombstone.until);
+            *until = tombstone.until.max(*until);
+        }
+        forgotten
     }
 }
 
@@ -372,6 +382,7 @@ impl Cloud {
                 me: running.opened.origin,
                 readers: tokio::sync::Semaphore::new(THREADS),
                 facts,
+                sightings: Default::default(),
                 polls: Mutex::default(),
                 last_stamp: Mutex::default(),
                 diagnostics: Mutex::default(),
@@ -413,24 +424,13 @@ impl Cloud {
         self.inner.lakes.clone()
     }
 
-    /// What the archive has lost of the events that a query asks for.
-    pub fn warnings_of_loss(&self, asked: &Query) -> Vec<Warning> {
-        self.inner.losses(Class::Raw, asked.tenant.as_deref().unwrap_or(DEFAULT_TENANT), None, [asked.start, asked.end])
-    }
-
-    /// `None` if the site is unknown.
+    /// For a peer that has nothing of the site yet. `None` if the site is unknown.
     async fn values_of_site(&self, site: &str, query: &Query) -> Result<Option<Json>, ApiError> {
-        if !self.inner.known_sites()?.contains(site) {
+        if !self.knows(site)? {
             return Ok(None);
         }
-        let tenant = self.inner.settings.site(site).tenant;
-        self.check_not_moving(&tenant)?;
-        let found = self.search(&tenant, Some(site), query).await?;
-        Ok(Some(answer::values(
-            query,
-            found,
-            self.inner.losses(Class::Raw, &tenant, Some(site), [query.start, query.end]),
-        )))
+        let Listed { items, warnings } = self.find(&Query { site: Some(site.to_owned()), ..query.clone() }).await?;
+        Ok(Some(answer::values(query, millpond_query::join_sites(query, items)?, warnings)))
     }
 
     /// The reasons for health that concern the records of sites.

@@ -23,6 +23,7 @@ use crate::{
     api::Ledgers,
     copies::{self, Follower},
     diagnostics,
+    forget::{Forget, forget_here},
     presence::{self, Reports, SILENT_RULE},
     rollouts::peers::{Has, Shared},
     saved::inherit,
@@ -61,12 +62,6 @@ pub(crate) struct NewInstruction {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Forget {
-    pub device: String,
-    pub tenant: String,
-}
-
-#[derive(Serialize, Deserialize)]
 struct News {
     run: i64,
     presence: presence::Shared,
@@ -89,7 +84,7 @@ fn handlers() -> Handlers<Cloud> {
         .on(FETCH, async |cloud, _, ()| cloud.fetch().await.map(drop))
         .on(AWAIT, async |cloud, _, new| cloud.await_instruction(&new.site, &new.id).await)
         .on(LEDGERS, async |cloud, _, site| Ok(cloud.ledgers_here(site.as_deref()).await))
-        .on(FORGET, async |cloud, _, forget| cloud.forget_here(&forget.tenant, &forget.device).await.map(drop))
+        .on(FORGET, async |cloud, _, forget| forget_here(&cloud, &forget).await.map(drop))
         .and(copies::handlers())
         .and(diagnostics::handlers())
         .and(site_windows::handlers())

@@ -1,14 +1,21 @@
 //! Queries over all tiers. The ledger of the lake determines for each record whether it is read from the lake or from a replica.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_actors::journal::search::{Journal, find_in};
+use millpond_api::instructions::InstructionApi;
 use millpond_core::{
     planted::{self, Bug},
     record::Class,
 };
 use millpond_lake::{Commit, Found, Lake, Source};
-use millpond_query::{self as query, ApiError, DEFAULT_TENANT, PartialResult, Query};
+use millpond_query::{
+    self as query, ApiError, PartialResult, Query,
+    warnings::{Listed, Warnings},
+};
 
 use crate::{Cloud, Inner, archive::source_of};
 
@@ -20,22 +27,43 @@ pub(super) struct Tiers {
 }
 
 impl Cloud {
-    /// Searches all sites of the query's tenant.
+    /// Whether it has records of a site.
+    ///
+    /// # Errors
+    /// As long as the commit could not be read.
+    pub fn knows(&self, site: &str) -> Result<bool, ApiError> {
+        Ok(self.inner.replicas.copies(site).is_some() || self.inner.known_sites()?.contains(site))
+    }
+
+    /// Searches the query's site, or all sites of its tenant.
     ///
     /// # Errors
     /// When the query is contradictory or something cannot be read. As long as the commit could not be read, every
     /// query fails.
-    pub async fn find(&self, asked: &Query) -> Result<PartialResult, ApiError> {
-        self.search(asked.tenant.as_deref().unwrap_or(DEFAULT_TENANT), None, asked).await
+    pub async fn find(&self, asked: &Query) -> Result<Listed<(String, PartialResult)>, ApiError> {
+        let tenant = &self.tenant_in(&asked.scope());
+        let site = asked.site.as_deref();
+        let mut asked = asked.clone();
+        if site.is_some() {
+            self.check_not_moving(tenant)?;
+        } else if asked.many.is_none() {
+            asked.is_by_site |= self.sites_of(&asked.device_id).len() != 1;
+        }
+        let items = self.search(tenant, site, &asked).await?;
+        let mut warnings = Warnings::from_iter(self.warning());
+        warnings.add(self.inner.losses(Class::Raw, tenant, site, [asked.start, asked.end]));
+        warnings.add(self.warning_of_move(tenant));
+        Ok(Listed { items, warnings })
     }
 
-    /// Joins the stores in the order that their site uses. In each, archived records come before the others.
+    /// The results by site. An empty name stands for all sites whose results need not be apart. Stores are joined in the
+    /// order that their site uses. In each, archived records come before the others.
     pub(super) async fn search(
         &self,
         tenant: &str,
         site: Option<&str>,
         asked: &Query,
-    ) -> Result<PartialResult, ApiError> {
+    ) -> Result<Vec<(String, PartialResult)>, ApiError> {
         // The result is answered on this node, whichever node has asked.
         let mut asked = Query { is_outdated: false, overlay: Default::default(), ..asked.clone() };
         let mut selected = self.select(tenant, site, &asked);
@@ -66,14 +94,22 @@ impl Cloud {
                 None => drop(stores.insert(store, later)),
             }
         }
-        let mut all = find_in(&[], asked)?;
-        stores.into_values().for_each(|found| query::join(&mut all, found));
-        for (_, of_site) in &selected {
-            if let Some(values) = query::corrected::own_values(of_site, asked)? {
-                query::join(&mut all, values);
+        let name =
+            |store: Option<Source>| store.map_or(site.unwrap_or_default().to_owned(), |store| store.site.to_string());
+        let mut parts = Vec::from_iter(stores.into_iter().map(|(store, found)| (name(store), found)));
+        for (site, of_site) in selected {
+            if let Some(values) = query::corrected::own_values(&of_site, asked)? {
+                parts.push((site, values));
             }
         }
-        Ok(all)
+        let mut all = BTreeMap::new();
+        for (site, more) in parts {
+            match all.get_mut(&site) {
+                Some(found) => query::join(found, more),
+                None => drop(all.insert(site, more)),
+            }
+        }
+        Ok(all.into_iter().collect())
     }
 
     /// Calls `read` off the executor.
@@ -109,11 +145,11 @@ impl Inner {
     /// Takes the snapshots before the commit. A replica deletes a record only when a ledger has it, so this
     /// ledger has all archived records that the snapshots lack. Blocks.
     fn tiers(&self, tenant: &str, only: Option<&str>) -> Result<Tiers, ApiError> {
-        let is_wanted = |site: &str| only.is_none_or(|only| only == site) && self.settings.site(site).tenant == tenant;
         let mut journals = Vec::new();
-        for (site, replicas) in self.replicas.all().into_iter().filter(|(site, _)| is_wanted(site)) {
-            for (journal_id, open) in replicas {
-                journals.push((source_of(&site, journal_id), Journal::whole(open.reader).snapshot()?));
+        let sites = only.map_or_else(|| self.replicas.sites(), |site| vec![site.to_owned()]);
+        for site in sites.iter().filter(|site| self.settings.tenants.belongs_to(site, tenant)) {
+            for (journal_id, open) in self.replicas.of(site) {
+                journals.push((source_of(site, journal_id), Journal::whole(open.reader).snapshot()?));
             }
         }
         let archived = self.border()?;

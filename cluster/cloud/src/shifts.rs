@@ -2,22 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use millpond_cluster::sites::days::{first_days, store_days};
 use millpond_core::{
-    plant::clock::Date,
     plant::ledger::{Packed, Row},
     record::{self, Class},
 };
 use millpond_proto::{
     sites::Answer,
-    uplink::shifts::{BYTES_MAX, Request, Response, compare, list, wanted},
+    uplink::shifts::{Request, Response, compare, list, wanted},
 };
-use millpond_query::{ApiError, budget::Meter};
+use millpond_query::ApiError;
 
-use crate::Cloud;
-
-/// Days of machines, from one site and from all. Each takes about 200 bytes of memory.
-const OF_SITE_MAX: usize = 1_000_000;
-const OF_ALL_MAX: usize = 5_000_000;
+use crate::{Cloud, forget::Forget};
 
 const BUSY: Answer = Answer::Busy { retry_ms: 1000 };
 
@@ -41,67 +37,26 @@ impl Cloud {
                 return Answer::Shifts(compare(plane.site.rows.ledger().stamps(site), &blocks));
             }
             Ok(Request::List(after)) => {
-                return Answer::Shifts(list(plane.site.rows.ledger().stamps(site), after.as_ref()));
+                return Answer::Shifts(list(plane.site.rows.ledger().stamps(site), after.as_ref(), |_| true));
             }
             Ok(Request::Fetch(blocks, differing)) => {
                 let wanted = wanted(plane.site.rows.ledger().stamps(site), &blocks, &differing);
-                return self.first_days(site, wanted).await.map_or(BUSY, |days| Answer::Shifts(Response::Days(days)));
+                return first_days(plane, site, wanted).await.map_or(BUSY, |days| Answer::Shifts(Response::Days(days)));
             }
             Ok(Request::Store(days)) => days,
         };
-        if self.is_too_full_for(site, &days) {
-            return refused("it has as many as it keeps");
-        }
         let forgotten = self.inner.forgotten(site);
-        let mut rows = Vec::new();
-        for packed in days {
-            let Some(day) = packed.day() else { return refused("it cannot read them") };
-            let is_forgotten = |name: &str| forgotten.get(name).is_some_and(|until| day.start() <= *until);
-            rows.push(Row::Day(if is_forgotten(&packed.machine) || is_forgotten(&day.source) {
-                Packed::erased(site, &packed.machine, packed.date)
-            } else {
-                let Ok(stored) = self.first_days(site, vec![(packed.machine.clone(), packed.date)]).await else {
-                    return BUSY;
-                };
-                let now = self.inner.env.wall();
-                stored.iter().fold(Packed { site: site.to_owned(), ..packed }, |new, stored| new.replacing(stored, now))
-            }));
-        }
-        match plane.store_plant(rows).await {
+        match store_days(plane, site, days, &|name| forgotten.get(name).copied()).await {
             Ok(()) => Answer::Shifts(Response::Stored),
+            Err(ApiError::Invalid(why)) => refused(&why),
             Err(_) => BUSY,
         }
     }
 
-    /// As many as fit into a message, without the erased ones.
-    async fn first_days(&self, site: &str, wanted: Vec<(String, Date)>) -> Result<Vec<Packed>, ApiError> {
-        let mut days: Vec<Packed> = Vec::new();
-        let mut bytes = 0;
-        for (machine, date) in wanted {
-            let found = self.inner.plane.days(site, &machine, date..=date, Meter::default()).await?;
-            for day in found.into_iter().filter(|day| !day.bytes.is_empty()) {
-                bytes += day.bytes.len();
-                days.push(day);
-            }
-            if bytes >= BYTES_MAX {
-                break;
-            }
-        }
-        Ok(days)
-    }
-
-    fn is_too_full_for(&self, site: &str, days: &[Packed]) -> bool {
-        let ledger = self.inner.plane.site.rows.ledger();
-        let stamps = ledger.stamps(site);
-        let is_new = |day: &Packed| !stamps.get(&day.machine).is_some_and(|known| known.contains_key(&day.date));
-        let of_site: usize = stamps.values().map(std::collections::BTreeMap::len).sum();
-        (of_site >= OF_SITE_MAX || ledger.days() >= OF_ALL_MAX) && days.iter().any(is_new)
-    }
-
     /// Erases the shifts of forgotten devices.
-    pub(crate) async fn erase_shifts(&self, tenant: &str, names: &BTreeSet<String>) -> Result<(), ApiError> {
+    pub(crate) async fn erase_shifts(&self, forget: &Forget, names: &BTreeSet<String>) -> Result<(), ApiError> {
         let mut rows = Vec::new();
-        for site in self.sites_with_shifts(Some(tenant)) {
+        for site in self.sites_with_shifts(Some(&forget.tenant)).into_iter().filter(|site| forget.holds_at(site)) {
             let ledger = self.inner.plane.site.rows.ledger();
             for (machine, days) in ledger.stamps(&site).iter().filter(|(machine, _)| names.contains(*machine)) {
                 rows.extend(days.keys().map(|date| Row::Day(Packed::erased(&site, machine, *date))));

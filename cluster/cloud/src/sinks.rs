@@ -1,9 +1,12 @@
 //! Gives the replicas to the cloud's sinks. Peers learn how far each sink is, so that they can continue it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_actors::journal::feed::{CloudFeeds, Cursors, Feed, Forwarded, Ready};
-use millpond_core::ids::Seq;
+use millpond_core::{ids::Seq, record::Class};
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_macros::boxed_async;
 use millpond_proto::replication::JournalId;
@@ -104,10 +107,14 @@ impl Feed for SinkFeed {
             cloud.meet_peers().await;
         }
         let done = cloud.sinks.lock().of_peers.get(&self.key).map(|of| of.saved.clone()).unwrap_or_default();
+        let commit = cloud.archive(Class::Raw).map(|archive| archive.lake().newest()).unwrap_or_default();
+        let with_tombstones = BTreeSet::from_iter(commit.forgotten.iter().filter_map(|stone| stone.site.as_deref()));
         let (mut forgotten, mut journals) = (BTreeMap::new(), Vec::new());
         for ((site, journal_id), Row { reader, ready, .. }) in &cloud.board.lock().rows {
             let (JournalId { origin, incarnation }, [results, raw]) = (*journal_id, *ready);
-            let of_tenant = forgotten.entry(cloud.settings.site(site).tenant);
+            // Sites without tombstones of their own share those of their tenant.
+            let of_tenant =
+                forgotten.entry((cloud.settings.site(site).tenant, with_tombstones.get(site.as_str()).copied()));
             let forgotten = of_tenant.or_insert_with(|| Arc::new(cloud.forgotten(site))).clone();
             let (site, reader, done) =
                 (site.clone(), reader.clone(), done.get(&(origin, incarnation)).copied().unwrap_or_default());

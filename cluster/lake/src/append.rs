@@ -191,7 +191,9 @@ struct Row {
 struct Devices(Vec<Arc<str>>);
 
 fn parts_of(pieces: &[Piece], keep: Keep<'_>, forgotten: &[Tombstone]) -> BTreeMap<(Arc<str>, i32, String), Part> {
-    let forgotten = BTreeMap::from_iter(forgotten.iter().map(|stone| ((&*stone.tenant, &*stone.device), stone.until)));
+    let forgotten = BTreeMap::from_iter(
+        forgotten.iter().map(|stone| ((&*stone.tenant, stone.site.as_deref(), &*stone.device), stone.until)),
+    );
     let names: BTreeSet<&str> =
         pieces.iter().flat_map(|piece| piece.batch.runs().iter().map(|run| piece.batch.device(run))).collect();
     let ranks: FixedMap<&str, u32> = names.iter().zip(0..).map(|(name, rank)| (*name, rank)).collect();
@@ -206,7 +208,8 @@ fn parts_of(pieces: &[Piece], keep: Keep<'_>, forgotten: &[Tombstone]) -> BTreeM
                 continue;
             }
             let rank = ranks[device];
-            let forgotten = forgotten.get(&(&*piece.tenant, device)).copied();
+            let until = |site| forgotten.get(&(&*piece.tenant, site, device)).copied();
+            let forgotten = until(None).max(until(Some(&*piece.site)));
             let mut open: Option<(i32, &mut Part)> = None;
             for row in run.rows() {
                 let time = piece.batch.times[row];

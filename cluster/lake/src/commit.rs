@@ -53,8 +53,21 @@ pub struct Commit {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tombstone {
     pub tenant: Arc<str>,
+    /// `None`: at all sites of the tenant. Version 0.4 takes every tombstone for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<Arc<str>>,
     pub device: Arc<str>,
     pub until: Timestamp,
+}
+
+impl Tombstone {
+    pub fn holds_at(&self, site: &str) -> bool {
+        self.site.as_deref().is_none_or(|own| own == site)
+    }
+
+    pub(crate) fn is_of_same_device(&self, other: &Tombstone) -> bool {
+        (&self.tenant, &self.site, &self.device) == (&other.tenant, &other.site, &other.device)
+    }
 }
 
 /// Counts of what was deleted because of its age.
@@ -113,8 +126,8 @@ impl Commit {
     }
 
     /// The end of the time whose events of a device are rejected.
-    pub fn forgotten_until(&self, tenant: &str, device: &str) -> Option<Timestamp> {
-        let of_it = |stone: &&Tombstone| *stone.tenant == *tenant && *stone.device == *device;
+    pub fn forgotten_until(&self, tenant: &str, site: &str, device: &str) -> Option<Timestamp> {
+        let of_it = |stone: &&Tombstone| *stone.tenant == *tenant && *stone.device == *device && stone.holds_at(site);
         self.forgotten.iter().filter(of_it).map(|stone| stone.until).max()
     }
 

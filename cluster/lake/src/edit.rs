@@ -114,7 +114,7 @@ impl Lake {
         next.number += 1;
         edit.take.iter().for_each(|(source, first, last)| next.ledger.take(source, *first, *last));
         for stone in &edit.forget {
-            next.forgotten.retain(|old| (&old.tenant, &old.device) != (&stone.tenant, &stone.device));
+            next.forgotten.retain(|old| !old.is_of_same_device(stone));
             next.forgotten.push(stone.clone());
         }
         if edit.drop {

@@ -117,7 +117,9 @@ impl Lake {
         let Some(at) = base.commit.losses.iter().position(|loss| loss.is_of(file)) else { return Ok(None) };
         let present = self.present(&base.commit, &base.commit.losses[at], &|_, _, _| true).await?;
         let is_lost = |head: &Head<'_>| {
-            base.commit.forgotten_until(&file.tenant, head.device).is_none_or(|until| head.time > until.0)
+            base.commit
+                .forgotten_until(&file.tenant, &head.source.site, head.device)
+                .is_none_or(|until| head.time > until.0)
                 && !present.contains(&(head.source.clone(), head.record, head.device.into()))
         };
         let tenant = file.tenant.clone();

@@ -88,13 +88,13 @@ impl Lake {
     ///
     /// # Errors
     /// Either nothing or everything was done. Repeat the call.
-    pub async fn forget(&self, tenant: &str, device: &str, now_ms: i64) -> Result<Arc<Commit>> {
+    pub async fn forget(&self, tenant: &str, site: Option<&str>, device: &str, now_ms: i64) -> Result<Arc<Commit>> {
         let until = Timestamp::from_millis(now_ms);
-        let stone = Tombstone { tenant: tenant.into(), device: device.into(), until };
+        let stone = Tombstone { tenant: tenant.into(), site: site.map(Into::into), device: device.into(), until };
         let removal = Removal {
             concerns: &|period| *period.list.tenant == *tenant,
             may_hold: &|file| file.min_time <= until && file.may_have_device(device),
-            removes: &|head| *head.device == *device && head.time <= until.0,
+            removes: &|head| is_of(head, site, device) && head.time <= until.0,
             salt: hash_of(format!("{stone:?}").as_bytes()),
             stone: Some(stone),
         };
@@ -109,7 +109,7 @@ impl Lake {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub async fn prove_forgotten(&self, tenant: &str, device: &str) -> Result<Vec<Remains>> {
+    pub async fn prove_forgotten(&self, tenant: &str, site: Option<&str>, device: &str) -> Result<Vec<Remains>> {
         let mut next = self.refresh().await?.tables.get(tenant).cloned();
         let mut seen = BTreeSet::new();
         let mut remains = Vec::new();
@@ -122,7 +122,7 @@ impl Lake {
                 let Some(manifest) = unless_swept(self.manifest(listed).await, counts)? else { continue };
                 for file in manifest.files.iter().filter(|file| seen.insert(file.path.clone())) {
                     let mut rows = 0;
-                    let count = |head: &Head<'_>| rows += u64::from(*head.device == *device);
+                    let count = |head: &Head<'_>| rows += u64::from(is_of(head, site, device));
                     unless_swept(async { Cursor::open(self, file).await?.each(count).await }.await, counts)?;
                     if rows > 0 {
                         remains.push(Remains { path: file.path.clone(), rows, counts });
@@ -145,8 +145,8 @@ impl Lake {
             let number = base.commit.number + 1;
             let mut edit = Edit::default();
             if let Some(stone) = &removal.stone {
-                let known = base.commit.forgotten_until(&stone.tenant, &stone.device);
-                if known.is_none_or(|until| until < stone.until) {
+                let known = base.commit.forgotten.iter().find(|known| known.is_of_same_device(stone));
+                if known.is_none_or(|known| known.until < stone.until) {
                     edit.forget.push(stone.clone());
                 }
             }
@@ -185,6 +185,11 @@ impl Lake {
         let plan = Plan { sources: vec![file], tenant: file.tenant.clone(), tier: file.tier, number, salt };
         self.merge(&plan, &|head: &Head<'_>| !(removal.removes)(head)).await.map(Some)
     }
+}
+
+/// Without a `site`, the name counts at all sites.
+fn is_of(head: &Head<'_>, site: Option<&str>, device: &str) -> bool {
+    *head.device == *device && site.is_none_or(|site| *site == *head.source.site)
 }
 
 /// Rows to remove, and where they can be.

@@ -1,7 +1,7 @@
 //! Reads all rows.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -11,8 +11,8 @@ use millpond_core::{
 };
 
 use crate::{
-    Commit, File, MetricOf, Period, Source, cursor::Cursor, error::Result, footer::Footer, group, lake::Lake,
-    rows::Head,
+    Commit, File, MetricOf, Period, Source, cursor::Cursor, error::Result, file::Names, footer::Footer, group,
+    lake::Lake, rows::Head,
 };
 
 /// Selects rows. Fields without a value do not restrict them.
@@ -176,4 +176,54 @@ impl Lake {
         }
         Ok(devices)
     }
+
+    /// Adds to `known`, which has the sites of each device, what the files after the commit `after` show. A file of several
+    /// sites is read only when `known` does not explain all its devices and sites.
+    ///
+    /// # Errors
+    /// When a manifest or such a file cannot be read.
+    pub async fn learn_sites(
+        &self,
+        commit: &Commit,
+        tenant: &str,
+        after: Option<u64>,
+        known: &mut BTreeMap<String, BTreeSet<String>>,
+    ) -> Result<()> {
+        for period in commit.periods(Some(tenant)) {
+            for file in self.files(&period).await?.iter().filter(|file| Some(file.added) > after) {
+                let sites = BTreeSet::from_iter(
+                    file.spans.iter().flat_map(|spans| spans.iter()).map(|span| &*span.source.site),
+                );
+                if file.devices.as_ref().is_some_and(|names| explains(known, names, &sites)) {
+                    continue;
+                }
+                let mut note = |device: &str, site: &str| {
+                    if !known.get(device).is_some_and(|sites| sites.contains(site)) {
+                        known.entry(device.to_owned()).or_default().insert(site.to_owned());
+                    }
+                };
+                match (&file.devices, sites.first()) {
+                    (Some(names), Some(site)) if sites.len() == 1 => names.iter().for_each(|name| note(name, site)),
+                    _ => Cursor::open(self, file).await?.each(|head| note(head.device, &head.source.site)).await?,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether each device is known at one of the sites, and each site has one of the devices.
+fn explains(known: &BTreeMap<String, BTreeSet<String>>, devices: &Names, sites: &BTreeSet<&str>) -> bool {
+    let mut unexplained = sites.clone();
+    for device in devices.iter() {
+        let mut its_sites =
+            known.get(&**device).into_iter().flatten().filter(|site| sites.contains(site.as_str())).peekable();
+        if its_sites.peek().is_none() {
+            return false;
+        }
+        for site in its_sites {
+            unexplained.remove(site.as_str());
+        }
+    }
+    unexplained.is_empty()
 }

@@ -197,7 +197,9 @@ impl Search<'_> {
 
     /// The index of the collector for the events of a source.
     fn place_of(&mut self, source: Option<&Source>) -> Result<usize, ApiError> {
-        let has_its_own = |source: &&Source| self.query.is_ordered() || self.query.overlay.has_site(&source.site);
+        let has_its_own = |source: &&Source| {
+            self.query.is_ordered() || self.query.is_by_site || self.query.overlay.has_site(&source.site)
+        };
         let Some(source) = source.filter(has_its_own) else { return Ok(0) };
         let place = *self.places.entry(source.store()).or_insert(self.collectors.len());
         if place == self.collectors.len() {

@@ -35,6 +35,7 @@ use millpond_core::{
     erased::Erased,
     plant::PlantSpec,
     rule::RuleSpec,
+    schema::Pattern,
     schema::{DeviceTypeSpec, SchemaSpec},
     time::Span,
     window::WindowSpec,
@@ -321,6 +322,10 @@ pub struct CloudSettings {
     /// Tenant and region of each site. A site without an entry belongs to the tenant `default`. A tenant from a
     /// ticket or from `millpond site move` counts instead.
     pub sites: Vec<SiteOfCloud>,
+    /// Devices that move between the sites of a tenant, such as `truck-*`. Such a name is one device at all sites. Any
+    /// other name is a separate device at each site.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub roaming: Vec<String>,
     /// Destinations for records from the sites. Each record is delivered at least once, with a key that identifies
     /// duplicates.
     pub sinks: Vec<SinkSpec>,
@@ -339,6 +344,7 @@ impl Default for CloudSettings {
             warm: days(90),
             cold: days(2555),
             sites: Vec::new(),
+            roaming: Vec::new(),
             sinks: Vec::new(),
             iceberg: IcebergSettings::default(),
         }
@@ -350,7 +356,8 @@ impl CloudSettings {
         let CloudSettings { region, archive_every, hot, warm, cold, sinks, iceberg, .. } = self.clone();
         let location = iceberg.location.unwrap_or(location);
         let sinks = sinks.into_iter().map(|sink| sink.name).collect();
-        millpond_cloud::Settings { region, archive_every, location, hot, warm, cold, tenants, sinks }
+        let roaming = self.roaming.iter().map(|pattern| Pattern::new(pattern)).collect();
+        millpond_cloud::Settings { region, archive_every, location, hot, warm, cold, tenants, roaming, sinks }
     }
 
     /// The entry of a site, or the defaults.

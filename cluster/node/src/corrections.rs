@@ -46,6 +46,11 @@ impl CorrectionApi for Corrector {
             let books = self.node.plane.site.rows.corrections();
             all.extend(books.own().all().map(|(made, undone)| Correction::of(books.own(), "", made, undone)));
         }
+        if self.node.cloud.is_none() && tenant.is_none() {
+            for (site, book) in self.node.plane.site.rows.corrections().of_sites() {
+                all.extend(book.all().map(|(made, undone)| Correction::of(book, site, made, undone)));
+            }
+        }
         all.sort_by_key(|of| std::cmp::Reverse(of.made.at));
         all
     }

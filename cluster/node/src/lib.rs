@@ -450,6 +450,7 @@ impl Parts {
             plane: plane.clone(),
             configuration: configuration.clone(),
             crypto,
+            site: site.clone(),
             data: config.node.data.clone(),
             cloud: cloud.clone(),
         });

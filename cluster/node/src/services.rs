@@ -12,6 +12,7 @@ use std::sync::Arc;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     calls::{Call, Handlers},
+    other_sites::OtherSiteApi,
     peers::PeerApi,
     rules::Preview,
 };
@@ -19,7 +20,7 @@ use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::time::Span;
 use millpond_proto::replication::JournalId;
-use millpond_query::DEFAULT_TENANT;
+use millpond_query::{ApiError, DEFAULT_TENANT, scope::Scope};
 
 use crate::configuration::Configuration;
 
@@ -30,6 +31,14 @@ pub struct Combined {
     pub cloud: Option<Cloud>,
     pub undecodable: crate::undecodable::Undecodable,
     pub inventory: Option<Arc<crate::inventory::Inventory>>,
+}
+
+struct Stores<'a> {
+    /// The node's own site. It belongs to the default tenant.
+    has_own: bool,
+    cloud: Option<&'a Cloud>,
+    /// A site whose records some node of this one may have.
+    other: Option<&'a str>,
 }
 
 const SERVICES: &str = "question/services";
@@ -49,6 +58,19 @@ impl Combined {
     /// The mesh, unless the node is alone. Then its own journal has everything.
     pub fn with_peers(&self) -> Option<&MeshApi> {
         (!self.plane.progress.is_alone()).then_some(&self.site)
+    }
+
+    /// Where the data of a scope is.
+    fn stores<'a>(&'a self, scope: &'a Scope) -> Result<Stores<'a>, ApiError> {
+        let has_own = !is_of_another(scope.tenant.as_deref());
+        Ok(match (scope.site.as_deref(), &self.cloud) {
+            (None, cloud) => Stores { has_own, cloud: cloud.as_ref(), other: None },
+            (Some(site), _) if self.site.is_own_site(site) => Stores { has_own, cloud: None, other: None },
+            (Some(site), Some(cloud)) if cloud.knows(site)? => {
+                Stores { has_own: false, cloud: Some(cloud), other: None }
+            }
+            (other, _) => Stores { has_own: false, cloud: None, other },
+        })
     }
 
     fn peers(&self) -> &(dyn PeerApi + 'static) {

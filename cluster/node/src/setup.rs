@@ -1,11 +1,19 @@
 //! Does for a browser what commands do on the node's machine: browsing, lists of registers, and invitations.
 
+mod neighbors;
+
 use std::{fmt::Display, io::Cursor, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use millpond_actors::DataPlaneHandle;
-use millpond_api::setup::{Browsing, Certificates, Invitation, Joined, NewInvitation, Offered, RegisterList, SetupApi};
-use millpond_cluster::identity::{self, Guests, IdentityError, Newcomer, NodeIdentity, Terms, Token, files};
+use millpond_api::setup::{
+    Acceptance, Browsing, Certificates, Invitation, Joined, Neighbor, NewInvitation, Offered, Policy, RegisterList,
+    SetupApi,
+};
+use millpond_cluster::{
+    identity::{self, Guests, IdentityError, Newcomer, NodeIdentity, Terms, Token, files},
+    mesh::MeshApi,
+};
 use millpond_connectors::sources::{browse::Browse, modbus::list};
 use millpond_core::{erased::Erased, ids::Incarnation, time::Span};
 use millpond_env::Env;
@@ -33,6 +41,7 @@ pub struct Setup {
     pub configuration: Arc<Configuration>,
     pub crypto: Arc<CryptoProvider>,
     pub data: PathBuf,
+    pub site: Arc<MeshApi>,
     pub cloud: Option<millpond_cloud::Cloud>,
 }
 
@@ -147,9 +156,11 @@ impl SetupApi for Setup {
     }
 
     async fn invite(&self, wanted: NewInvitation) -> Result<Invitation, ApiError> {
-        let NewInvitation { address, for_site, tenant, replaces, expires } = wanted;
-        let terms = Terms { tenant, replaces };
+        let NewInvitation { address, for_site, tenant, replaces, policy, expires } = wanted;
+        let mut terms = Terms { tenant, replaces, neighbor: None };
         let for_site = for_site || terms != Terms::default();
+        terms.neighbor = policy.map(|policy| self.policy_of_ticket(policy)).transpose()?;
+        let is_for_neighbor = terms.neighbor.is_some();
         terms.problem().map_or(Ok(()), |problem| Err(invalid(problem)))?;
         let (env, me) = (&self.plane.env, self.identity().await?);
         if !me.has_authority {
@@ -157,17 +168,19 @@ impl SetupApi for Setup {
                 "this node does not have the key of the site's authority: use one of the site's first three nodes",
             ));
         } else if for_site && self.cloud.is_none() {
-            return Err(invalid("only a cloud has tickets for sites"));
+            return Err(invalid(
+                "only a cloud has tickets for sites that deliver; a ticket for another site needs only a `policy`",
+            ));
         }
         let predecessor = self.cloud.as_ref().zip(terms.replaces.as_ref());
         let predecessor = predecessor.map(|(cloud, site)| cloud.predecessor(site)).transpose()?;
-        let guests = if for_site { Guests::Site } else { Guests::Nodes(1) };
+        let guests = if for_site || is_for_neighbor { Guests::Site } else { Guests::Nodes(1) };
         let until = env.wall().saturating_add(expires.unwrap_or(INVITATION_LASTS));
         let invited = self.files(move |env| {
             let token = identity::invite(env, &mut env.rng("invitation"), &me, Vec::new(), until, guests)?;
             terms.save(env.disk.as_ref(), &token).map(|()| token)
         });
-        let mut token = Token { replaces: predecessor, ..invited.await? };
+        let mut token = Token { replaces: predecessor, is_for_site: for_site, is_for_neighbor, ..invited.await? };
         // The saved invitation makes the node open its port.
         let deadline = env.now().after(PORT_OPENS_WITHIN);
         while self.plane.progress.is_alone() && env.now() < deadline {
@@ -177,6 +190,9 @@ impl SetupApi for Setup {
             self.files(|env| files::address(env.disk.as_ref())).await?.filter(|_| !self.plane.progress.is_alone());
         let own =
             own.ok_or_else(|| ApiError::Failed("the node cannot open its port: is `site.listen` in use?".into()))?;
+        if is_for_neighbor {
+            self.site.accept_tunnels();
+        }
         let port = own.rsplit(':').next().unwrap_or_default();
         let with_port =
             |host: String| if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
@@ -191,15 +207,25 @@ impl SetupApi for Setup {
         Ok(Invitation { token: token.to_string() })
     }
 
-    async fn accept(&self, Invitation { token }: Invitation) -> Result<Joined, ApiError> {
+    async fn accept(&self, Acceptance { token, policy }: Acceptance) -> Result<Joined, ApiError> {
         let token: Token =
             token.trim().parse().map_err(|_| invalid("the invitation is malformed: copy its whole line"))?;
         let (env, me) = (&self.plane.env, self.identity().await?);
         let failed = |error| invalid(format!("{error} (the inviting node is at {})", token.addresses().join(" or ")));
         if token.authority == me.authority() {
             return Err(invalid("this node's own site has made the invitation: enter it at the other node"));
+        } else if token.is_for_neighbor {
+            let policy = policy.ok_or_else(|| {
+                invalid("this is the ticket of another site: enter it under Other sites, with what this site shares")
+            })?;
+            let connected =
+                identity::connect_neighbor(env, &self.crypto, &token, &me, self.policy_of_ticket(policy)?).await;
+            return Ok(Joined { cloud: None, site: Some(connected.map_err(failed)?.site) });
+        } else if policy.is_some() {
+            return Err(invalid("this is not the ticket of another site: enter it under Nodes and cloud"));
         } else if token.is_for_site {
             return Ok(Joined {
+                site: None,
                 cloud: Some(identity::connect(env, &self.crypto, &token, &me).await.map_err(failed)?.site),
             });
         }
@@ -209,6 +235,14 @@ impl SetupApi for Setup {
             .await
             .map_err(failed)?;
         self.plane.end("it joins a site");
-        Ok(Joined { cloud: None })
+        Ok(Joined { cloud: None, site: None })
+    }
+
+    async fn neighbors(&self) -> Result<Vec<Neighbor>, ApiError> {
+        Ok(self.trusted_sites().await?.iter().map(neighbors::shown).collect())
+    }
+
+    async fn share_with(&self, site: &str, policy: Option<Policy>) -> Result<Neighbor, ApiError> {
+        self.change_policy(site, policy).await
     }
 }

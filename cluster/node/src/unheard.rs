@@ -169,7 +169,7 @@ impl Unheard {
     /// The metrics of a device, or of all. `None` when the list may lack some.
     async fn names(&self, device: Option<&str>) -> Result<Option<BTreeSet<String>>, ApiError> {
         let Some(device) = device else {
-            let (units, warnings) = self.queries.metric_units(None).await?;
+            let (units, warnings) = self.queries.metric_units(&Default::default()).await?;
             return Ok(warnings.is_empty().then(|| units.into_keys().collect()));
         };
         let query = Query {

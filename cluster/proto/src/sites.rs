@@ -23,8 +23,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use millpond_core::{
     caution::Cautions,
-    ids::{Incarnation, Origin, Seq},
-    record::{Class, Track},
+    ids::{Incarnation, Origin, Seq, device_hash},
+    record::{self, Class, Track},
     window::WindowSpec,
 };
 use serde::{Deserialize, Serialize};
@@ -68,10 +68,30 @@ pub enum Question {
         /// Journals of the other site that it has not listed, and so may have lost.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         branches: Option<Vec<Told>>,
+        /// The numbers of deleted events are left out, so that the requesting site knows its gaps.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        only_stored: bool,
     },
+    /// Waits for records beyond the offers with this [`digest`], for a few seconds. The response is [`Answer::News`].
+    News { seen: u64 },
+    /// The other site may send its own requests over this connection. The response is [`Answer::Taken`].
+    Reverse,
+    /// A request for the corrections that the responding site shares. The response is [`Answer::Corrections`].
+    SharedCorrections(crate::uplink::corrections::Request),
+    /// The same for its stored shifts. The response is [`Answer::Shifts`].
+    SharedShifts(crate::uplink::shifts::Request),
     /// Requests records. The response consists of runs from `first` on, without gaps among the offered records, and the
     /// end of the stream. They may end long before `last`. Records of other classes are omitted.
-    Range { origin: Origin, incarnation: Incarnation, track: Track, first: Seq, last: Seq, classes: Vec<Class> },
+    Range {
+        origin: Origin,
+        incarnation: Incarnation,
+        track: Track,
+        first: Seq,
+        last: Seq,
+        classes: Vec<Class>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        only_stored: bool,
+    },
     /// Requests what the cloud has of the requesting site. The response is [`Answer::Ledger`].
     Ledger {
         version: u16,
@@ -128,6 +148,7 @@ pub enum Question {
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
     Offers(Offers),
+    News(Vec<Offer>),
     Run(Run),
     /// Too many concurrent requests. Retry after this delay.
     Busy {
@@ -166,6 +187,18 @@ pub struct Offers {
     /// By node. `None` when the responding node could not ask its peers in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cautions: Option<BTreeMap<String, Cautions>>,
+    /// `None` from a node of version 0.4 or earlier, which knows only offers and ranges.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows: Option<RowVersions>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<CloudNodes>,
+}
+
+/// Each changes when the responding node shares other rows of its kind. 0 stands for none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowVersions {
+    pub corrections: u64,
+    pub shifts: u64,
 }
 
 /// The available records of one track of a journal.
@@ -182,6 +215,13 @@ pub struct Offer {
 }
 
 impl Offer {
+    /// `None` without ranges.
+    pub fn of(journal_id: JournalId, name: &str, track: Track, ranges: &RangeSet) -> Option<Offer> {
+        let JournalId { origin, incarnation } = journal_id;
+        let ranges = Vec::from_iter(ranges.iter().skip(ranges.len().saturating_sub(RANGES_MAX)));
+        (!ranges.is_empty()).then(|| Offer { origin, incarnation, name: name.to_owned(), track, ranges })
+    }
+
     pub fn journal_id(&self) -> JournalId {
         JournalId { origin: self.origin, incarnation: self.incarnation }
     }
@@ -191,4 +231,8 @@ impl Offer {
         let sound = |(first, last): &(u64, u64)| 1 <= *first && first <= last && *last < u64::MAX;
         self.ranges.iter().take(RANGES_MAX).copied().filter(sound).collect()
     }
+}
+
+pub fn digest(offers: &[Offer]) -> u64 {
+    device_hash(&hex::encode(record::encode(&offers)))
 }

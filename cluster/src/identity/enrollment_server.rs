@@ -9,7 +9,10 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Disk, Env, StdRng};
-use millpond_proto::identity::{Known, Trusted, hash_for_site, hashes_for_nodes};
+use millpond_proto::{
+    identity::{Known, Trusted, hash_for_site, hashes_for_nodes},
+    sites::policy::SharingPolicy,
+};
 use rand::Rng;
 use rustls::{
     RootCertStore,
@@ -22,7 +25,7 @@ use super::{
     all_permits, ask_renewal,
     files::{self, IdentityError, Membership},
     fingerprint, pem, save_trusted,
-    trusted::{trust_guest, was_trusted},
+    trusted::{trust_guest, trust_neighbor, was_trusted},
 };
 use crate::{
     quic::Peers,
@@ -72,14 +75,21 @@ impl EnrollmentServer {
         let Decided { enrolment, answer, effects, guest } =
             decided.ok_or("it does not have the key of the authority")?;
         let may_replace = guest.as_ref().is_some_and(|guest| guest.terms.replaces.is_some());
-        if let Some(guest) = guest {
+        let policy = guest.as_ref().and_then(|guest| guest.terms.neighbor.clone());
+        let is_neighbor = policy.is_some();
+        if let Some(guest) = guest.filter(|_| !is_neighbor) {
             admit(guest).await?;
         }
         let disk = self.env.disk.clone();
-        let applied = self.env.unblock(move || files::apply(disk.as_ref(), &enrolment, &effects, may_replace));
+        let applied = self.env.unblock(move || {
+            if let (Some(policy), Some(Effect::Trust(authority))) = (policy, effects.first()) {
+                trust_neighbor(disk.as_ref(), authority, policy, Vec::new())?;
+            }
+            files::apply(disk.as_ref(), &enrolment, &effects, may_replace)
+        });
         match applied.await.ok_or(STOPPING)? {
             Ok(()) => Ok(answer),
-            Err(IdentityError::NameTaken { site }) => Err(format!(
+            Err(IdentityError::NameTaken { site }) if !is_neighbor => Err(format!(
                 "another site with the name {site} is already trusted; choose another name, or if this box replaces that \
                  site's, get a ticket from `millpond site replace {site}` in the cloud"
             )),
@@ -231,6 +241,7 @@ pub fn invite(
         secret,
         expires_ms: expires.as_millis(),
         is_for_site: guests == Guests::Site,
+        is_for_neighbor: false,
         replaces: None,
     })
 }
@@ -246,15 +257,8 @@ pub async fn connect(
     token: &Token,
     identity: &NodeIdentity,
 ) -> Result<Trusted, EnrolError> {
-    let own = identity.authority_certificate().ok_or(EnrolError::Answer("no certificate"))?;
-    let ask = Ask::Connect { secret: token.secret, authority: Bytes::copy_from_slice(own) };
+    let authority = exchange_authorities(env, provider, token, identity).await?;
     let uplink = token.addresses();
-    let answer = join_by_any_way(env, provider, &uplink, token.authority, record::encode(&ask).into()).await?;
-    let authority = match record::decode(&answer) {
-        Ok(Answer::Connected { authority }) if fingerprint(&authority) == token.authority => authority,
-        Ok(Answer::Refused(refusal)) => return Err(EnrolError::Refused(refusal)),
-        _ => return Err(EnrolError::Answer("it is malformed")),
-    };
     let mut permits = token.replaces.as_ref().and_then(|predecessor| predecessor.permits.clone());
     permits.iter_mut().for_each(|permits| permits.retain(|permit| all_permits().contains(&permit.as_str())));
     blocking(env, move |env| {
@@ -266,6 +270,40 @@ pub async fn connect(
         Ok(cloud)
     })
     .await
+}
+
+/// Connects this node's site to the site of a ticket, with which it shares by this policy.
+///
+/// # Errors
+/// When the site cannot be reached or refuses, or the files cannot be written.
+pub async fn connect_neighbor(
+    env: &Env,
+    provider: &Arc<CryptoProvider>,
+    token: &Token,
+    identity: &NodeIdentity,
+    policy: SharingPolicy,
+) -> Result<Trusted, EnrolError> {
+    let authority = exchange_authorities(env, provider, token, identity).await?;
+    let addresses = token.addresses();
+    blocking(env, move |env| trust_neighbor(env.disk.as_ref(), &authority, policy, addresses)).await
+}
+
+/// Uses up a ticket, and returns the certificate of its site.
+async fn exchange_authorities(
+    env: &Env,
+    provider: &Arc<CryptoProvider>,
+    token: &Token,
+    identity: &NodeIdentity,
+) -> Result<Bytes, EnrolError> {
+    let own = identity.authority_certificate().ok_or(EnrolError::Answer("no certificate"))?;
+    let ask = Ask::Connect { secret: token.secret, authority: Bytes::copy_from_slice(own) };
+    let answer =
+        join_by_any_way(env, provider, &token.addresses(), token.authority, record::encode(&ask).into()).await?;
+    match record::decode(&answer) {
+        Ok(Answer::Connected { authority }) if fingerprint(&authority) == token.authority => Ok(authority),
+        Ok(Answer::Refused(refusal)) => Err(EnrolError::Refused(refusal)),
+        _ => Err(EnrolError::Answer("it is malformed")),
+    }
 }
 
 /// Enrolls this node in the site of an invitation. The node's key is saved before the request is sent, so that after a

@@ -3,6 +3,7 @@
 use millpond_actors::site::tenants::{Assignment, Tenants};
 use millpond_core::problem::is_name;
 use millpond_env::Disk;
+use millpond_proto::sites::policy::SharingPolicy;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -17,6 +18,9 @@ pub struct Terms {
     pub tenant: Option<String>,
     /// The ticket is only for a site of this name, and ends the trust in its earlier box.
     pub replaces: Option<String>,
+    /// The ticket is of a site that is no cloud, and which shares this with its guest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub neighbor: Option<SharingPolicy>,
 }
 
 /// A site with a valid ticket.
@@ -94,7 +98,7 @@ mod tests {
     fn admit(known: Option<Assignment>, tenant: Option<&str>, replaces: Option<&str>) -> Result<Assignment, String> {
         let tenants = Tenants::default();
         known.iter().for_each(|known| tenants.set_entries(&known.entry("mill")));
-        let terms = Terms { tenant: tenant.map(str::to_owned), replaces: replaces.map(str::to_owned) };
+        let terms = Terms { neighbor: None, tenant: tenant.map(str::to_owned), replaces: replaces.map(str::to_owned) };
         Guest { site: "mill".into(), terms, was_trusted: known.is_some() }.assignment(&tenants)
     }
 

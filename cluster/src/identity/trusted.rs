@@ -6,6 +6,7 @@ use millpond_env::Disk;
 use millpond_proto::{
     identity::pem,
     shared::mirror::{self, Sides, Steps, Text},
+    sites::policy::SharingPolicy,
 };
 
 use super::{
@@ -95,10 +96,7 @@ pub(super) fn trust_guest(
     may_replace: bool,
 ) -> Result<Trusted, IdentityError> {
     let new = Trusted::with_defaults(&pem::encode(pem::CERTIFICATE, authority), uplink).map_err(invalid)?;
-    let known = disk.read(&path_of(&new.site)).map_err(failed(TRUSTED))?;
-    let known =
-        known.map(|bytes| Trusted::parse(&format!("{}.toml", new.site), &bytes)).transpose().map_err(invalid)?;
-    let trusted = match known {
+    let trusted = match load_one(disk, &new.site)? {
         Some(known) if known.authority != new.authority && !may_replace => {
             return Err(IdentityError::NameTaken { site: new.site });
         }
@@ -109,6 +107,35 @@ pub(super) fn trust_guest(
         None => new,
     };
     save_trusted(disk, &trusted).map(|()| trusted)
+}
+
+/// The same for a site that is no cloud. It never has another policy than this one, not even for a moment. Blocks.
+pub(super) fn trust_neighbor(
+    disk: &dyn Disk,
+    authority: &[u8],
+    terms: SharingPolicy,
+    addresses: Vec<String>,
+) -> Result<Trusted, IdentityError> {
+    let mut new = Trusted {
+        addresses,
+        is_mutual: true,
+        ..Trusted::new(&pem::encode(pem::CERTIFICATE, authority), terms).map_err(invalid)?
+    };
+    if let Some(known) = load_one(disk, &new.site)? {
+        if known.authority != new.authority || !known.uplink.is_empty() {
+            return Err(IdentityError::NameTaken { site: new.site });
+        }
+        if known.terms.masks.has_tokens() {
+            new.terms.masks.secret = known.terms.masks.secret;
+        }
+        new.take = known.take;
+    }
+    save_trusted(disk, &new).map(|()| new)
+}
+
+fn load_one(disk: &dyn Disk, site: &str) -> Result<Option<Trusted>, IdentityError> {
+    let known = disk.read(&path_of(site)).map_err(failed(TRUSTED))?;
+    known.map(|bytes| Trusted::parse(&format!("{site}.toml"), &bytes)).transpose().map_err(invalid)
 }
 
 /// The trusted sites, once their files and the site's entries are compared.

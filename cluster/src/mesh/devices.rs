@@ -65,7 +65,7 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
             Ok(later.into_iter().take(limit.min(DEVICES_MAX)).map(device).collect())
         }
         Wanted::Page { after, limit, only, .. } => {
-            let asked = DeviceQuery { after, only, tenant: None, limit: limit.min(DEVICES_MAX) };
+            let asked = DeviceQuery { after, only, limit: limit.min(DEVICES_MAX), ..DeviceQuery::default() };
             let here = api.node.devices_here(asked.clone()).await?;
             let orphans = api.read(move |mesh| mesh.orphaned_devices(&asked)).await?;
             Ok(here.into_iter().chain(orphans).collect())

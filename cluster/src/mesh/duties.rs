@@ -66,7 +66,7 @@ impl Mesh {
     }
 
     /// The peer that holds a duty, unless this node does.
-    pub(super) fn other_holder(&self, duty: &Duty) -> Option<Origin> {
+    pub(crate) fn other_holder(&self, duty: &Duty) -> Option<Origin> {
         let holders = self.core.duties().all(&self.core.live_peers()).remove(duty)?.holders;
         holders.first().copied().filter(|holder| *holder != self.context.me.origin)
     }

@@ -1,7 +1,7 @@
 //! Runs queries about another site on this node's replicas of its records. These records never become part of this
 //! site's windows, rules, devices or twins.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, collections::BTreeMap, ops::ControlFlow};
 
 use millpond_actors::{
     journal::{read::newest, replica::Replica, search::find},
@@ -17,11 +17,17 @@ use millpond_core::{
     alert::{Alert, AlertState},
     caution::Cautions,
     content,
+    ids::Seq,
+    record::Track,
     record::{Class, RecordKind},
     time::Timestamp,
     window::WindowSpec,
 };
-use millpond_proto::uplink::wishes::End;
+use millpond_env::Mono;
+use millpond_proto::{
+    sites::contact::{Contact, Corrections, UNHEARD},
+    uplink::wishes::End,
+};
 use millpond_query::{
     self as query, ApiError, Json, PartialResult, Query,
     warnings::{Missing, Warning, Warnings},
@@ -29,6 +35,9 @@ use millpond_query::{
 use millpond_store::Reader;
 use serde_json::json;
 
+use super::SiteReplicas;
+
+pub(crate) const ALWAYS: [Timestamp; 2] = [Timestamp::MIN, Timestamp::MAX];
 /// A response repeats so many.
 const CAUTIONS_MAX: usize = 20;
 
@@ -41,7 +50,7 @@ pub(super) fn answer(
     copies: &[Replica],
     windows: &[WindowSpec],
     question: &Question,
-    warnings: Vec<Warning>,
+    mut warnings: Warnings,
 ) -> Result<Json, ApiError> {
     match question.clone() {
         Question::Query { query } => {
@@ -51,7 +60,6 @@ pub(super) fn answer(
         Question::Panes { window, key, start, end, limit } => {
             let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
             let shares = shares(copies, windows, &asked)?;
-            let mut warnings = Warnings::from_iter(warnings);
             for branch in copies.iter().filter(|copy| copy.incarnation.is_branch()) {
                 warnings.add(shares.warning_of_end(branch, &asked)?);
             }
@@ -59,33 +67,76 @@ pub(super) fn answer(
         }
         Question::Alerts { state, rule, limit } => {
             let asked = AlertQuery { state, rule, limit, ..AlertQuery::default() };
-            Ok(listed_alerts(
-                &alerts(copies, &BTreeMap::new(), &BTreeMap::new(), &asked)?,
-                Warnings::from_iter(warnings),
-            ))
+            Ok(listed_alerts(&alerts(copies, &BTreeMap::new(), &BTreeMap::new(), &asked)?, warnings))
         }
     }
 }
 
-pub(super) fn subject_of(question: &Question) -> Missing {
+/// What a question is about, and its times.
+pub(super) fn subject_of(question: &Question) -> (Missing, [Timestamp; 2]) {
     match question {
-        Question::Query { .. } => Missing::Events,
-        Question::Panes { .. } => Missing::Panes,
-        Question::Alerts { .. } => Missing::Alerts,
+        Question::Query { query } => (Missing::Events, [query.start, query.end]),
+        Question::Panes { start, end, .. } => {
+            (Missing::Panes, [start.unwrap_or(Timestamp::MIN), end.unwrap_or(Timestamp::MAX)])
+        }
+        Question::Alerts { .. } => (Missing::Alerts, ALWAYS),
     }
 }
 
-/// The warnings for a question, from the cautions of the other site's nodes.
-pub(super) fn cautioned(question: &Question, all: &BTreeMap<String, Cautions>) -> Vec<Warning> {
-    let times = match question {
-        Question::Query { query } => [query.start, query.end],
-        Question::Panes { start, end, .. } => [start.unwrap_or(Timestamp::MIN), end.unwrap_or(Timestamp::MAX)],
-        Question::Alerts { .. } => return Vec::new(),
-    };
-    all.iter()
-        .flat_map(|(node, of)| Warning::of_cautions(node, of, subject_of(question), times))
-        .take(CAUTIONS_MAX)
-        .collect()
+/// The warnings from the cautions of the other site's nodes.
+pub(super) fn cautioned(all: &BTreeMap<String, Cautions>, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
+    if !matches!(missing, Missing::Events | Missing::Panes) {
+        return Vec::new();
+    }
+    all.iter().flat_map(|(node, of)| Warning::of_cautions(node, of, missing, times)).take(CAUTIONS_MAX).collect()
+}
+
+/// A node that does not fetch has no contact.
+pub(super) fn of_contact(site: &str, contact: Option<&Contact>, missing: Missing, now: Mono) -> Warnings {
+    let mut messages = Vec::new();
+    if let Some(why) = contact.map_or(Some(UNHEARD), |contact| contact.lack(now)) {
+        messages.push(format!("the newest records of {site} may be missing: {why}"));
+    }
+    match contact.filter(|_| missing == Missing::Events).map(|contact| contact.corrections) {
+        Some(Corrections::Behind) => messages.push(format!("the newest corrections of {site} have not arrived yet")),
+        Some(Corrections::NotShared) => {
+            messages.push(format!("the events of {site} are not corrected, because it runs an earlier version"))
+        }
+        Some(Corrections::Current) | None => {}
+    }
+    messages.into_iter().map(|message| Warning::new(String::new(), missing, message)).collect()
+}
+
+/// Names the time up to which the replicas lack events between those that they have. Blocks.
+pub(super) fn of_gaps(replicas: &SiteReplicas, site: &str) -> Result<Option<Warning>, ApiError> {
+    let mut latest = None;
+    for (journal_id, open) in replicas.of(site) {
+        let held = open.replica.lock().held().track(Track::Raw).clone();
+        // A branch begins at its fork.
+        let after_gaps =
+            held.iter().skip(usize::from(journal_id.incarnation.is_branch())).filter(|(first, _)| *first > 1);
+        let Some((next, _)) = after_gaps.max() else { continue };
+        let mut before_ms = i64::MAX;
+        let scanned = open.reader.scan(Class::Raw, Seq(next), |record| {
+            before_ms = record.hlc.wall_ms();
+            ControlFlow::Break(())
+        });
+        scanned.map_err(|error| ApiError::Failed(error.to_string()))?;
+        latest = latest.max(Some(before_ms));
+    }
+    Ok(latest.map(|ms| {
+        let before = Some(ms).filter(|ms| *ms < i64::MAX);
+        let when = before.map(|ms| format!(" before {}", Timestamp::from_millis(ms))).unwrap_or_default();
+        let message =
+            format!("events that {site} accepted{when} may be missing: it deleted some before they arrived here");
+        Warning { before, ..Warning::new(String::new(), Missing::Events, message) }
+    }))
+}
+
+/// For all that needs more than the points of one device.
+pub fn earlier_keeper() -> ApiError {
+    let why = "it runs an earlier version, or this node is still copying them";
+    ApiError::Failed(format!("the node that has the records of this site returns only those of a single device: {why}"))
 }
 
 pub fn listed_panes(shares: &Shares, asked: PaneQuery, mut warnings: Warnings) -> Json {
@@ -98,7 +149,7 @@ pub fn listed_alerts(alerts: &[Alert], warnings: Warnings) -> Json {
     json!(Alerts { alerts: alerts.iter().map(api::alerts::Alert::from).collect(), warnings, ..Alerts::default() })
 }
 
-pub fn values(query: &Query, found: PartialResult, warnings: Vec<Warning>) -> Json {
+pub fn values(query: &Query, found: PartialResult, warnings: Warnings) -> Json {
     let answer = query::answer(query, found);
     let whole = |ms: f64| if ms.fract() == 0.0 { json!(ms as i64) } else { json!(ms) };
     let points: Vec<Json> = answer.points.iter().map(|(ms, value)| json!([whole(*ms), value])).collect();

@@ -1,9 +1,11 @@
 //! Carries out the effects of [`Pull`]. There is one actor for each site from which records are fetched.
 
+mod suppliers;
+
 use std::{collections::BTreeMap, collections::BTreeSet, sync::Arc};
 
-use millpond_actors::supervision::Work;
-use millpond_core::{duty::Duty, epoch::Timeline, ids::Origin, ids::Seq, level::Level, time::Span};
+use millpond_actors::{duties::Offer, supervision::Work};
+use millpond_core::{duty::Duty, epoch::Timeline, ids::Origin, ids::Seq, level::Level, window::WindowSpec};
 use millpond_env::{Env, Mono};
 use millpond_macros::boxed_async;
 use millpond_proto::{
@@ -17,23 +19,26 @@ use millpond_proto::{
     },
     sites::{JOURNALS_MAX, QUESTION_BYTES_MAX},
     timelines::{Extent, Teller, Timelines, Told},
+    uplink::nodes::CloudNodes,
     wire,
 };
 use rand::RngExt;
+use tokio::sync::mpsc;
+use tokio_util::sync::DropGuard;
 
-use super::{Inner, Row, SiteReplicas};
-use crate::{
-    identity::Trusted,
-    transport::{ReplyFrames, SiteLink},
+use self::suppliers::{Connection, Heard, Supplier};
+use super::{
+    Inner, Row, SiteReplicas,
+    copies::COPY,
+    links::{self, Links, TIMEOUT},
 };
-
-/// Timeout for the responses of a node, after which its connection is closed.
-const TIMEOUT: Span = Span::from_secs(20);
+use crate::{identity::Trusted, mesh::calls, transport::Link, uplink::choice};
 
 /// Fetches the records of another site. After a restart it continues with those that are on disk.
 pub(super) struct SiteActor {
     pub sites: Arc<Inner>,
     pub trusted: Arc<Trusted>,
+    pub links: Arc<Links>,
 }
 
 /// The state of one run of the actor.
@@ -41,8 +46,19 @@ struct Taker {
     sites: Arc<Inner>,
     trusted: Arc<Trusted>,
     taking: Pull,
-    /// The open connections, in the order of the site's addresses.
-    links: Vec<Option<SiteLink>>,
+    duty: Offer,
+    is_holder: bool,
+    links: Arc<Links>,
+    dialing: Option<DropGuard>,
+    /// By their numbers as addresses of `taking`.
+    suppliers: Vec<Supplier>,
+    peers: Vec<Link>,
+    peers_until: Mono,
+    /// What the site has last told of its addresses.
+    nodes: BTreeMap<usize, CloudNodes>,
+    fetching_rows: Option<DropGuard>,
+    tell: mpsc::Sender<Heard>,
+    heard: mpsc::Receiver<Heard>,
     names: BTreeMap<Origin, String>,
     contact: Contact,
     timelines: Timelines,
@@ -57,30 +73,29 @@ struct Taker {
 #[boxed_async]
 impl Work for SiteActor {
     async fn run(&mut self, env: Env) {
-        let (site, metrics) = (&self.trusted.site, &self.sites.metrics);
-        let offer = self.sites.own.node.duties.offer(Duty::new(Duty::FETCH, site));
-        loop {
-            offer.work(self.fetch(&env)).await;
-            self.sites.state.lock().ledger.remove(site);
-            self.sites.state.lock().contacts.remove(site);
-            [&metrics.lag, &metrics.silent].iter().for_each(|gauge| gauge.with_label_values(&[site]).set(0));
+        let duty = self.sites.own.node.duties.offer(duty_of(&self.trusted.site));
+        if self.sites.replicas.is_of_cloud() {
+            duty.until_held(true).await;
         }
-    }
-}
-
-impl SiteActor {
-    async fn fetch(&self, env: &Env) {
-        let (sites, trusted, site) = (self.sites.clone(), self.trusted.clone(), self.trusted.site.clone());
-        let from = sites.clone();
-        let held = env.unblock(move || from.replicas.held(&site)).await.unwrap_or_default();
-        let addresses = trusted.addresses.len();
-        let links = (0..addresses).map(|_| None).collect();
-        let taking = Pull::new(addresses, held, env.rng(&format!("pull/{}", trusted.site)).random());
+        let replicas = self.sites.replicas.clone();
+        let site = self.trusted.site.clone();
+        let held = env.unblock(move || replicas.held(&site)).await.unwrap_or_default();
+        let (tell, heard) = mpsc::channel(4);
         let mut taker = Taker {
-            sites,
-            trusted,
-            taking,
-            links,
+            sites: self.sites.clone(),
+            trusted: self.trusted.clone(),
+            taking: Pull::new(0, held, env.rng(&format!("pull/{}", self.trusted.site)).random()),
+            duty,
+            is_holder: false,
+            links: self.links.clone(),
+            dialing: None,
+            suppliers: Vec::new(),
+            peers: Vec::new(),
+            peers_until: env.now(),
+            nodes: BTreeMap::new(),
+            fetching_rows: None,
+            tell,
+            heard,
             names: BTreeMap::new(),
             contact: Contact::new(env.now()),
             timelines: Timelines::default(),
@@ -96,7 +111,6 @@ impl SiteActor {
             );
         }
         taker.show();
-        taker.show_contact();
         loop {
             taker.next().await;
         }
@@ -109,47 +123,50 @@ impl Taker {
     }
 
     async fn next(&mut self) {
-        let silent = self.contact.silence(self.now()).0 / 1_000_000_000;
-        self.sites.metrics.silent.with_label_values(&[&self.trusted.site]).set(silent);
+        self.review().await;
+        while let Ok(heard) = self.heard.try_recv() {
+            self.apply(heard);
+        }
         match self.taking.step(self.now()) {
-            Step::Wait { until } => {
-                let span = until.since(self.sites.env.now());
-                self.sites.env.sleep(span).await;
-            }
-            Step::Look { address } => {
-                match self.look(address).await {
-                    Ok(offers) => self.offered(address, offers).await,
-                    Err(why) => self.failed(address, &why),
+            Step::Wait { until } => tokio::select! {
+                biased;
+                Some(heard) = self.heard.recv() => self.apply(heard),
+                () = self.links.changed.notified() => {}
+                () = self.duty.until_held(!self.is_holder) => {}
+                () = self.sites.env.sleep(until.min(self.peers_until).since(self.sites.env.now())) => {}
+            },
+            Step::Look { address } => match self.look(address).await {
+                Ok(offers) => self.offered(address, offers).await,
+                Err(why) => {
+                    tracing::debug!(
+                        site = self.trusted.site,
+                        why,
+                        "a node has not offered the records of another site"
+                    );
+                    self.ended(address, FetchEnd::Failed);
                 }
-                self.show();
-            }
+            },
             Step::Fetch { address, wanted } => {
                 let how = self.fetch(address, wanted).await;
-                let now = self.now();
-                self.taking.ended(address, now, how);
-                if how == FetchEnd::Failed {
-                    self.links[address] = None;
-                }
-                self.show();
+                self.ended(address, how);
             }
+        }
+        if self.taking.missing() == 0 {
+            self.contact.catch_up();
+        }
+        self.show();
+    }
+
+    fn ended(&mut self, address: usize, how: FetchEnd) {
+        self.taking.ended(address, self.now(), how);
+        if let Some(link) = self.suppliers[address].site_link().filter(|_| how == FetchEnd::Failed) {
+            link.close();
         }
     }
 
-    fn hear(&mut self) {
-        self.contact.hear(self.now());
-        self.show_contact();
-    }
-
-    fn show_contact(&self) {
-        self.sites.state.lock().contacts.insert(self.trusted.site.clone(), self.contact);
-    }
-
-    fn failed(&mut self, address: usize, why: &str) {
-        let (site, at) = (&self.trusted.site, &self.trusted.addresses[address]);
-        tracing::debug!(site, address = at, why, "a node of another site was not reached");
-        let now = self.now();
-        self.taking.failed(address, now);
-        self.links[address] = None;
+    /// `None` for a peer.
+    fn teller(&self, address: usize) -> Option<Origin> {
+        self.suppliers[address].site_link().map(|link| link.peer)
     }
 
     async fn look(&mut self, address: usize) -> Result<Offers, String> {
@@ -160,7 +177,7 @@ impl Taker {
         for extent in [Extent::Recent, Extent::Whole] {
             let offers = self.ask_offers(address, extent).await?;
             if let Some(told) = Told::complete_all(&offers.timelines, self.timelines.iter()) {
-                self.learn(self.links[address].as_ref().map(|link| link.peer), told).await?;
+                self.learn(self.teller(address), told).await?;
                 return Ok(offers);
             }
         }
@@ -182,7 +199,8 @@ impl Taker {
                 timeline.raise(ends);
             }
         }
-        learn_families(&mut self.watched, self.links[address].as_ref().map(|link| link.peer), &told);
+        let teller = self.teller(address);
+        learn_families(&mut self.watched, teller, &told);
         self.unlisted = unlisted(&self.watched, &told);
         let branches = self.watched.iter().filter(|timeline| timeline.is_branch());
         let restored = BTreeSet::from_iter(branches.map(|branch| JournalId::of(branch).origin));
@@ -197,7 +215,9 @@ impl Taker {
         let mut changed = self.learn_of_files(&told).await?;
         changed.extend(learn_families(&mut self.timelines, teller, &told));
         self.unsettled.extend(changed);
-        self.unlisted = unlisted(&self.timelines, &told);
+        if teller.is_some() {
+            self.unlisted = unlisted(&self.timelines, &told);
+        }
         while let Some(&trunk) = self.unsettled.first() {
             let family = self.timelines.family(trunk);
             let conform = move |replicas: &SiteReplicas, site: &str| {
@@ -244,51 +264,66 @@ impl Taker {
         self.sites.env.unblock(move || work(&replicas, &site)).await.ok_or("the node is stopping")?
     }
 
-    async fn ask_offers(&mut self, address: usize, extent: Extent) -> Result<Offers, String> {
-        if self.links[address].as_ref().is_none_or(SiteLink::is_over) {
-            self.links[address] = Some(self.connect(address).await?);
-        }
+    async fn ask_offers(&self, address: usize, extent: Extent) -> Result<Offers, String> {
         let revoked = self.sites.revoked();
         let branches = Some(self.unlisted.clone()).filter(|unlisted| !unlisted.is_empty());
-        let mut answers = self
-            .ask(address, &Question::Offers { version: VERSION, revoked, timelines: Some(extent), branches })
-            .await?;
-        match self.sites.env.timeout(TIMEOUT, answers.next()).await {
-            Ok(Ok(Some(frame))) => match wire::decode::<Answer>(&frame) {
-                Ok(Answer::Offers(offers)) => Ok(offers),
-                Ok(_) => Err("the node is busy, or offers no records".to_owned()),
-                Err(error) => Err(error.to_string()),
-            },
-            Ok(Ok(None)) => Err("the stream ended without a response".to_owned()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("no response in time".to_owned()),
+        let question =
+            Question::Offers { version: VERSION, revoked, timelines: Some(extent), branches, only_stored: true };
+        let answer = match self.suppliers[address].link.as_ref().ok_or("not connected")? {
+            Connection::Site(link) => links::ask(&self.sites.env, link, &question).await?,
+            Connection::Peer(link) => self.ask_peer(link, question).await?,
+        };
+        if let Answer::Offers(offers) = answer {
+            Ok(offers)
+        } else {
+            Err("the node is busy, or offers no records".to_owned())
         }
     }
 
-    async fn connect(&self, address: usize) -> Result<SiteLink, String> {
-        let address = &self.trusted.addresses[address];
-        let addrs = crate::transport::resolve(&self.sites.env, address).await.map_err(|error| error.to_string())?;
-        let link = self.sites.transport.call(&self.trusted.site, &addrs).await?;
-        tracing::info!(site = self.trusted.site, address, peer = %link.peer.short(), "connected to another site");
-        Ok(link)
-    }
-
-    async fn ask(&self, address: usize, question: &Question) -> Result<ReplyFrames, String> {
-        let link = self.links[address].as_ref().ok_or("not connected")?;
-        let asked = self.sites.env.timeout(TIMEOUT, link.ask(wire::encode(question))).await;
-        asked.map_err(|_| "no response in time".to_owned())?.map_err(|error| error.to_string())
+    async fn ask_peer(&self, link: &Link, question: Question) -> Result<Answer, String> {
+        calls::ask(&self.sites.env, link, COPY, &(self.trusted.site.clone(), question))
+            .await
+            .map_err(|error| error.to_string())
     }
 
     async fn offered(&mut self, address: usize, offers: Offers) {
-        let Offers { offers, mut windows, revoked, cautions, .. } = offers;
+        let Offers { offers, windows, revoked, cautions, rows, nodes, .. } = offers;
+        self.taking.offered(address, self.now(), &offers);
+        if self.teller(address).is_none() {
+            if !self.is_holder && !windows.is_empty() {
+                self.keep_windows(windows).await;
+            }
+            return;
+        }
         if let Some(cautions) = cautions {
             self.sites.state.lock().cautions.insert(self.trusted.site.clone(), cautions);
         }
-        self.hear();
+        self.contact.hear(self.now());
         self.sites.told_of_revocations(&self.trusted.site, &revoked);
         self.names.extend(offers.iter().map(|offer| (offer.origin, offer.name.clone())));
-        let now = self.now();
-        self.taking.offered(address, now, &offers);
+        // Without epochs, only the timelines in the offers show a restore.
+        if rows.is_some() && self.sites.own.node.site.level() >= Level::EPOCHS {
+            self.follow_news(address, &offers);
+        }
+        self.follow_rows(address, rows);
+        self.keep_windows(windows).await;
+        if let Some(nodes) = nodes {
+            self.keep_addresses(address, nodes).await;
+        }
+    }
+
+    async fn keep_addresses(&mut self, address: usize, nodes: CloudNodes) {
+        if self.trusted.addresses.is_empty() || self.nodes.get(&address) == Some(&nodes) {
+            return;
+        }
+        let kept = choice::keep(&self.sites, &self.trusted, &self.trusted.addresses, &nodes);
+        if let Ok(Ok(())) = self.sites.env.timeout(TIMEOUT, kept).await {
+            self.nodes.insert(address, nodes);
+            self.links.moved.notify_one();
+        }
+    }
+
+    async fn keep_windows(&self, mut windows: Vec<WindowSpec>) {
         windows.truncate(WINDOWS_MAX);
         let (sites, site) = (self.sites.clone(), self.trusted.site.clone());
         let kept = self.sites.env.unblock(move || sites.replicas.keep_windows(&site, windows)).await;
@@ -297,73 +332,84 @@ impl Taker {
         }
     }
 
-    async fn fetch(&mut self, address: usize, wanted: RunKey) -> FetchEnd {
-        let RunKey { journal_id, track, mut first, last } = wanted;
+    async fn fetch(&mut self, address: usize, mut wanted: RunKey) -> FetchEnd {
+        let RunKey { journal_id: JournalId { origin, incarnation }, track, first, last } = wanted;
         let classes = self.trusted.take.clone();
-        let (origin, incarnation) = (journal_id.origin, journal_id.incarnation);
-        let question = Question::Range { origin, incarnation, track, first, last, classes };
-        let Ok(mut answers) = self.ask(address, &question).await else { return FetchEnd::Failed };
+        let question = Question::Range { origin, incarnation, track, first, last, classes, only_stored: true };
+        let link = match self.suppliers[address].link.clone() {
+            Some(Connection::Site(link)) => link,
+            Some(Connection::Peer(link)) => {
+                let Ok(answer) = self.ask_peer(&link, question).await else { return FetchEnd::Failed };
+                return self.store(&mut wanted, answer).await.err().unwrap_or(FetchEnd::Done);
+            }
+            None => return FetchEnd::Failed,
+        };
+        let Ok(Ok(mut answers)) = self.sites.env.timeout(TIMEOUT, link.ask(wire::encode(&question))).await else {
+            return FetchEnd::Failed;
+        };
         loop {
             let frame = match self.sites.env.timeout(TIMEOUT, answers.next()).await {
                 Ok(Ok(Some(frame))) => frame,
                 Ok(Ok(None)) => return FetchEnd::Done,
                 Ok(Err(_)) | Err(_) => return FetchEnd::Failed,
             };
-            let mut run = match wire::decode::<Answer>(&frame) {
-                Ok(Answer::Run(run)) => run,
-                Ok(Answer::Busy { retry_ms }) => return FetchEnd::Busy { retry_ms },
-                Ok(Answer::Unknown) => return FetchEnd::Unknown,
-                Ok(
-                    Answer::Offers(_)
-                    | Answer::Ledger(_)
-                    | Answer::Stamps(_)
-                    | Answer::Firmware(_)
-                    | Answer::Audit(_)
-                    | Answer::Corrections(_)
-                    | Answer::Shifts(_)
-                    | Answer::Wishes(_)
-                    | Answer::Taken
-                    | Answer::Timelines(_)
-                    | Answer::Lacks(_)
-                    | Answer::Instructions(_)
-                    | Answer::Nodes(_),
-                )
-                | Err(_) => {
-                    return FetchEnd::Failed;
-                }
-            };
-            let key = RunKey::of(&run);
-            let asked = (key.journal_id, key.track) == (journal_id, track) && first <= key.first && key.last <= last;
-            if !asked || !run.is_sound() {
-                return FetchEnd::Failed;
+            let Ok(answer) = wire::decode(&frame) else { return FetchEnd::Failed };
+            match self.store(&mut wanted, answer).await {
+                Ok(records) => self.sites.metrics.taken.with_label_values(&[&self.trusted.site]).inc_by(records),
+                Err(end) => return end,
             }
-            if !self.unsettled.is_empty() || !self.timelines.takes(journal_id, run.last, run.epoch) {
-                return FetchEnd::Unknown;
+            self.contact.hear(self.now());
+            self.show();
+        }
+    }
+
+    /// Stores the next run of a range, and returns how many of its records are new.
+    async fn store(&mut self, wanted: &mut RunKey, answer: Answer) -> Result<u64, FetchEnd> {
+        let mut run = match answer {
+            Answer::Run(run) => run,
+            Answer::Busy { retry_ms } => return Err(FetchEnd::Busy { retry_ms }),
+            Answer::Unknown => return Err(FetchEnd::Unknown),
+            _ => return Err(FetchEnd::Failed),
+        };
+        let key = RunKey::of(&run);
+        let is_of_lane = (key.journal_id, key.track) == (wanted.journal_id, wanted.track);
+        if !is_of_lane || key.first < wanted.first || wanted.last < key.last || !run.is_sound() {
+            return Err(FetchEnd::Failed);
+        }
+        if !self.unsettled.is_empty() || !self.timelines.takes(key.journal_id, run.last, run.epoch) {
+            return Err(FetchEnd::Unknown);
+        }
+        wanted.first = key.last.next();
+        run.records.retain(|record| self.trusted.take.contains(&class_of(record.kind)));
+        match self.with_replicas(move |replicas, site| replicas.keep(site, run)).await {
+            Ok(records) => {
+                self.taking.stored(key);
+                Ok(records)
             }
-            first = key.last.next();
-            run.records.retain(|record| self.trusted.take.contains(&class_of(record.kind)));
-            let (sites, site) = (self.sites.clone(), self.trusted.site.clone());
-            match self.sites.env.unblock(move || sites.replicas.keep(&site, run)).await {
-                Some(Ok(records)) => {
-                    self.taking.stored(key);
-                    self.hear();
-                    self.sites.metrics.taken.with_label_values(&[&self.trusted.site]).inc_by(records);
-                }
-                stored => {
-                    let why = stored.and_then(Result::err).unwrap_or_default();
-                    tracing::warn!(site = self.trusted.site, why, "records of another site could not be stored");
-                    let now = self.now();
-                    self.taking.not_stored(now);
-                    return FetchEnd::Failed;
-                }
+            Err(why) => {
+                tracing::warn!(site = self.trusted.site, why, "records of another site could not be stored");
+                self.taking.not_stored(self.now());
+                Err(FetchEnd::Failed)
             }
         }
     }
 
-    /// Updates the ledger and the gauges.
+    /// Updates the contact, the ledger and the gauges, which only the holder has.
     fn show(&self) {
         let site = &self.trusted.site;
-        self.sites.metrics.lag.with_label_values(&[site]).set(self.taking.missing() as i64);
+        let [lag, silent] =
+            [&self.sites.metrics.lag, &self.sites.metrics.silent].map(|gauge| gauge.with_label_values(&[site]));
+        let mut state = self.sites.state.lock();
+        if !self.is_holder {
+            state.ledger.remove(site);
+            state.contacts.remove(site);
+            lag.set(0);
+            silent.set(0);
+            return;
+        }
+        lag.set(self.taking.missing() as i64);
+        silent.set(self.contact.silence(self.now()).as_millis() / 1000);
+        state.contacts.insert(site.clone(), self.contact);
         let name = |origin: Origin| self.names.get(&origin).filter(|name| !name.is_empty()).cloned();
         let rows = self.taking.lanes().map(|(journal_id, track, held, head)| Row {
             journal_id,
@@ -372,9 +418,12 @@ impl Taker {
             held: held.clone(),
             head,
         });
-        let rows = rows.collect();
-        self.sites.state.lock().ledger.insert(site.clone(), rows);
+        state.ledger.insert(site.clone(), rows.collect());
     }
+}
+
+pub(crate) fn duty_of(site: &str) -> Duty {
+    Duty::new(Duty::FETCH, site)
 }
 
 /// Returns the trunks that have changed.

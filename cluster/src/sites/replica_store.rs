@@ -152,6 +152,14 @@ impl SiteReplicas {
         self.sites.lock().keys().cloned().collect()
     }
 
+    pub fn is_of_cloud(&self) -> bool {
+        self.sealing.is_none()
+    }
+
+    pub fn of(&self, site: &str) -> BTreeMap<JournalId, replicas::Open> {
+        self.sites.lock().get(site).map(|held| held.copies.clone()).unwrap_or_default()
+    }
+
     pub fn journals_of(&self, site: &str) -> Vec<JournalId> {
         self.sites.lock().get(site).map(|held| held.copies.keys().copied().collect()).unwrap_or_default()
     }

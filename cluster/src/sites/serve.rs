@@ -14,8 +14,9 @@ use millpond_proto::{
     mesh::InCloud,
     replication::JournalId,
     sites::{
-        Answer, JOURNALS_MAX, Offer, Offers, Question, RANGES_MAX, WINDOWS_MAX,
+        Answer, JOURNALS_MAX, Offer, Offers, Question, WINDOWS_MAX, digest,
         policy::{ByDevice, Filter},
+        pull::LOOK_EVERY,
     },
     timelines::{Extent, Told},
     wire,
@@ -23,7 +24,7 @@ use millpond_proto::{
 use millpond_store::{ReadError, Reader};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{HeldBack, Inner};
+use super::{HeldBack, Inner, rows};
 use crate::{
     identity::Trusted,
     mesh::{
@@ -35,6 +36,8 @@ use crate::{
 
 /// A peer that does not respond must not hold up another site.
 const CAUTIONS_WITHIN: Span = Span::from_millis(500);
+/// How often a request for news looks at the replicas. The node's own journal wakes it.
+const NEWS_EVERY: Span = Span::from_millis(200);
 const RETRY_MS: u32 = 500;
 /// Maximum number of bytes of records that are read for one response.
 const BYTES_MAX: usize = 8 << 20;
@@ -53,6 +56,11 @@ pub(super) fn answer(
     let sites = sites.clone();
     sites.env.clone().spawn(async move {
         let answers = match (question, permits.try_acquire_owned()) {
+            (Ok(Question::Reverse), _) => vec![wire::encode(&Answer::Taken)],
+            (Ok(Question::News { seen }), permit) => {
+                drop(permit);
+                vec![wire::encode(&Answer::News(sites.news(&trusted, seen).await))]
+            }
             (_, Err(_)) => vec![wire::encode(&Answer::Busy { retry_ms: RETRY_MS })],
             (Ok(question), Ok(permit)) => sites.answers(&trusted, question, permit).await,
             (Err(error), _) => {
@@ -76,6 +84,7 @@ struct Asked {
     first: Seq,
     last: Seq,
     classes: Vec<Class>,
+    only_stored: bool,
 }
 
 impl Inner {
@@ -87,7 +96,7 @@ impl Inner {
     async fn answers(&self, trusted: &Trusted, question: Question, permit: OwnedSemaphorePermit) -> Vec<Bytes> {
         let mut on_offer = self.on_offer().await.unwrap_or_default();
         let answers = match question {
-            Question::Offers { revoked, timelines: extent, branches, .. } => {
+            Question::Offers { revoked, timelines: extent, branches, only_stored, .. } => {
                 self.told_of_revocations(&trusted.site, &revoked);
                 let is_held_back = extent.is_none() && on_offer.iter().any(OnOffer::is_branch);
                 self.set_held_back(&trusted.site, is_held_back.then_some(HeldBack::Branch));
@@ -101,16 +110,31 @@ impl Inner {
                     }
                 }
                 let cautions = self.cautions().await;
-                vec![wire::encode(&Answer::Offers(Offers { timelines, cautions, ..self.offers(trusted, &on_offer) }))]
+                let settings = self.settings.now();
+                let windows = settings.windows.iter().filter(|spec| trusted.terms.has_window(spec)).take(WINDOWS_MAX);
+                vec![wire::encode(&Answer::Offers(Offers {
+                    windows: windows.cloned().collect(),
+                    offers: self.offers(trusted, on_offer, only_stored).await,
+                    revoked: self.revoked(),
+                    timelines,
+                    cautions,
+                    rows: Some(rows::versions(self, trusted)),
+                    nodes: self.ask_mesh(|mesh, reply| drop(reply.send(mesh.addresses_of_members()))).await,
+                }))]
             }
-            Question::Range { origin, incarnation, track, first, last, classes } => {
+            Question::SharedCorrections(request) => {
+                vec![wire::encode(&rows::serve_corrections(self, trusted, request))]
+            }
+            Question::SharedShifts(request) => vec![wire::encode(&rows::serve_shifts(self, trusted, request).await)],
+            Question::News { .. } | Question::Reverse => self.refused(trusted),
+            Question::Range { origin, incarnation, track, first, last, classes, only_stored } => {
                 let source = Source {
                     journal_id: JournalId { origin, incarnation },
                     track,
                     version: wire::VERSION,
                     reads_columns: false,
                 };
-                let asked = Asked { source, first, last, classes };
+                let asked = Asked { source, first, last, classes, only_stored };
                 match self.range(trusted, on_offer, asked).await {
                     Some(frames) => frames,
                     None => self.refused(trusted),
@@ -159,22 +183,37 @@ impl Inner {
         self.env.timeout(CAUTIONS_WITHIN, api.cautions_of_site()).await.ok()?.ok()
     }
 
-    fn offers(&self, trusted: &Trusted, on_offer: &[OnOffer]) -> Offers {
-        let terms = &trusted.terms;
-        let mut offers = Vec::new();
-        for journal_id in on_offer {
-            for track in Track::ALL.into_iter().filter(|track| terms.has_any_of(*track)) {
-                let ranges = &journal_id.ranges[track as usize];
-                let ranges: Vec<(u64, u64)> = ranges.iter().skip(ranges.len().saturating_sub(RANGES_MAX)).collect();
-                let JournalId { origin, incarnation } = journal_id.journal_id;
-                if !ranges.is_empty() {
-                    offers.push(Offer { origin, incarnation, name: journal_id.name.clone(), track, ranges });
+    async fn offers(&self, trusted: &Trusted, on_offer: Vec<OnOffer>, only_stored: bool) -> Vec<Offer> {
+        let tracks = Vec::from_iter(Track::ALL.into_iter().filter(|track| trusted.terms.has_any_of(*track)));
+        let list = move || {
+            let mut offers = Vec::new();
+            for journal in &on_offer {
+                for &track in &tracks {
+                    let mut ranges = journal.ranges[track as usize].clone();
+                    // The request for the range reports a journal that cannot be read.
+                    if only_stored && let Ok(stored) = stored(&journal.reader, track, &ranges) {
+                        ranges = stored;
+                    }
+                    offers.extend(Offer::of(journal.journal_id, &journal.name, track, &ranges));
                 }
             }
+            offers
+        };
+        self.env.unblock(list).await.unwrap_or_default()
+    }
+
+    async fn news(&self, trusted: &Trusted, seen: u64) -> Vec<Offer> {
+        let moved = self.own.node.progress.listen();
+        let deadline = self.env.now().after(LOOK_EVERY);
+        loop {
+            let on_offer = self.on_offer().await.unwrap_or_default();
+            let pause = if on_offer.len() > 1 { NEWS_EVERY } else { LOOK_EVERY };
+            let offers = self.offers(trusted, on_offer, true).await;
+            if digest(&offers) != seen || self.env.now() >= deadline {
+                return offers;
+            }
+            let _ = self.env.timeout(pause, moved.notified()).await;
         }
-        let settings = self.settings.now();
-        let windows = settings.windows.iter().filter(|spec| terms.has_window(spec)).take(WINDOWS_MAX);
-        Offers { offers, windows: windows.cloned().collect(), revoked: self.revoked(), ..Offers::default() }
     }
 
     pub(super) fn revoked(&self) -> Bytes {
@@ -195,12 +234,24 @@ impl Inner {
         let by_device = ByDevice::of(&settings.windows, &settings.rules);
         let filter = Filter::new(&trusted.terms, &asked.classes, by_device);
         let (reader, source) = (found.reader, asked.source);
-        let read = self.env.unblock(move || frames(&reader, source, &ranges, filter)).await;
+        let read = self
+            .env
+            .unblock(move || {
+                let reader = reader.snapshot()?;
+                let ranges = if asked.only_stored { stored(&reader, track, &ranges)? } else { ranges };
+                frames(&reader, source, &ranges, filter)
+            })
+            .await;
         let (frames, given) =
             read?.inspect_err(|error| tracing::debug!(%error, "reading records for another site failed")).ok()?;
         self.metrics.given.with_label_values(&[&trusted.site]).inc_by(given);
         Some(frames)
     }
+}
+
+/// Without the numbers of deleted events. Blocks.
+pub(super) fn stored(reader: &Reader, track: Track, ranges: &RangeSet) -> Result<RangeSet, ReadError> {
+    Ok(if track == Track::Raw { ranges.without(&reader.deleted_events()?) } else { ranges.clone() })
 }
 
 /// Runs of these ranges, up to [`BYTES_MAX`], and the number of records in them.

@@ -21,6 +21,10 @@ pub struct ReplyFrames {
 }
 
 impl ReplyFrames {
+    pub(super) fn connection(&self) -> Connection {
+        self.connection.clone()
+    }
+
     pub(super) fn remote(&self) -> std::net::SocketAddr {
         self.connection.remote_address()
     }

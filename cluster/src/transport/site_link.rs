@@ -1,9 +1,9 @@
 //! Connections to nodes of other sites.
 //!
-//! Such a connection carries requests in one direction and responses in the other, on bidirectional streams, and
+//! Such a connection carries requests and their responses, on bidirectional streams, and
 //! nothing else: no datagrams, no pushes, no events of the mesh. The node is certified by the authority of its own
 //! site, which an operator has entered here. The handshake names the protocol, and each authority is valid only for its
-//! own protocol. The node that accepts the connection sends no requests over it.
+//! own protocol. The node that accepts the connection sends requests only when the other one has offered that.
 
 use std::{
     net::SocketAddr,
@@ -94,6 +94,15 @@ pub struct SiteLink {
 }
 
 impl SiteLink {
+    /// The connection over which a request has arrived.
+    pub fn back_to(peer: Origin, request: &ReplyFrames) -> SiteLink {
+        SiteLink { connection: request.connection(), peer, is_over_tcp: false }
+    }
+
+    pub fn close(&self) {
+        self.connection.close(VarInt::from_u32(GOODBYE), b"goodbye");
+    }
+
     /// Sends a request with further frames after the first one. The caller sets the timeout.
     ///
     /// # Errors
@@ -135,7 +144,7 @@ impl SiteLink {
 
 impl Drop for SiteLink {
     fn drop(&mut self) {
-        self.connection.close(VarInt::from_u32(GOODBYE), b"goodbye");
+        self.close();
     }
 }
 
@@ -233,6 +242,14 @@ pub(super) async fn serve(shared: &Arc<Shared>, connection: Connection, visitor:
                 connection.close(VarInt::from_u32(MALFORMED), why.as_bytes());
             }
         });
+    }
+}
+
+/// The same for a connection that this node has opened.
+pub(super) async fn serve_back(shared: &Arc<Shared>, link: &SiteLink) {
+    match welcome(shared, &link.connection) {
+        Ok(visitor) => serve(shared, link.connection.clone(), visitor).await,
+        Err(why) => link.connection.close(VarInt::from_u32(REFUSED), why.as_bytes()),
     }
 }
 

@@ -23,21 +23,26 @@ const UDP_HEAD_START: Span = Span::from_secs(2);
 /// UDP is tried again after so many times the pause between probes.
 const UDP_PAUSES: i64 = 15;
 
-/// All addresses of a cloud, the preferred one first.
-pub(super) async fn addresses(sites: &Inner, trusted: &Trusted) -> Vec<String> {
-    let further = kept(sites, trusted).await.further(&own_site(sites), &trusted.uplink);
-    [trusted.uplink.clone(), further].concat()
+/// All addresses of a cloud or another site, the preferred one first.
+pub(crate) async fn addresses(sites: &Inner, trusted: &Trusted, configured: &[String]) -> Vec<String> {
+    let further = kept(sites, trusted).await.further(&own_site(sites), configured);
+    [configured.to_vec(), further].concat()
 }
 
 /// Shares the nodes of a cloud with the site, so that also a node that joins later has them.
-pub(super) async fn keep(sites: &Inner, trusted: &Trusted, heard: &CloudNodes) -> Result<(), String> {
+pub(crate) async fn keep(
+    sites: &Inner,
+    trusted: &Trusted,
+    configured: &[String],
+    heard: &CloudNodes,
+) -> Result<(), String> {
     let earlier = kept(sites, trusted).await;
     let nodes = heard.replacing(&earlier);
-    let further = |nodes: &CloudNodes| nodes.further(&own_site(sites), &trusted.uplink);
+    let further = |nodes: &CloudNodes| nodes.further(&own_site(sites), configured);
     if further(&nodes) == further(&earlier) {
         return Ok(());
     }
-    tracing::info!(cloud = trusted.site, addresses = ?further(&nodes), "the cloud has further addresses");
+    tracing::info!(site = trusted.site, addresses = ?further(&nodes), "another site has further addresses");
     let entry = [((KIND.to_owned(), trusted.site.clone()), Some(serde_json::json!(nodes).to_string()))].into();
     let shared = sites.ask_mesh(move |mesh, reply| mesh.share(entry, DefinitionEdits::new(), reply)).await;
     shared.ok_or("the node is stopping")?.map_err(|error| error.to_string())
@@ -57,7 +62,7 @@ fn own_site(sites: &Inner) -> String {
 }
 
 /// UDP is preferred. TCP is tried meanwhile, so that a node that is down costs little more than one timeout.
-pub(super) async fn connect(sites: &Inner, trusted: &Trusted, address: &str) -> Result<SiteLink, String> {
+pub(crate) async fn connect(sites: &Inner, trusted: &Trusted, address: &str) -> Result<SiteLink, String> {
     let has_failed = CancellationToken::new();
     let mut over_udp = pin!(connect_over_udp(sites, trusted, address));
     let mut over_tcp = pin!(async {
@@ -83,7 +88,7 @@ pub(super) async fn connect(sites: &Inner, trusted: &Trusted, address: &str) -> 
     tunneled.map_err(|of_tcp| format!("{of_udp}; over TCP: {of_tcp}"))
 }
 
-async fn connect_over_udp(sites: &Inner, trusted: &Trusted, address: &str) -> Result<SiteLink, String> {
+pub(crate) async fn connect_over_udp(sites: &Inner, trusted: &Trusted, address: &str) -> Result<SiteLink, String> {
     let addrs = resolve(&sites.env, address).await.map_err(|error| format!("{address}: {error}"))?;
     sites.transport.call(&trusted.site, &addrs).await.inspect_err(|_| sites.called_in_vain(trusted))
 }

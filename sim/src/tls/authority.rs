@@ -44,6 +44,7 @@ impl Authority {
             addresses,
             take: Class::ALL.to_vec(),
             uplink: Vec::new(),
+            is_mutual: false,
             budget: None,
             permit: None,
         }

@@ -112,6 +112,8 @@ pub fn read(text: &str, is_for_site: bool) -> anyhow::Result<Token> {
         bad("the invitation is malformed").hint(hint).because(error)
     })?;
     let told = match (token.is_for_site, is_for_site) {
+        _ if token.is_for_neighbor => UserError::new("this ticket connects two sites without a cloud")
+            .hint("enter it in the console under Setup, where you also choose what this site shares"),
         (true, false) => bad("this is a ticket that connects a site to a cloud, not an invitation for a node")
             .hint("use it with `millpond site connect` or `millpond setup --cloud`"),
         (false, true) => bad("this is an invitation for a node, not a ticket that connects a site to a cloud").hint(

@@ -2,11 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use millpond_cluster::identity::{
-    self, How, Mask, Masks, NodeIdentity, SharingPolicy, Trusted, fingerprint, is_address,
-};
+use millpond_cluster::identity::{self, Mask, Masks, NodeIdentity, SharingPolicy, Trusted, fingerprint, is_address};
 use millpond_core::record::Class;
-use millpond_proto::identity::all_permits;
+use millpond_proto::{identity::all_permits, sites::mask::MASK_EXAMPLES};
 use serde_json::{Value, json};
 
 use crate::{
@@ -129,7 +127,7 @@ pub fn trust(args: Trust) -> anyhow::Result<()> {
     if args.spread {
         millpond_proto::placement::spread(&own.site, &mut trusted.uplink);
     }
-    if !args.take.is_empty() && trusted.addresses.is_empty() {
+    if !args.take.is_empty() && !trusted.is_fetched() {
         return Err(UserError::new("--take needs an address to fetch from")
             .hint("for example --address 10.1.0.5:7800")
             .into());
@@ -210,7 +208,7 @@ fn is_none(values: &[String]) -> bool {
 /// A line for each setting that has changed.
 fn changes(before: &Trusted, after: &Trusted) -> Vec<String> {
     let settings = |trusted: &Trusted| {
-        let masks: Vec<String> = trusted.terms.masks.masks.iter().map(shown_mask).collect();
+        let masks: Vec<String> = trusted.terms.masks.masks.iter().map(Mask::to_string).collect();
         [
             ("classes", names(&trusted.terms.classes)),
             ("devices", trusted.terms.devices.join(", ")),
@@ -235,7 +233,7 @@ fn tell(trusted: &Trusted, data: &Path) {
         terms.devices.join(", ")
     );
     for mask in &terms.masks.masks {
-        eprintln!("Masked: {}.", shown_mask(mask));
+        eprintln!("Masked: {mask}.");
     }
     if !uplink.is_empty() {
         eprintln!("It delivers these records to {}; `millpond uplinks` shows the progress.", uplink.join(", "));
@@ -262,9 +260,9 @@ pub fn trusts(args: &Trusts) -> anyhow::Result<()> {
             "site": trusted.site,
             "classes": classes(&trusted.terms.classes),
             "devices": trusted.terms.devices,
-            "masks": trusted.terms.masks.masks.iter().map(shown_mask).collect::<Vec<String>>(),
+            "masks": trusted.terms.masks.masks.iter().map(Mask::to_string).collect::<Vec<String>>(),
             "addresses": trusted.addresses,
-            "take": if trusted.addresses.is_empty() { Vec::new() } else { classes(&trusted.take) },
+            "take": if trusted.is_fetched() { classes(&trusted.take) } else { Vec::new() },
             "uplink": trusted.uplink,
             "authority": fingerprint,
         })
@@ -322,41 +320,7 @@ fn classes_of(option: &str, names: &[String]) -> anyhow::Result<Vec<Class>> {
 
 /// Reads `HOW[/DIGITS][:METRIC,…][@DEVICE,…]`.
 fn mask_of(text: &str) -> anyhow::Result<Mask> {
-    let (rest, devices) = text.split_once('@').unwrap_or((text, "*"));
-    let (how, metrics) = rest.split_once(':').unwrap_or((rest, ""));
-    let (how, digits) = how.split_once('/').map_or((how, None), |(how, digits)| (how, Some(digits)));
-    let list = |text: &str| text.split(',').filter(|part| !part.is_empty()).map(str::to_owned).collect();
-    let told = |why: &str| {
-        let told = UserError::new(format!("--mask {text}: {why}"));
-        anyhow::Error::from(
-            told.hint("for example drop:operator*, token:badge@press-*, round/1:temperature, names@press-*"),
-        )
-    };
-    let (how, device) = match how {
-        "drop" => (How::Drop, false),
-        "token" => (How::Token, false),
-        "round" => (How::Round, false),
-        "names" => (How::Token, true),
-        _ => return Err(told("a mask begins with drop, token, round or names")),
-    };
-    let number = |digits: &str| digits.parse().map_err(|_| told("the digits are not a number"));
-    let digits = digits.map(number).transpose()?;
-    let mask = Mask { devices: list(devices), metrics: list(metrics), how, digits, device };
-    match mask.problem() {
-        Some(problem) => Err(told(&problem)),
-        None => Ok(mask),
-    }
-}
-
-fn shown_mask(mask: &Mask) -> String {
-    let how = match mask.how {
-        How::Drop => "drop".to_owned(),
-        How::Token if mask.device => "names".to_owned(),
-        How::Token => "token".to_owned(),
-        How::Round => format!("round/{}", mask.digits.unwrap_or(0)),
-    };
-    let metrics = if mask.metrics.is_empty() { String::new() } else { format!(":{}", mask.metrics.join(",")) };
-    format!("{how}{metrics}@{}", mask.devices.join(","))
+    text.parse().map_err(|why| UserError::new(format!("--mask {text}: {why}")).hint(MASK_EXAMPLES).into())
 }
 
 fn files_told(error: identity::IdentityError) -> anyhow::Error {
@@ -380,6 +344,7 @@ mod tests {
             addresses: Vec::new(),
             take: Class::ALL.to_vec(),
             uplink: Vec::new(),
+            is_mutual: false,
             budget: None,
             permit: None,
         };
@@ -435,9 +400,9 @@ mod tests {
             "names@press-*",
             "names:badge@press-*",
         ] {
-            assert_eq!(shown_mask(&mask_of(text).expect("a mask")), text);
+            assert_eq!(mask_of(text).expect("a mask").to_string(), text);
         }
-        assert_eq!(shown_mask(&mask_of("round:t").expect("a mask")), "round/0:t@*");
+        assert_eq!(mask_of("round:t").expect("a mask").to_string(), "round/0:t@*");
         for text in ["hide:t", "drop", "round/x:t", "round/99:t", "drop/1:t", ""] {
             assert!(mask_of(text).is_err(), "{text}");
         }

@@ -1,19 +1,24 @@
 //! The devices that selectors match.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use millpond_api::devices::DeviceQuery;
+use millpond_api::alerts::Alert;
 use millpond_query::{
+    ApiError,
     promql::{
         eval::{LabelSet, TimeSeries},
         tree::{DEVICE, NAME, Plan, SITE, Selector, TYPE},
     },
+    scope::{DeviceId, Directory},
     series::DeviceTypes,
+    warnings::{Missing, Warning, Warnings},
 };
 use promql_parser::label::{MatchOp, Matcher};
 
 use super::{Asking, Refused};
-use crate::query::many;
 
 /// The values of so few devices are read for all times at once.
 const FEW: usize = 10;
@@ -22,8 +27,9 @@ const FEW: usize = 10;
 pub struct Devices {
     pub(super) types: DeviceTypes,
     pub(super) type_names: Vec<String>,
-    /// On a cloud node: the sites of each device.
-    pub(super) sites: BTreeMap<String, String>,
+    pub(super) directory: Directory,
+    /// Also devices without namesakes have the label `site`.
+    pub(super) with_sites: bool,
 }
 
 /// What a selector matches.
@@ -34,8 +40,8 @@ pub struct Sought {
 
 /// The devices that a selector matches.
 pub enum Chosen {
-    Few(Vec<String>),
-    Many(Vec<String>),
+    Few(Vec<DeviceId>),
+    Many(Vec<DeviceId>),
     All,
     /// Their values were combined for all times.
     Combined(Vec<TimeSeries>),
@@ -48,79 +54,105 @@ impl Devices {
 
     pub async fn all(asking: &Asking<'_>, with_sites: bool) -> Result<Devices, Refused> {
         let types = asking.server.node.queries.device_types();
-        let sites = if with_sites { sites(asking).await? } else { BTreeMap::new() };
+        let (directory, warnings) = asking.server.node.devices.directory(&asking.scope(None), None).await?;
+        asking.warn(warnings);
         let type_names = types.iter().map(|of| of.name.clone()).collect();
-        Ok(Devices { types: DeviceTypes::new(&types), type_names, sites })
+        Ok(Devices { types: DeviceTypes::new(&types), type_names, directory, with_sites })
     }
 
-    /// The value of a label of a device other than its name.
-    pub fn label(&self, device: &str, label: &str) -> Option<&str> {
-        match label {
-            TYPE => self.types.of(device),
-            SITE => self.sites.get(device).map(String::as_str),
-            _ => None,
+    /// The types of a site say nothing about the devices of another.
+    pub fn type_of(&self, device: &DeviceId) -> Option<&str> {
+        self.types.of(&device.name).filter(|_| device.site.is_none() || self.directory.sites.contains_key(&device.name))
+    }
+
+    /// Empty when the device has no such label.
+    fn label<'a>(&'a self, device: &'a DeviceId, label: &str) -> Cow<'a, str> {
+        match (label, &device.site) {
+            (DEVICE, _) => device.name.as_str().into(),
+            (TYPE, _) => self.type_of(device).unwrap_or_default().into(),
+            (SITE, Some(site)) => site.into(),
+            (SITE, None) if self.with_sites => self.directory.sites_of(&device.name).join(",").into(),
+            _ => "".into(),
         }
     }
 
     /// All values of the label `type` or `site`.
-    pub fn values_of(&self, label: &str) -> BTreeSet<&str> {
+    pub fn values_of(&self, label: &str) -> BTreeSet<String> {
         match label {
-            TYPE => self.type_names.iter().map(String::as_str).collect(),
-            SITE => self.sites.values().map(String::as_str).collect(),
+            TYPE => self.type_names.iter().cloned().collect(),
+            SITE => {
+                let devices = self.directory.sites.keys().flat_map(|name| self.directory.devices(name.clone()));
+                devices.map(|device| self.label(&device, SITE).into_owned()).collect()
+            }
             _ => BTreeSet::new(),
         }
     }
 
-    /// The names of the devices that a selector matches, whether they have the metric or not.
-    pub async fn matching(&self, asking: &Asking<'_>, selector: &Selector) -> Result<Vec<String>, Refused> {
-        match self.chosen(asking, selector).await? {
-            Chosen::Few(names) | Chosen::Many(names) => Ok(names),
-            Chosen::All | Chosen::Combined(_) => all_devices(asking).await,
+    pub fn of_alert(&self, alert: &Alert) -> DeviceId {
+        let needs_site = self.with_sites || self.directory.is_ambiguous(&alert.key);
+        DeviceId { name: alert.key.clone(), site: alert.site.clone().filter(|_| needs_site) }
+    }
+
+    /// The devices that a selector matches, in order, whether they have the metric or not.
+    pub async fn matching(&self, asking: &Asking<'_>, selector: &Selector) -> Result<Vec<DeviceId>, Refused> {
+        // Devices that are named are found even when the node only has old events of them.
+        let names = match selector.matchers.iter().find_map(|matcher| names_in(matcher, DEVICE)) {
+            Some(names) => names,
+            None => all_devices(asking, None).await?,
+        };
+        let mut devices = Vec::from_iter(names.into_iter().flat_map(|name| self.directory.devices(name)));
+        if asking.server.node.cloud.is_none() {
+            devices.extend(of_named_sites(asking, selector).await?);
         }
+        devices.retain(|device| {
+            selector.matchers.iter().all(|matcher| matcher.is_match(&self.label(device, &matcher.name)))
+        });
+        devices.sort();
+        asking
+            .meter
+            .add(devices.capacity() * size_of::<DeviceId>() + devices.iter().map(|of| of.name.len()).sum::<usize>())?;
+        Ok(devices)
     }
 
     pub async fn sought(&self, asking: &Asking<'_>, selector: &Selector) -> Result<Sought, Refused> {
-        Ok(Sought { metrics: metrics(asking, selector).await?, devices: self.chosen(asking, selector).await? })
-    }
-
-    async fn chosen(&self, asking: &Asking<'_>, selector: &Selector) -> Result<Chosen, Refused> {
         // Grafana sends `.*` or `.+` for "All".
-        let is_any = |matcher: &&Matcher| match (&matcher.op, matcher.value.as_str()) {
+        let is_any = |matcher: &Matcher| match (&matcher.op, matcher.value.as_str()) {
             (MatchOp::Re(_), ".*") => true,
             (MatchOp::Re(_), ".+") => matcher.name == DEVICE,
             _ => false,
         };
-        let matchers: Vec<&Matcher> = selector.matchers.iter().filter(|matcher| !is_any(matcher)).collect();
-        if matchers.is_empty() {
-            return Ok(Chosen::All);
+        if selector.matchers.iter().all(is_any) {
+            return Ok(Sought { metrics: metrics(asking, selector, &[]).await?, devices: Chosen::All });
         }
-        // Devices that are named are found even when the node only has old events of them.
-        let mut names = match matchers.iter().find_map(|matcher| names_in(matcher, DEVICE)) {
-            Some(names) => names,
-            None => all_devices(asking).await?,
-        };
-        names.retain(|name| {
-            matchers.iter().all(|matcher| match matcher.name.as_str() {
-                DEVICE => matcher.is_match(name),
-                label => matcher.is_match(self.label(name, label).unwrap_or_default()),
-            })
-        });
-        asking.meter.add(names.capacity() * size_of::<String>() + names.iter().map(String::len).sum::<usize>())?;
-        Ok(if names.len() <= FEW { Chosen::Few(names) } else { Chosen::Many(names) })
+        let devices = self.matching(asking, selector).await?;
+        let metrics = metrics(asking, selector, &devices).await?;
+        Ok(Sought { metrics, devices: if devices.len() <= FEW { Chosen::Few(devices) } else { Chosen::Many(devices) } })
     }
 
-    pub fn labels(&self, metric: &str, device: &str) -> LabelSet {
-        let mut labels = LabelSet::from([(NAME.into(), metric.to_owned()), (DEVICE.into(), device.to_owned())]);
+    pub fn labels(&self, metric: &str, device: &DeviceId) -> LabelSet {
+        let mut labels = LabelSet::from([(NAME.into(), metric.to_owned()), (DEVICE.into(), device.name.clone())]);
         for label in [TYPE, SITE] {
-            if let Some(value) = self.label(device, label) {
-                labels.insert(label.into(), value.to_owned());
+            let value = self.label(device, label);
+            if !value.is_empty() {
+                labels.insert(label.into(), value.into_owned());
             }
         }
         labels
     }
 }
 
-pub async fn metrics(asking: &Asking<'_>, selector: &Selector) -> Result<Vec<String>, Refused> {
+/// The names to read, by the site that a query must name for them. A cloud reads several sites at once.
+pub fn by_query<'a>(asking: &Asking<'_>, devices: &'a [DeviceId]) -> BTreeMap<Option<&'a str>, Vec<String>> {
+    let is_together = asking.server.node.cloud.is_some() && devices.iter().any(|device| device.site != devices[0].site);
+    let mut names = BTreeMap::<_, Vec<String>>::new();
+    for device in devices {
+        names.entry(device.site.as_deref().filter(|_| !is_together)).or_default().push(device.name.clone());
+    }
+    names.values_mut().for_each(Vec::dedup);
+    names
+}
+
+pub async fn metrics(asking: &Asking<'_>, selector: &Selector, devices: &[DeviceId]) -> Result<Vec<String>, Refused> {
     // Metrics that are named are found even when the list of metrics lacks them.
     let named = selector
         .metric
@@ -129,50 +161,39 @@ pub async fn metrics(asking: &Asking<'_>, selector: &Selector) -> Result<Vec<Str
         .or_else(|| selector.names.iter().find_map(|matcher| names_in(matcher, NAME)));
     let mut names = match named {
         Some(names) => names,
-        None => asking.metric_names().await?,
+        None => {
+            let mut all = BTreeSet::from_iter(asking.metric_names(None).await?);
+            for site in by_query(asking, devices).into_keys().flatten() {
+                all.extend(asking.metric_names(Some(site)).await?);
+            }
+            all.into_iter().collect()
+        }
     };
     names.retain(|name| !name.is_empty() && selector.names.iter().all(|matcher| matcher.is_match(name)));
     Ok(names)
 }
 
 /// The names of all devices, in order.
-pub async fn all_devices(asking: &Asking<'_>) -> Result<Vec<String>, Refused> {
-    let all = asking.server.node.devices.device_names(Some(asking.tenant)).await?;
+pub async fn all_devices(asking: &Asking<'_>, site: Option<&str>) -> Result<Vec<String>, ApiError> {
+    let all = asking.server.node.devices.device_names(&asking.scope(site)).await?;
     asking.warn(all.warnings);
     Ok(all.items)
 }
 
-async fn sites(asking: &Asking<'_>) -> Result<BTreeMap<String, String>, Refused> {
-    let mut sites = BTreeMap::new();
-    let mut after = None;
-    loop {
-        let asked = DeviceQuery {
-            after,
-            tenant: Some(asking.tenant.to_owned()),
-            limit: many::DEVICES_PAGE,
-            ..DeviceQuery::default()
-        };
-        let listed = asking.server.node.devices.devices(asked).await?;
-        asking.warn(listed.warnings.of_names());
-        let listed = listed.items;
-        for device in &listed {
-            let of: Vec<&str> = device
-                .0
-                .get("sites")
-                .and_then(|sites| sites.as_array())
-                .into_iter()
-                .flatten()
-                .filter_map(|site| site.as_str())
-                .collect();
-            if !of.is_empty() {
-                sites.insert(device.name().to_owned(), of.join(","));
+/// At a site: the devices of the sites that a selector names.
+async fn of_named_sites(asking: &Asking<'_>, selector: &Selector) -> Result<Vec<DeviceId>, ApiError> {
+    let sites = selector.matchers.iter().find_map(|matcher| names_in(matcher, SITE)).unwrap_or_default();
+    let mut devices = Vec::new();
+    for site in sites.iter().filter(|site| !site.is_empty() && !asking.is_of_tenant) {
+        match all_devices(asking, Some(site)).await {
+            Ok(names) => devices.extend(names.into_iter().map(|name| DeviceId { name, site: Some(site.clone()) })),
+            Err(ApiError::NotFound(why)) => {
+                asking.warn(Warnings::from_iter([Warning::new(String::new(), Missing::Devices, why)]))
             }
-        }
-        match listed.last() {
-            Some(last) if listed.len() >= many::DEVICES_PAGE => after = Some(last.name().to_owned()),
-            _ => return Ok(sites),
+            Err(error) => return Err(error),
         }
     }
+    Ok(devices)
 }
 
 /// The values of a label that a matcher names, if it is a choice: `a|b`, as Grafana sends it, with special characters

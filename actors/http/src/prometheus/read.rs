@@ -14,12 +14,13 @@ use millpond_query::{
         tree::{ALERT_NAME, ALERT_STATE, ALERTS, Leaf, NAME, Plan, SEVERITY, Selector},
         window::{ABSENT, Function},
     },
+    scope::{DeviceId, Scope},
 };
 use serde_json::json;
 
 use super::{
     Asking, Refused, bad,
-    devices::{Chosen, Devices, Sought},
+    devices::{Chosen, Devices, Sought, by_query},
 };
 use crate::query::source::NodeSource;
 
@@ -47,7 +48,7 @@ pub fn next_count(values: usize, before: usize) -> usize {
 #[derive(Default)]
 pub struct Values {
     /// Metric, device, and one list of points for each aggregate that the function needs.
-    devices: Vec<(String, String, Vec<Points>)>,
+    devices: Vec<(String, DeviceId, Vec<Points>)>,
     alerts: Vec<Alert>,
     combined: Vec<TimeSeries>,
     /// The length of the range before each time.
@@ -74,13 +75,13 @@ impl Values {
     }
 
     /// Applies the function of the leaf. Returns the metric, the device and the values of each series.
-    pub fn applied(&mut self, function: Function) -> impl Iterator<Item = (String, String, Vec<f64>)> {
+    pub fn applied(&mut self, function: Function) -> impl Iterator<Item = (String, DeviceId, Vec<f64>)> {
         let (function, range, part) = (if self.are_results { Function::Last } else { function }, self.range, self.part);
         self.devices.drain(..).map(move |(metric, device, parts)| (metric, device, function.over(&parts, range, part)))
     }
 
     pub fn lines(mut self, leaf: &Leaf, devices: &Devices) -> Vec<TimeSeries> {
-        let line = |(metric, device, values): (String, String, _)| {
+        let line = |(metric, device, values): (String, DeviceId, _)| {
             let mut labels = devices.labels(&metric, &device);
             if !leaf.function.keeps_name() {
                 labels.remove(NAME);
@@ -100,7 +101,7 @@ fn alert_lines(alerts: &[Alert], selector: &Selector, devices: &Devices, part: T
         let end = alert.resolved.unwrap_or(i64::MAX);
         let fired = alert.fired.unwrap_or(end);
         for (state, from, until) in [("pending", alert.since, fired), ("firing", fired, end)] {
-            let mut labels = devices.labels(ALERTS, &alert.key);
+            let mut labels = devices.labels(ALERTS, &devices.of_alert(alert));
             labels.insert(ALERT_NAME.into(), alert.rule.clone());
             labels.insert(ALERT_STATE.into(), state.to_owned());
             labels.insert(SEVERITY.into(), json!(alert.severity).as_str().unwrap_or_default().to_owned());
@@ -149,7 +150,7 @@ pub async fn values(
     meter: &Meter,
 ) -> Result<Values, Refused> {
     let (window, mut charged) = (Window::of(leaf, all, part), 0);
-    let source = NodeSource::new(asking.server, None);
+    let source = NodeSource::new(asking.server);
     let mut values = Values { range: window.range, are_results: window.has_results(), part, ..Values::default() };
     for metric in sought.metrics.iter().filter(|_| part.count > 0) {
         if let Chosen::Combined(lines) = &sought.devices {
@@ -166,22 +167,26 @@ pub async fn values(
             let asked = AlertQuery { tenant, order, limit: LIST_LINES_MAX, ..AlertQuery::default() };
             values.alerts = asking.server.node.alerts.alerts(asked).await?;
         } else {
-            let names = match &sought.devices {
-                Chosen::Few(names) if names.is_empty() => continue,
-                Chosen::Few(names) | Chosen::Many(names) => &names[..],
-                Chosen::All | Chosen::Combined(_) => &[],
+            let (queries, only) = match &sought.devices {
+                Chosen::Few(devices) | Chosen::Many(devices) => (by_query(asking, devices), Some(devices)),
+                Chosen::All | Chosen::Combined(_) => (BTreeMap::from([(None, Vec::new())]), None),
             };
-            let tenant = Some(asking.tenant.to_owned());
-            let like = Query {
-                tenant,
-                metric: metric.clone(),
-                view: asking.view.clone(),
-                meter: asking.meter.clone(),
-                ..Query::default()
-            };
-            let found = window.read(&source, &like, names, values_max).await?;
-            asking.warn(found.warnings);
-            values.devices.extend(found.items.into_iter().map(|(device, parts)| (metric.clone(), device, parts)));
+            for (site, names) in queries {
+                let Scope { tenant, site } = asking.scope(site);
+                let like = Query {
+                    tenant,
+                    site,
+                    metric: metric.clone(),
+                    view: asking.view.clone(),
+                    meter: asking.meter.clone(),
+                    ..Query::default()
+                };
+                let mut found = window.read(&source, &like, &names, values_max).await?;
+                asking.warn(found.warnings);
+                // A name also selects its namesakes.
+                found.items.retain(|(device, _)| only.is_none_or(|only| only.binary_search(device).is_ok()));
+                values.devices.extend(found.items.into_iter().map(|(device, parts)| (metric.clone(), device, parts)));
+            }
         }
         let bytes = values.bytes();
         meter.add(bytes - std::mem::replace(&mut charged, bytes))?;
@@ -231,7 +236,12 @@ mod tests {
             alert
         };
         let alerts = [alert("a", 1000, Some(3000), None), alert("b", 1000, Some(1000), Some(2000))];
-        let known = Devices { types: DeviceTypes::new(&[]), type_names: Vec::new(), sites: BTreeMap::new() };
+        let known = Devices {
+            types: DeviceTypes::new(&[]),
+            type_names: Vec::new(),
+            directory: Default::default(),
+            with_sites: false,
+        };
         let part = Times { first: Timestamp(0), step: Span::from_secs(1), count: 5 };
         let shown = |text: &str| {
             let selector = plan::selector(text).expect("a selector");

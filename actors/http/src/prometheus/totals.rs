@@ -114,7 +114,7 @@ async fn totals(
         let (function, types) = (leaf.function, types.cloned());
         let added = asking.compute(values.points(), move || {
             for (_, device, values) in values.applied(function) {
-                let name = types.as_ref().and_then(|types| types.label(&device, TYPE)).unwrap_or_default();
+                let name = types.as_ref().and_then(|types| types.type_of(&device)).unwrap_or_default();
                 let row = totals.entry(name.to_owned()).or_insert_with(|| vec![NOTHING; all.count]);
                 row[done..]
                     .iter_mut()

@@ -5,21 +5,16 @@ use millpond_core::{limits::LIST_LINES_MAX, schema::Pattern};
 use millpond_query::{
     ApiError,
     read::Devices,
+    scope::Scope,
     series::{By, Selection},
 };
 
 use super::request::Parameters;
 use crate::{Server, login::Who, problem::Problem};
 
-/// Number of devices that are listed at once.
-pub const DEVICES_PAGE: usize = LIST_LINES_MAX;
-
 pub(super) async fn named(server: &Server, asked: &Parameters) -> Result<Devices, Problem> {
     let device = asked.device_id.as_deref();
-    let many = match asked.site {
-        Some(_) => None,
-        None => selection(server, asked.tenant.as_deref(), device, asked.device_type.clone(), asked.by).await?,
-    };
+    let many = selection(server, &asked.scope, device, asked.device_type.clone(), asked.by).await?;
     Ok(many.map_or_else(|| Devices::One(device.unwrap_or_default().to_owned()), Devices::Many))
 }
 
@@ -27,7 +22,7 @@ pub(super) async fn named(server: &Server, asked: &Parameters) -> Result<Devices
 pub(super) fn within(devices: Devices, server: &Server, who: &Who, asked: &Parameters) -> Result<Devices, Problem> {
     let Some(machines) = who.machines(server, asked.place.clone())? else { return Ok(devices) };
     let selection = match devices {
-        _ if asked.site.is_some() => return Err(ApiError::Invalid("other sites have no places".into()).into()),
+        _ if asked.scope.site.is_some() => return Err(ApiError::Invalid("other sites have no places".into()).into()),
         Devices::One(device) if asked.place.is_none() => {
             return who.must_see(server, &device).map(|()| Devices::One(device));
         }
@@ -47,13 +42,13 @@ pub(super) fn within(devices: Devices, server: &Server, who: &Who, asked: &Param
 /// The devices that a request selects; `None` when it is about one device, whose name may contain a comma or a star.
 async fn selection(
     server: &Server,
-    tenant: Option<&str>,
+    scope: &Scope,
     device: Option<&str>,
     device_type: Option<String>,
     by: Option<By>,
 ) -> Result<Option<Selection>, Problem> {
     let is_exact = match device {
-        Some(device) if device.contains([',', '*']) => is_known(server, tenant, device).await?,
+        Some(device) if device.contains([',', '*']) => is_known(server, scope, device).await?,
         _ => true,
     };
     if is_exact && device.is_some() && device_type.is_none() && by.is_none() {
@@ -68,11 +63,11 @@ async fn selection(
     Ok(Some(Selection { devices, device_type, by }))
 }
 
-async fn is_known(server: &Server, tenant: Option<&str>, device: &str) -> Result<bool, Problem> {
-    // A device of another tenant must not decide what the name means.
-    if let Some(tenant) = tenant {
+async fn is_known(server: &Server, scope: &Scope, device: &str) -> Result<bool, Problem> {
+    // A device of another tenant or site must not decide what the name means.
+    if *scope != Scope::default() {
         let only = DeviceFilter::new(Some(device), None, None);
-        let asked = DeviceQuery { after: None, tenant: Some(tenant.to_owned()), only, limit: DEVICES_PAGE };
+        let asked = DeviceQuery { after: None, scope: scope.clone(), only, limit: LIST_LINES_MAX };
         return Ok(server.node.devices.devices(asked).await?.items.iter().any(|known| known.name() == device));
     }
     match server.node.devices.device(device).await {

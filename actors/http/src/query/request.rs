@@ -16,6 +16,7 @@ use millpond_query::{
     corrected::View,
     historian::{Fill, Grid, Interpolation, Length, Origin, Statistic, Steps},
     read::{Chart, Downsample, PAGE_BYTES, Plan, SERIES_MAX, is_of_events},
+    scope::Scope,
     series::By,
 };
 use serde::{Deserialize, Deserializer, de::Error};
@@ -70,8 +71,8 @@ pub struct Parameters {
     cursor: Option<String>,
     points: Option<usize>,
     downsample: Option<Downsample>,
-    pub site: Option<String>,
-    pub tenant: Option<String>,
+    #[serde(skip)]
+    pub scope: Scope,
     /// The time zone of steps, and of times in CSV.
     #[serde(alias = "time_zone")]
     tz: Option<String>,
@@ -118,13 +119,14 @@ pub fn plan(
         may_aggregate: asked.limit.is_none(),
     });
     let limit = (asked.limit.unwrap_or(QUERY_POINTS_DEFAULT).min(QUERY_POINTS_MAX) / metrics).max(1);
-    if asked.corrected.is_some() && asked.site.is_some() {
-        return Err(bad("`corrected` is not for the query of another `site`"));
+    let Scope { tenant, site } = asked.scope.clone();
+    if site.is_some() && server.node.cloud.is_none() && (asked.device_type.is_some() || asked.by == Some(By::Type)) {
+        return Err(bad("the device types of another `site` are not known here: select its devices by name"));
     }
     let view = if asked.corrected == Some(false) { View::as_sent() } else { View::marking() };
     Ok(Plan {
-        source: Arc::new(NodeSource::new(server, asked.site.clone())),
-        query: Query { tenant: asked.tenant.clone(), start, end, limit, view, meter, ..Query::default() },
+        source: Arc::new(NodeSource::new(server)),
+        query: Query { tenant, site, start, end, limit, view, meter, ..Query::default() },
         page_bytes: PAGE_BYTES / metrics,
         newest_first: asked.order == Some(Order::Desc),
         with_previous: asked.previous,
@@ -193,8 +195,6 @@ impl Parameters {
         let (has_steps, is_chart, is_csv) =
             (self.step.is_some(), self.points.is_some(), self.format == Some(Format::Csv));
         let is_of_events = self.metric.as_deref() == Some(WHOLE_EVENTS);
-        let is_of_many =
-            self.device_id.is_none() || self.device_type.is_some() || self.place.is_some() || self.by.is_some();
         let has_gaps = self.previous
             || matches!(self.fill, Some(Fill::Previous | Fill::Linear))
             || self.aggregate.is_some_and(|statistic| statistic.is_over_time() || statistic.compares());
@@ -202,7 +202,6 @@ impl Parameters {
         let rules = [
             (self.aggregate.is_some() != has_steps, "`aggregate` and `step` need each other: aggregate=mean&step=1m"),
             (has_steps && is_of_events, "`metric=*` returns whole events, which have no aggregate"),
-            (self.site.is_some() && is_of_many, "`site` needs a single device in `device_id`"),
             (self.downsample.is_some() && !is_chart, "`downsample` needs `points`"),
             (is_chart && has_steps, "`points` and `aggregate` exclude each other"),
             (is_chart && is_of_events, "`points` needs a single metric"),

@@ -2,67 +2,39 @@
 
 use std::sync::Arc;
 
-use millpond_api::{Services, other_sites::Question};
-use millpond_core::{
-    correction::Added,
-    signal::Meaning,
-    time::{Span, Timestamp},
-};
+use millpond_api::Services;
+use millpond_core::{correction::Added, signal::Meaning, time::Span};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, Query, QueryAnswer,
     read::{Pages, Source},
+    scope::{Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
-    warnings::Listed,
+    warnings::{Listed, Warnings},
 };
-use serde_json::Value;
 
 use crate::Server;
 
 pub struct NodeSource {
     env: Env,
     node: Arc<Services>,
-    /// Another site.
-    site: Option<String>,
 }
 
 impl NodeSource {
-    pub fn new(server: &Server, site: Option<String>) -> NodeSource {
-        NodeSource { env: server.env.clone(), node: server.node.clone(), site }
+    pub fn new(server: &Server) -> NodeSource {
+        NodeSource { env: server.env.clone(), node: server.node.clone() }
     }
 }
 
 #[boxed_async]
 impl Pages for NodeSource {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
-        let Some(site) = &self.site else { return self.node.queries.query(query).await };
-        // Its response is JSON, which has only points and warnings.
-        let query = Query { purpose: None, ..query };
-        let device_id = query.device_id.clone();
-        let metric = query.metric.clone();
-        let meter = query.meter.clone();
-        let mut found = self.node.site.query_other_site(site, Question::Query { query }).await?;
-        meter.add(millpond_query::budget::bytes_of(&found))?;
-        let points = found.get_mut("points").and_then(Value::as_array_mut).into_iter().flatten();
-        let points = points.filter_map(|point| Some((point[0].as_f64()?, point.get_mut(1)?.take()))).collect();
-        Ok(QueryAnswer {
-            device_id,
-            metric,
-            points,
-            truncated: found["truncated"] == true,
-            next: found["next_ns"].as_i64().map(Timestamp),
-            warnings: serde_json::from_value(found["warnings"].clone()).unwrap_or_default(),
-            ..QueryAnswer::default()
-        })
+        self.node.queries.query(query).await
     }
 
     fn added(&self, device: &str, query: &Query) -> Vec<Added> {
-        match (&self.site, &self.node.cloud) {
-            (None, _) => self.node.queries.added(device, query),
-            (Some(site), Some(cloud)) => cloud.added_at(site, device, query),
-            (Some(_), None) => Vec::new(),
-        }
+        self.node.queries.added(device, query)
     }
 }
 
@@ -72,16 +44,24 @@ impl Source for NodeSource {
         self.node.queries.series(query).await
     }
 
-    async fn devices(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
-        self.node.devices.device_names(tenant).await
+    async fn devices(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
+        self.node.devices.device_names(scope).await
+    }
+
+    async fn directory(&self, scope: &Scope, names: &[String]) -> Result<(Directory, Warnings), ApiError> {
+        self.node.devices.directory(scope, Some(names)).await
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
         self.node.queries.device_types()
     }
 
-    fn meaning(&self, device: &str, metric: &str) -> Meaning {
-        if self.site.is_some() { Meaning::default() } else { self.node.plant.model().meaning(device, metric) }
+    fn meaning(&self, query: &Query) -> Meaning {
+        // The model of a site says nothing about the devices of another.
+        if self.node.cloud.is_none() && query.site.as_ref().is_some_and(|site| !self.node.site.is_own_site(site)) {
+            return Meaning::default();
+        }
+        self.node.plant.model().meaning(&query.device_id, &query.metric)
     }
 
     async fn sleep(&self, pause: Span) {

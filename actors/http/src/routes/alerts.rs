@@ -6,7 +6,7 @@ use millpond_api::{
     other_sites::{OfSite, Question},
 };
 use millpond_core::alert::AlertState;
-use millpond_query::ApiError;
+use millpond_query::{ApiError, scope::Scope};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -23,7 +23,6 @@ const SEARCH_CHARS_MAX: usize = 200;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct AlertsOf {
-    tenant: Option<String>,
     state: Option<String>,
     rule: Option<String>,
     device: Option<String>,
@@ -32,13 +31,11 @@ struct AlertsOf {
     acknowledged: Option<bool>,
     sort: Option<AlertOrder>,
     limit: Option<usize>,
-    site: Option<String>,
 }
 
 async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
-    let AlertsOf { tenant, state, place, rule, device, search, acknowledged, sort, limit: lines, site } =
-        call.params()?;
-    let tenant = call.who.tenant_here(tenant, site.as_deref())?;
+    let AlertsOf { state, place, rule, device, search, acknowledged, sort, limit: lines } = call.params()?;
+    let Scope { tenant, site } = call.scope.clone();
     if state.as_deref().is_some_and(|state| AlertState::from_name(state).is_none()) {
         return Err(Problem::new(Code::BadParameter).because("`state` must be `pending`, `firing` or `resolved`"));
     }
@@ -82,7 +79,7 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
 }
 
 async fn one(call: Call) -> Result<Alert, Problem> {
-    let (id, tenant) = (call.path("alert"), call.who.tenant(None)?);
+    let (id, tenant) = (call.path("alert"), call.scope.tenant.clone());
     let keys = call.who.machines(call.server(), None)?;
     let asked = AlertQuery { id: Some(id.to_owned()), keys, tenant, limit: 1, ..AlertQuery::default() };
     let found = call.node().alerts.alerts(asked).await?.into_iter().next();
@@ -145,6 +142,7 @@ pub(super) fn routes() -> Vec<Route> {
                     ]
                 },
             )
+            .of_other_sites()
             .of_tenants()
             .of_places(),
         endpoint("get", "/v1/alerts/{alert}", Viewer, "Returns an alert.", one).of_tenants().of_places(),

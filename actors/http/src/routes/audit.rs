@@ -16,8 +16,6 @@ struct Asked {
     operation: Option<String>,
     object: Option<String>,
     outcome: Option<String>,
-    site: Option<String>,
-    tenant: Option<String>,
     before: Option<String>,
     limit: Option<usize>,
 }
@@ -43,8 +41,8 @@ async fn list(call: Call) -> Result<AuditPage, Problem> {
         operation: asked.operation.map(|part| part.to_lowercase()),
         object: pattern(asked.object),
         outcome,
-        site: asked.site,
-        tenant: call.who.tenant(asked.tenant)?,
+        site: call.scope.site.clone(),
+        tenant: call.scope.tenant.clone(),
         before: asked.before,
         limit: limit(asked.limit),
     };

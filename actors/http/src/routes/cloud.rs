@@ -3,20 +3,19 @@
 use millpond_api::cloud::{Repair, Sites, SqlQuery};
 use serde::Deserialize;
 
+use super::instructions::AT_SITE;
 use crate::{
     Access::{Admin, Viewer},
     Call, JsonBody, Param, Problem, Route, endpoint, endpoint_with_body,
 };
 
+/// Refuses all parameters but those of the scope.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct OfTenant {
-    pub tenant: Option<String>,
-}
+pub(super) struct OnlyScope {}
 
 #[derive(Deserialize)]
 struct SitesOf {
-    tenant: Option<String>,
     #[serde(default)]
     search: String,
 }
@@ -25,8 +24,8 @@ const SEARCH: Param =
     crate::param("search", "Only sites with this text in name, tenant, region or place, in any case.");
 
 async fn sites(call: Call) -> Result<Sites, Problem> {
-    let SitesOf { tenant, search } = call.params()?;
-    let (mut all, search) = (call.cloud()?.sites(call.who.tenant(tenant)?.as_deref()).await?, search.to_lowercase());
+    let SitesOf { search } = call.params()?;
+    let (mut all, search) = (call.cloud()?.sites(call.tenant()).await?, search.to_lowercase());
     all.sites.retain(|of| {
         [&of.site, &of.tenant, &of.region, &of.place].iter().any(|text| text.to_lowercase().contains(&search))
     });
@@ -44,10 +43,10 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/cloud/sites/{site}/ledger",
             Viewer,
             "Shows where the records of a site are.",
-            |call| async move { Ok(call.cloud()?.site_ledger(call.who.tenant(None)?.as_deref(), call.path("site")).await?) },
+            |call| async move { Ok(call.cloud()?.site_ledger(call.tenant(), call.path("site")).await?) },
         ),
         endpoint("get", "/v1/cloud/lake", Viewer, "Lists the files of the archive.", |call| async move {
-            Ok(call.cloud()?.archive(call.who.tenant(None)?.as_deref()).await?)
+            Ok(call.cloud()?.archive(call.tenant()).await?)
         }),
         endpoint(
             "delete",
@@ -55,19 +54,18 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Deletes all events of a device that were received until now.",
             |call| async move {
-                let asked: OfTenant = call.params()?;
-                let tenant = call.who.tenant(asked.tenant)?;
-                Ok(call.cloud()?.forget_device(tenant.as_deref(), call.path("device")).await?)
+                call.params::<OnlyScope>()?;
+                Ok(call.cloud()?.forget_device(&call.scope, call.path("device")).await?)
             },
         )
-        .params(const { &[WHOSE] }),
+        .params(const { &[WHOSE, AT_SITE] }),
         endpoint_with_body(
             "post",
             "/v1/sql",
             Viewer,
             "Runs an SQL query over the readings of all sites. Needs the build feature `sql`.",
             |call, JsonBody(query): JsonBody<SqlQuery>| async move {
-                let tenant = call.who.tenant(query.tenant)?;
+                let tenant = call.tenant_with(query.tenant)?;
                 Ok(call.cloud()?.sql(SqlQuery { tenant, ..query }, call.meter()?).await?)
             },
         )

@@ -4,21 +4,13 @@ use millpond_api::{
     commands::{Command, CommandStatus, Commands, NewCommand},
     instructions::{Action, is_reserved},
 };
-use serde::Deserialize;
 
 use super::instructions::{AT_SITE, Target};
 use crate::{
     Access::{Operator, Viewer},
-    Call, Code, JsonBody, LIMIT, Problem, Route, endpoint, endpoint_with_body, limit,
+    Call, Code, JsonBody, LIMIT, Problem, Route, endpoint, endpoint_with_body,
+    params::Limited,
 };
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Page {
-    limit: Option<usize>,
-    #[serde(rename = "site")]
-    _site: Option<String>,
-}
 
 fn device(call: &Call) -> Result<&str, Problem> {
     let reserved =
@@ -35,7 +27,7 @@ async fn send(call: Call, JsonBody(command): JsonBody<NewCommand>) -> Result<Com
 }
 
 async fn list(call: Call) -> Result<Commands, Problem> {
-    let (wanted, limit) = (device(&call)?, limit(call.params::<Page>()?.limit));
+    let (wanted, limit) = (device(&call)?, call.params::<Limited>()?.limit());
     let Some(target) = Target::of(&call, wanted)? else { return Ok(call.site().commands(wanted, limit).await?) };
     let of_device = |(entry, action)| match action {
         Action::Command { device, command } if device == wanted => Some(Command { body: command.body, ..entry }),
@@ -50,7 +42,7 @@ async fn status(call: Call) -> Result<CommandStatus, Problem> {
     let device = device(&call)?;
     let id = call.path("command");
     let mut found = Vec::new();
-    for target in Target::all(&call, device)? {
+    for target in Target::all(&call, device) {
         found.extend(target.cloud.command_status_at(&target.site, device, id).await?);
     }
     if found.len() > 1 {

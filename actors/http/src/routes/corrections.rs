@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use crate::{
     Access::{Admin, Operator, Viewer},
-    At, Call, Code, END, JsonBody, LIMIT, Problem, Route, START, TENANT,
+    At, Call, Code, END, JsonBody, LIMIT, Problem, Route, SITE, START, TENANT,
     endpoint::{OptionalBody, endpoint, endpoint_with_body},
     limit, param,
 };
@@ -22,7 +22,6 @@ struct Asked {
     start: Option<At>,
     end: Option<At>,
     limit: Option<usize>,
-    tenant: Option<String>,
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -36,10 +35,12 @@ pub(super) fn routes() -> Vec<Route> {
                         START,
                         END,
                         LIMIT,
+                        SITE,
                         TENANT,
                     ]
                 },
             )
+            .of_other_sites()
             .of_tenants()
             .of_places(),
         endpoint_with_body(
@@ -86,15 +87,21 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(call: Call) -> Result<Corrections, Problem> {
-    let Asked { device_id, metric, start, end, limit: lines, tenant } = call.params()?;
-    let tenant = call.who.tenant(tenant)?;
+    let Asked { device_id, metric, start, end, limit: lines } = call.params()?;
+    let is_of_site = |of: &Correction, site: &String| {
+        of.site.as_ref().map_or_else(|| call.site().is_own_site(site), |its| its == site)
+    };
     let is_asked = |of: &Correction| {
         device_id.as_ref().is_none_or(|device| of.device_id == *device || of.now_of.contains(device))
             && metric.as_ref().is_none_or(|metric| of.metric.as_ref() == Some(metric))
             && start.is_none_or(|At(start)| start.as_millis() <= of.end)
             && end.is_none_or(|At(end)| of.start.is_none_or(|start| start < end.as_millis()))
     };
-    let mut corrections = call.node().corrections.corrections(tenant.as_deref());
+    let mut corrections = call.node().corrections.corrections(call.tenant());
+    match &call.scope.site {
+        Some(site) => corrections.retain(|of| is_of_site(of, site)),
+        None => corrections.retain(|of| of.site.is_none() || call.node().cloud.is_some()),
+    }
     corrections.retain(|of| is_asked(of) && must_see(&call, of).is_ok());
     let truncated = corrections.len() > limit(lines);
     corrections.truncate(limit(lines));

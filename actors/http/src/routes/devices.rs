@@ -13,14 +13,18 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::Quality,
 };
-use millpond_query::{ApiError, NEWEST_VALUES, Query, budget::Meter, warnings::Listed};
+use millpond_query::{
+    ApiError, NEWEST_VALUES, Query,
+    budget::Meter,
+    warnings::{Listed, Warnings},
+};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::instructions::{AT_SITE, Target, pass_on};
 use crate::{
     Access::{Admin, Viewer},
-    Call, JsonBody, LIMIT, Problem, Route, TENANT, endpoint, endpoint_with_body, limit, only, param,
+    Call, JsonBody, LIMIT, Problem, Route, SITE, TENANT, endpoint, endpoint_with_body, limit, only, param,
     places::PLACE,
 };
 
@@ -36,7 +40,6 @@ struct DevicesOf {
     #[serde(default)]
     sources: bool,
     limit: Option<usize>,
-    tenant: Option<String>,
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -52,22 +55,30 @@ pub(super) fn routes() -> Vec<Route> {
                     param("sources", "true adds `source_down` to the devices whose source is down."),
                     PLACE,
                     LIMIT,
+                    SITE,
                     TENANT,
                 ]
             },
         )
+        .of_other_sites()
         .of_tenants()
         .of_places(),
         endpoint("get", "/v1/devices/{device}", Viewer, "Returns the state of a device.", |call| async move {
-            Ok(call.node().devices.device(call.path("device")).await?)
-        }),
+            Ok(find(call.node(), call.scope.site.as_deref(), call.path("device")).await?)
+        })
+        .params(const { &[SITE] })
+        .of_other_sites(),
         endpoint(
             "get",
             "/v1/devices/{device}/values",
             Viewer,
             "Returns the newest value of each metric of a device, however old, with its quality unless that is good.",
-            |call| async move { Ok(latest(call.node(), call.path("device"), call.meter()?).await?) },
-        ),
+            |call| async move {
+                Ok(latest(call.node(), call.scope.site.as_deref(), call.path("device"), call.meter()?).await?)
+            },
+        )
+        .params(const { &[SITE] })
+        .of_other_sites(),
         endpoint_with_body(
             "put",
             "/v1/devices/{device}",
@@ -81,14 +92,14 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Deletes a device, and revokes its token and certificates. On a node without peers, one that was never registered returns when it sends again.",
             |call| async move {
-                for target in Target::all(&call, call.path("device"))? {
+                if let Some(target) = Target::of(&call, call.path("device"))? {
                     target.cloud.withdraw(&target.site, call.path("device"), &call.who.login.name).await?;
                 }
                 let deleted = delete(call.node(), call.path("device")).await?;
                 call.auth().revoke_certificates(&deleted.device_id, Vec::new()).await?;
                 Ok(deleted)
             },
-        ).state(entry),
+        ).params(const { &[AT_SITE] }).state(entry),
         endpoint(
             "post",
             "/v1/devices/{device}/quarantine",
@@ -107,13 +118,16 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(call: Call) -> Result<Devices, Problem> {
-    let DevicesOf { after, search, device_type, silent, place, sources, limit: lines, tenant } = call.params()?;
+    let DevicesOf { after, search, device_type, silent, place, sources, limit: lines } = call.params()?;
+    if call.scope.site.is_some() && (device_type.is_some() || silent.is_some() || place.is_some()) {
+        return Err(ApiError::Invalid("`type`, `silent` and `place` cannot be combined with `site`".into()).into());
+    }
     let (silent_since, plant) = (silent.map(|silent| call.wall().saturating_sub(silent)), call.node().plant.model());
     let mut only = DeviceFilter::new(search.as_deref(), device_type, silent_since);
     let machines = search.iter().flat_map(|_| &plant.spec.machines).map(|machine| machine.name.clone());
     only.found = machines.filter(|machine| only.finds(&plant.address(machine))).collect();
     only.among = call.who.machines(call.server(), place)?;
-    let mut asked = DeviceQuery { after, only, tenant: call.who.tenant(tenant)?, limit: limit(lines) };
+    let mut asked = DeviceQuery { after, only, scope: call.scope.clone(), limit: limit(lines) };
     let mut listed = call.node().devices.devices(asked.clone()).await?;
     // What only the registry has found lacks its state.
     if listed.items.iter().any(|device| !asked.only.finds(device.name()) && !asked.only.found.contains(device.name())) {
@@ -121,7 +135,7 @@ async fn list(call: Call) -> Result<Devices, Problem> {
         listed = call.node().devices.devices(asked).await?;
     }
     let Listed { items: mut devices, warnings } = listed;
-    if sources {
+    if sources && call.scope.site.is_none() {
         for source in
             super::sources::list(call).await?.sources.iter().filter(|source| source.state == SourceState::Down)
         {
@@ -168,14 +182,32 @@ async fn delete(node: &Services, device: &str) -> Result<Deleted, ApiError> {
     }
 }
 
-pub(super) async fn latest(node: &Services, device: &str, meter: Meter) -> Result<Latest, ApiError> {
-    let known = node.devices.device(device).await?.0;
+async fn find(node: &Services, site: Option<&str>, device: &str) -> Result<Device, ApiError> {
+    let Some(site) = site else { return node.devices.device(device).await };
+    let mut asked = DeviceQuery { limit: 1, ..DeviceQuery::default() };
+    asked.scope.site = Some(site.to_owned());
+    asked.only.among = Some([device.to_owned()].into());
+    let Listed { mut items, warnings } = node.devices.devices(asked).await?;
+    items.pop().ok_or_else(|| match warnings.into_iter().next() {
+        Some(warning) => ApiError::Busy(format!("`{device}` is not known here, but {}", warning.message)),
+        None => ApiError::NotFound(format!("there is no device `{device}` of {site}")),
+    })
+}
+
+pub(super) async fn latest(
+    node: &Services,
+    site: Option<&str>,
+    device: &str,
+    meter: Meter,
+) -> Result<Latest, ApiError> {
+    let known = find(node, site, device).await?.0;
     // A node that the device has left knows an earlier time, so this does not limit the search.
     let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
     let query = Query {
         device_id: device.to_owned(),
         metric: NEWEST_VALUES.to_owned(),
         tenant: known.get("tenant").and_then(Value::as_str).map(Into::into),
+        site: site.map(str::to_owned),
         start: Timestamp::MIN,
         end: Timestamp::MAX,
         limit: QUERY_POINTS_MAX,
@@ -189,7 +221,9 @@ pub(super) async fn latest(node: &Services, device: &str, meter: Meter) -> Resul
         let quality = Quality::deserialize(&event["quality"]).ok();
         for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
             // A value that came with a unit was converted into that of the schema, if that is possible.
-            let unit = event["units"][metric].as_str().or_else(|| conventions.unit_of(device, metric));
+            let unit = event["units"][metric]
+                .as_str()
+                .or_else(|| conventions.unit_of(device, metric).filter(|_| site.is_none() || node.cloud.is_some()));
             let unit = unit.filter(|unit| !unit.is_empty()).map(str::to_owned);
             values.insert(
                 metric,
@@ -200,5 +234,10 @@ pub(super) async fn latest(node: &Services, device: &str, meter: Meter) -> Resul
     let is_misdated = answer.warnings.iter().any(|warning| warning.is_of_clock());
     let time = last.filter(|_| !is_misdated).max(newest_ms.map(|ms| ms as i64));
     let values = values.into_values().collect();
-    Ok(Latest { device_id: device.to_owned(), time, values, warnings: answer.warnings })
+    let mut warnings = answer.warnings;
+    // Another tenant may have a device of this name.
+    if known.contains_key("tenant") {
+        warnings.add(Warnings::in_json(&known.into()));
+    }
+    Ok(Latest { device_id: device.to_owned(), time, values, warnings })
 }

@@ -4,18 +4,12 @@ use millpond_api::{
     commands::{CommandStatus, Commands, Status},
     instructions::{Action, Instructed, Instruction, InstructionApi, WithInstruction, queue},
 };
-use millpond_query::ApiError;
-use serde::Deserialize;
+use millpond_query::{ApiError, scope::ambiguity};
 
 use crate::{Access::Operator, Call, Code, Param, Problem, Route, endpoint, param};
 
 pub(super) const AT_SITE: Param =
     param("site", "On a cloud node: the site. Default: the only one that has the device.");
-
-#[derive(Deserialize)]
-struct Named {
-    site: Option<String>,
-}
 
 /// The site that a request to a cloud node is for.
 pub(super) struct Target<'c> {
@@ -31,19 +25,24 @@ impl<'c> Target<'c> {
 
     /// `None` when the request is for this node's own site.
     pub fn of(call: &'c Call, device: &str) -> Result<Option<Target<'c>>, Problem> {
-        let mut targets = Target::all(call, device)?;
-        if let [Target { site: first, .. }, Target { site: second, .. }, ..] = &targets[..] {
-            let why = format!("several sites have `{device}`, such as {first} and {second}; add ?site={first}");
-            return Err(Problem::new(Code::BadParameter).because(why));
+        let mut sites = Target::sites(call, device);
+        match ambiguity(device, &sites) {
+            Some(why) => Err(Problem::new(Code::BadParameter).because(why)),
+            None => Ok(Target::named(call, sites.pop())),
         }
-        Ok(targets.pop())
     }
 
     /// The sites that a request about a device may be for.
-    pub fn all(call: &'c Call, device: &str) -> Result<Vec<Target<'c>>, Problem> {
-        let Some(cloud) = &call.node().instructions else { return Ok(Vec::new()) };
-        let sites = call.params::<Named>()?.site.map_or_else(|| cloud.sites_of(device), |site| vec![site]);
-        Ok(sites.into_iter().filter_map(|site| Target::named(call, Some(site))).collect())
+    pub fn all(call: &'c Call, device: &str) -> Vec<Target<'c>> {
+        Target::sites(call, device).into_iter().filter_map(|site| Target::named(call, Some(site))).collect()
+    }
+
+    fn sites(call: &Call, device: &str) -> Vec<String> {
+        match (&call.scope.site, &call.node().instructions) {
+            (Some(site), _) if !call.site().is_own_site(site) => vec![site.clone()],
+            (None, Some(cloud)) => cloud.sites_of(device),
+            _ => Vec::new(),
+        }
     }
 
     pub async fn instruct(&self, action: Action) -> Result<Instructed, ApiError> {

@@ -14,7 +14,7 @@ use millpond_core::{
     plant::PlantSpec,
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, Query, budget::Meter, corrected::View, warnings::Warnings};
+use millpond_query::{ApiError, Query, budget::Meter, corrected::View, scope::Scope, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +31,7 @@ const AT_ONCE: usize = 8;
 const BY: Param =
     param("by", "The periods: shift (default), day, week or product. Without `start`, only the present or last one.");
 const PRODUCT: Param = param("product", "Only the times in which machines made this product.");
-const SITE: Param = param("site", "In a cloud: the stored shifts of this site. `*` compares all sites.");
+const SITE: Param = param("site", "The stored shifts of another site. `*` compares all sites.");
 
 #[derive(Serialize, JsonSchema)]
 struct PlantModel {
@@ -59,7 +59,6 @@ struct OfReport {
     #[serde(default)]
     by: By,
     product: Option<String>,
-    site: Option<String>,
     #[serde(default)]
     decimal: Decimal,
     #[serde(default)]
@@ -94,7 +93,7 @@ async fn values(call: Call) -> Result<PlantValues, Problem> {
     asked.retain(|(_, device)| screen.as_ref().is_none_or(|screen| screen.devices().any(|shown| shown == device)));
     let (node, meter) = (call.node(), &call.meter()?);
     let read = stream::iter(asked).map(|(_, device)| async move {
-        match latest(node, &device, meter.clone()).await {
+        match latest(node, None, &device, meter.clone()).await {
             Err(ApiError::NotFound(_)) => {
                 Ok(Latest { device_id: device, time: None, values: Vec::new(), warnings: Warnings::default() })
             }
@@ -151,12 +150,12 @@ async fn report(call: Call) -> Result<Report, Problem> {
 }
 
 async fn report_with(call: &Call, meter: Meter) -> Result<Report, Problem> {
-    let OfReport { place, start, end, last, by, product, site, .. } = call.params()?;
+    let OfReport { place, start, end, last, by, product, .. } = call.params()?;
     let (start, end) = range(call, start, end)?;
     let start = start.map(Start::At).or(last.map(Start::Last)).unwrap_or(Start::Period);
     let asked = |places| ReportQuery { places, start, end, by, product, view: View::marking(), meter };
     let plant = &call.node().plant;
-    let tenant = call.who.tenant(None)?;
+    let Scope { tenant, site } = call.scope.clone();
     let refused = |why: &str| Err(Problem::new(Code::NotAllowed).because(why));
     match site {
         Some(_) if call.who.login.places().is_some() => {
@@ -194,10 +193,12 @@ pub(super) fn routes() -> Vec<Route> {
             .of_places(),
         endpoint("get", "/v1/plant/report", Viewer, "Returns times in states, pieces, OEE and stops of lines and machines.", report)
             .params(const { &[PLACE, START, END, LAST, BY, PRODUCT, SITE] })
+            .of_other_sites()
             .of_tenants()
             .of_places(),
         Route::new("get", "/v1/plant/report.csv", Viewer, get(report_table), "Returns these figures for a spreadsheet.", Answer::Media("text/csv"))
             .params(const { &[PLACE, START, END, LAST, BY, PRODUCT, SITE, DECIMAL, CERTAINTY] })
+            .of_other_sites()
             .of_tenants()
             .of_places(),
         endpoint("post", "/v1/plant/reports/{report}/test", Operator, "Mails a report about its present or last period.", |call| async move {

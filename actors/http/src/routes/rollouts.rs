@@ -3,7 +3,7 @@
 use millpond_api::rollouts::NewRollout;
 use serde_json::json;
 
-use super::cloud::OfTenant;
+use super::cloud::OnlyScope;
 use crate::{
     Access::{Admin, Viewer},
     JsonBody, Param, Route, endpoint, endpoint_with_body, only,
@@ -19,9 +19,8 @@ pub(super) fn routes() -> Vec<Route> {
             Viewer,
             "Lists the definitions that each set of sites should apply.",
             |call| async move {
-                let asked: OfTenant = call.params()?;
-                let tenant = call.who.tenant(asked.tenant)?;
-                Ok(call.cloud()?.definition_sets(tenant.as_deref()).await?)
+                call.params::<OnlyScope>()?;
+                Ok(call.cloud()?.definition_sets(call.tenant()).await?)
             },
         )
         .params(const { &[WHOSE] }),
@@ -31,7 +30,7 @@ pub(super) fn routes() -> Vec<Route> {
             Admin,
             "Rolls definitions out to sites, a canary first. With `dry_run` it only returns what would happen.",
             |call, JsonBody(wanted): JsonBody<NewRollout>| async move {
-                let tenant = call.who.tenant(wanted.tenant)?;
+                let tenant = call.tenant_with(wanted.tenant)?;
                 Ok(call.cloud()?.roll_out(NewRollout { tenant, ..wanted }).await?)
             },
         )
@@ -42,7 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/cloud/rollouts",
             Viewer,
             "Lists rollouts, newest first, with their progress at each site.",
-            |call| async move { Ok(call.cloud()?.rollouts(call.who.tenant(None)?.as_deref()).await?) },
+            |call| async move { Ok(call.cloud()?.rollouts(call.tenant()).await?) },
         ),
         endpoint(
             "post",
@@ -51,7 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Undoes a rollout. Its sites return to the definitions before it.",
             |call| async move {
                 let number = call.number("number")?;
-                Ok(call.cloud()?.undo_rollout(call.who.tenant(None)?.as_deref(), number).await?)
+                Ok(call.cloud()?.undo_rollout(call.tenant(), number).await?)
             },
         )
         .state(|call, _| async move {

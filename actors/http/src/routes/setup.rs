@@ -140,10 +140,10 @@ pub(super) fn routes() -> Vec<Route> {
             "post",
             "/v1/site/join",
             Admin,
-            "Joins the site of an invitation, or connects to the cloud of a ticket.",
+            "Joins the site of an invitation, or connects to the cloud or the other site of a ticket.",
             |call, JsonBody(invitation)| async move { Ok(call.node().setup.accept(invitation).await?) },
         )
-        .request_fields(&[]),
+        .request_fields(&["policy"]),
         endpoint_with_body(
             "put",
             "/v1/session/password",

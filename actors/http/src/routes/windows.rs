@@ -5,7 +5,7 @@ use millpond_api::{
     windows::{LateEvents, PaneQuery, Panes},
 };
 use millpond_core::time::Timestamp;
-use millpond_query::warnings::Listed;
+use millpond_query::{scope::Scope, warnings::Listed};
 use serde::Deserialize;
 
 use crate::{Access::Viewer, At, END, LIMIT, Limited, Param, Route, SITE, START, TENANT, endpoint, limit, param};
@@ -14,11 +14,9 @@ use crate::{Access::Viewer, At, END, LIMIT, Limited, Param, Route, SITE, START, 
 #[serde(deny_unknown_fields)]
 struct PanesOf {
     key: Option<String>,
-    tenant: Option<String>,
     start: Option<At>,
     end: Option<At>,
     limit: Option<usize>,
-    site: Option<String>,
 }
 
 const KEY: Param = param("key", "Only panes of this key: a device, a device type, or empty for the whole node.");
@@ -31,8 +29,8 @@ pub(super) fn routes() -> Vec<Route> {
             Viewer,
             "Lists the newest revision of each pane of a window, newest first.",
             |call| async move {
-                let PanesOf { key, tenant, start, end, limit: lines, site } = call.params()?;
-                let tenant = call.who.tenant_here(tenant, site.as_deref())?;
+                let PanesOf { key, start, end, limit: lines } = call.params()?;
+                let Scope { tenant, site } = call.scope.clone();
                 let (start, end): (Option<Timestamp>, _) = (start.map(|start| start.0), end.map(|end| end.0));
                 let (window, limit) = (call.path("window").to_owned(), limit(lines));
                 if let Some(site) = &site {
@@ -45,6 +43,7 @@ pub(super) fn routes() -> Vec<Route> {
             },
         )
         .params(const { &[KEY, START, END, LIMIT, SITE, TENANT] })
+        .of_other_sites()
         .of_tenants(),
         endpoint(
             "get",

@@ -23,6 +23,7 @@ use millpond_payload::Conventions;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
     read::Pages,
+    scope::{Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -227,7 +228,7 @@ impl QueryApi for MemoryBackend {
         for name in asked.selection.devices.into_iter().filter(|name| name != "nobody") {
             let answer = self.query(Query { device_id: name.clone(), ..asked.query.clone() }).await?;
             let points = answer.points.iter().filter_map(|(ms, value)| Some((*ms as i64 * 1_000_000, value.as_f64()?)));
-            all.push(Series { name, points: points.collect(), truncated: false });
+            all.push(Series { name, site: None, points: points.collect(), truncated: false });
         }
         if all.is_empty() { Err(ApiError::Unavailable) } else { Ok(Listed::complete(all)) }
     }
@@ -236,7 +237,7 @@ impl QueryApi for MemoryBackend {
         Vec::new()
     }
 
-    async fn metric_units(&self, _: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError> {
+    async fn metric_units(&self, _: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
         Ok((BTreeMap::from([("temperature".into(), ["Cel".into()].into())]), Warnings::default()))
     }
 
@@ -248,7 +249,7 @@ impl QueryApi for MemoryBackend {
 #[boxed_async]
 impl DeviceApi for MemoryBackend {
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
-        let DeviceQuery { after, tenant, limit, .. } = asked;
+        let DeviceQuery { after, scope: Scope { tenant, .. }, limit, .. } = asked;
         self.called(match tenant {
             None => format!("devices {after:?} {limit}"),
             Some(tenant) => format!("devices {after:?} {limit} of {tenant}"),
@@ -256,8 +257,12 @@ impl DeviceApi for MemoryBackend {
         Ok(Listed::complete(vec![named("a")]))
     }
 
-    async fn device_names(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
-        self.called(format!("device names of {tenant:?}"));
+    async fn directory(&self, _: &Scope, _: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
+        Ok(Default::default())
+    }
+
+    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
+        self.called(format!("device names of {:?}", scope.tenant));
         Ok(Listed::complete(vec!["a".into()]))
     }
 

@@ -47,6 +47,7 @@ async fn a_browser_logs_in_by_a_cookie_that_its_pages_cannot_read() {
             "desired",
             "firmware_undo",
             "mute",
+            "neighbors",
             "refusals",
             "losses",
             "sources",
@@ -57,7 +58,7 @@ async fn a_browser_logs_in_by_a_cookie_that_its_pages_cannot_read() {
     assert_eq!(server.send("POST", "/v1/devices/a/quarantine", &header, b"").await.status, 403);
     // A token alone is enough, and a viewer may change nothing.
     let (answer, _) = server.log_in(&json!({"token": "vera"})).await;
-    assert_eq!(answer.json()["can"], json!(["overview", "plant"]));
+    assert_eq!(answer.json()["can"], json!(["overview", "plant", "neighbors"]));
     assert_eq!(server.log_in(&json!({"token": "nobody"})).await.0.status, 401);
 }
 

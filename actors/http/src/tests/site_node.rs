@@ -14,7 +14,7 @@ use millpond_api::{
     twins::{Reported, Twin, TwinApi},
 };
 use millpond_macros::boxed_async;
-use millpond_query::{ApiError, Json, sql::SqlAnswer};
+use millpond_query::{ApiError, Json, scope::Scope, sql::SqlAnswer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -117,6 +117,10 @@ impl MemberApi for MemorySite {
 
 #[boxed_async]
 impl OtherSiteApi for MemorySite {
+    fn is_own_site(&self, name: &str) -> bool {
+        name == "home"
+    }
+
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Err(ApiError::Unavailable)
     }
@@ -169,8 +173,8 @@ impl DefinitionApi for MemorySite {
 
 #[boxed_async]
 impl CloudApi for MemorySite {
-    fn added_at(&self, _: &str, _: &str, _: &millpond_query::Query) -> Vec<millpond_core::correction::Added> {
-        Vec::new()
+    fn tenant_of(&self, site: &str) -> String {
+        if site == "forge" { "acme" } else { "default" }.to_owned()
     }
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
@@ -195,10 +199,11 @@ impl CloudApi for MemorySite {
         Err(ApiError::Unavailable)
     }
 
-    async fn forget_device(&self, tenant: Option<&str>, device: &str) -> Result<Forgotten, ApiError> {
+    async fn forget_device(&self, scope: &Scope, device: &str) -> Result<Forgotten, ApiError> {
+        let tenant = scope.tenant.as_deref();
         self.called(format!("forget of {tenant:?} {device}"));
         let tenant = tenant.unwrap_or_default().into();
-        Ok(Forgotten { device: device.into(), tenant, rows_in_files_to_be_swept: 0 })
+        Ok(Forgotten { device: device.into(), tenant, site: scope.site.clone(), rows_in_files_to_be_swept: 0 })
     }
 
     async fn sql(&self, query: SqlQuery, _: millpond_query::budget::Meter) -> Result<SqlAnswer, ApiError> {

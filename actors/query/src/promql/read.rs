@@ -10,6 +10,7 @@ use super::{times::Times, tree::Leaf, window::Function};
 use crate::{
     ApiError, Query, QueryAggregate,
     read::Source,
+    scope::DeviceId,
     series::{By, Selection, SeriesQuery},
     warnings::{Listed, Missing, Warning},
 };
@@ -60,7 +61,7 @@ impl Window {
     }
 
     /// For each device that has values, by name: its points of each aggregate that the function needs. No `devices` stand
-    /// for all. `like` has the tenant, the metric and the meter.
+    /// for all. `like` has the scope, the metric and the meter.
     ///
     /// # Errors
     /// When a query fails, or there are more values than `values_max`.
@@ -70,8 +71,8 @@ impl Window {
         like: &Query,
         devices: &[String],
         values_max: usize,
-    ) -> Result<Listed<(String, Vec<Points>)>, ApiError> {
-        let mut all = Listed::<(String, Vec<Points>)>::complete(Vec::new());
+    ) -> Result<Listed<(DeviceId, Vec<Points>)>, ApiError> {
+        let mut all = Listed::<(DeviceId, Vec<Points>)>::complete(Vec::new());
         let aggregates = if self.has_results() { &[QueryAggregate::Mean] } else { self.function.parts() };
         for (number, aggregate) in aggregates.iter().enumerate() {
             let found = self.points(source, self.query(like, *aggregate), devices, values_max).await?;
@@ -84,8 +85,8 @@ impl Window {
             }
         }
         if matches!(self.function, Function::Increase | Function::Rate | Function::LastRate) {
-            let differs = |(device, parts): &&(String, Vec<Points>)| {
-                is_miscounted(&parts[0], source.meaning(device, &like.metric))
+            let differs = |(device, parts): &&(DeviceId, Vec<Points>)| {
+                is_miscounted(&parts[0], source.meaning(&device.query(like)))
             };
             if let Some((device, _)) = all.items.iter().find(differs) {
                 let message = format!(
@@ -98,7 +99,9 @@ impl Window {
             let query = Query { view: like.view.unmarked(), ..self.query(like, QueryAggregate::Last) };
             let is_within = |added: &Added| (query.start..query.end).contains(&added.time);
             let mut devices = all.items.iter().map(|(device, _)| device);
-            if let Some(device) = devices.find(|device| source.added(device, &query).iter().any(is_within)) {
+            if let Some(device) =
+                devices.find(|device| source.added(&device.name, &device.query(&query)).iter().any(is_within))
+            {
                 let message = format!(
                     "a correction adds an amount to `{}` of {device}, and PromQL sees only readings: \
                      aggregate=increase of /v1/query counts it",
@@ -130,10 +133,11 @@ impl Window {
         query: Query,
         names: &[String],
         values_max: usize,
-    ) -> Result<Listed<(String, Points)>, ApiError> {
+    ) -> Result<Listed<(DeviceId, Points)>, ApiError> {
         // A star in a name also selects other devices.
         let has_stars = names.iter().any(|name| name.contains('*'));
         let selection = Selection { devices: names.to_vec(), device_type: None, by: By::Device };
+        let site = query.site.clone();
         let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max };
         let mut found = Vec::new();
         let all = source.series(asked).await?;
@@ -146,7 +150,7 @@ impl Window {
             for (number, (at, _)) in series.points.iter_mut().enumerate() {
                 *at = if number == 0 { self.end_of(*at) } else { at.saturating_add(length).min(self.last.0) };
             }
-            found.push((series.name, series.points));
+            found.push((DeviceId { name: series.name, site: series.site.or_else(|| site.clone()) }, series.points));
         }
         Ok(Listed { items: found, warnings: all.warnings })
     }

@@ -7,6 +7,7 @@ use millpond_core::schema::Pattern;
 use super::Plan;
 use crate::{
     ApiError,
+    scope::{DeviceId, warning_of_namesakes},
     series::{By, DeviceTypes, Selection},
     warnings::Listed,
 };
@@ -43,24 +44,46 @@ impl Devices {
         match self.by() {
             By::None => self.title(),
             By::Type if key.is_empty() => UNTYPED.to_owned(),
-            By::Type | By::Device => key.to_owned(),
+            By::Type | By::Device | By::Site => key.to_owned(),
         }
     }
 
-    pub async fn names(&self, plan: &Plan) -> Result<Listed<String>, ApiError> {
-        match self {
-            Devices::One(device) => Ok(Listed::complete(vec![device.clone()])),
-            Devices::Many(selection) => selected(plan, selection).await,
+    /// The selected devices. A single name stays whole, because it has one series.
+    pub async fn members(&self, plan: &Plan) -> Result<Listed<DeviceId>, ApiError> {
+        let selection = match self {
+            Devices::One(device) => return Ok(Listed::complete(vec![DeviceId::bare(device.clone())])),
+            Devices::Many(selection) => selection,
+        };
+        let Listed { items: names, mut warnings } = selected(plan, selection).await?;
+        let (directory, more) = plan.source.directory(&plan.query.scope(), &names).await?;
+        warnings.add(more);
+        let devices =
+            |name: String| if self.by() == By::Site { directory.at_each_site(&name) } else { directory.devices(name) };
+        Ok(Listed { items: names.into_iter().flat_map(devices).collect(), warnings })
+    }
+
+    /// The same for figures that add up devices, in which the counters of namesakes must not mix.
+    pub async fn summands(&self, plan: &Plan) -> Result<Listed<DeviceId>, ApiError> {
+        let Devices::One(name) = self else { return self.members(plan).await };
+        let (directory, mut warnings) = plan.source.directory(&plan.query.scope(), std::slice::from_ref(name)).await?;
+        if directory.is_ambiguous(name) {
+            warnings.add(warning_of_namesakes(name, directory.sites_of(name)));
         }
+        Ok(Listed { items: directory.devices(name.clone()), warnings })
     }
 
     /// The devices of each series.
-    pub fn groups(&self, plan: &Plan, names: Vec<String>) -> BTreeMap<String, BTreeSet<String>> {
+    pub fn groups(&self, plan: &Plan, members: Vec<DeviceId>) -> BTreeMap<String, BTreeSet<DeviceId>> {
         let types = DeviceTypes::new(&plan.source.device_types());
-        let mut groups = BTreeMap::<String, BTreeSet<String>>::new();
-        for name in names {
-            let key = if self.by() == By::Type { types.of(&name).unwrap_or_default() } else { &name };
-            groups.entry(self.series_name(key)).or_default().insert(name);
+        let mut groups = BTreeMap::<String, BTreeSet<DeviceId>>::new();
+        for device in members {
+            let name = match (self, self.by()) {
+                (Devices::One(_), _) | (_, By::None) => self.title(),
+                (_, By::Type) => self.series_name(types.of(&device.name).unwrap_or_default()),
+                (_, By::Site) => device.site.clone().unwrap_or_default(),
+                (_, By::Device) => device.to_string(),
+            };
+            groups.entry(name).or_default().insert(device);
         }
         groups
     }
@@ -90,7 +113,7 @@ async fn selected(plan: &Plan, selection: &Selection) -> Result<Listed<String>, 
         let is_named = patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name));
         is_named && device_type.as_ref().is_none_or(|wanted| types.of(name) == Some(wanted))
     };
-    let mut all = plan.source.devices(plan.query.tenant.as_deref()).await?;
+    let mut all = plan.source.devices(&plan.query.scope()).await?;
     all.items.retain(|name| is_selected(name));
     Ok(all)
 }

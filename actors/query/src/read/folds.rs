@@ -19,7 +19,10 @@ const TEXT_DEVICES_MAX: usize = 1000;
 
 /// The first `limit` steps of each series.
 pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -> Result<Listed<Cursor>, ApiError> {
-    let Listed { items: names, mut warnings } = devices.names(plan).await?;
+    let Listed { items: names, mut warnings } = match steps.statistic {
+        Statistic::AtStart | Statistic::Plain(_) => devices.members(plan).await?,
+        _ => devices.summands(plan).await?,
+    };
     if matches!(steps.statistic, Statistic::Plain(_)) && names.len() > TEXT_DEVICES_MAX {
         return Ok(Listed::complete(Vec::new()));
     }
@@ -34,11 +37,11 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -
     for (name, members) in devices.groups(plan, names) {
         let mut fold = Fold::new(steps, members.len(), limit, &plan.query.meter.part());
         let mut reader = SampleReader::new(&*plan.source, steps.now);
-        for name in &members {
-            let query = Query { device_id: name.clone(), start: steps.start, end: steps.end, ..plan.query.clone() };
-            let mut device = fold.begin_device(plan.source.meaning(name, &query.metric));
+        for member in &members {
+            let query = Query { start: steps.start, end: steps.end, ..member.query(&plan.query) };
+            let mut device = fold.begin_device(plan.source.meaning(&query));
             if steps.statistic == Statistic::Increase {
-                device = fold.add_amounts(device, &plan.source.added(name, &query))?;
+                device = fold.add_amounts(device, &plan.source.added(&member.name, &query))?;
             }
             let fed = reader.each(&query, context_of(steps), &mut |sample| fold.add(&mut device, sample)).await;
             if is_one { fed } else { unless_unknown(fed) }?;

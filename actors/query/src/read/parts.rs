@@ -91,7 +91,7 @@ async fn joined<'a>(
     while let Some(start) = next.take() {
         let page = Query { start, limit: PAGE_PARTS / count, meter: query.meter.part(), ..parts.clone() };
         for series in plan.series(selection, &page).await?.noting(&mut notes.warnings) {
-            let joined = all.entry(series.name).or_insert_with(|| Joined::new(steps, aggregate, query));
+            let joined = all.entry(series.key()).or_insert_with(|| Joined::new(steps, aggregate, query));
             for (time, value) in series.points {
                 // The next page begins where the series with the most parts has ended, and repeats parts of the others.
                 if joined.last_part < Some(Timestamp(time)) {

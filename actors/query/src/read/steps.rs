@@ -1,11 +1,12 @@
 //! One value per step: from the journals if they have the aggregate and the steps, else from `parts` or `folds`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::{
     ApiError, Query,
     budget::bytes_of,
     historian::{Certainty, Fill, Point, Statistic, Steps, ms_of, number_of, time_of},
+    scope::DeviceId,
     series::{By, Selection},
     warnings::{Listed, Warnings},
 };
@@ -106,7 +107,7 @@ async fn of_many(
     query.meter.add(items.iter().map(|series| bytes(series.points.len())).sum())?;
     let cursors = items.into_iter().map(|series| {
         let points = series.points.iter().take(of_each).map(|(at, value)| (ms_of(Timestamp(*at)), json!(value)));
-        let mut cursor = Cursor::of(devices.series_name(&series.name), points.collect());
+        let mut cursor = Cursor::of(devices.series_name(&series.key()), points.collect());
         cursor.truncated = series.truncated || series.points.len() > of_each;
         cursor
     });
@@ -123,14 +124,15 @@ async fn fill_all(
     let Listed { items, warnings } = found;
     if matches!(fill, Fill::Previous | Fill::Linear) && steps.statistic.is_level() && devices.by() == By::Device {
         // A device without a reading in the range may have one before it.
-        let mut silent = BTreeSet::from_iter(devices.names(plan).await?.noting(warnings));
+        let members = devices.members(plan).await?.noting(warnings);
+        let mut silent = BTreeMap::from_iter(members.into_iter().map(|device| (device.to_string(), device)));
         for series in items.iter_mut() {
-            silent.remove(&series.name);
-            add_neighbors(plan, steps, fill, series, warnings).await?;
+            let device = silent.remove(&series.name).unwrap_or_else(|| DeviceId::bare(series.name.clone()));
+            add_neighbors(plan, steps, fill, &device, series, warnings).await?;
         }
-        for name in silent {
+        for (name, device) in silent {
             let mut series = Cursor::of(name, Vec::new());
-            unless_unknown(add_neighbors(plan, steps, fill, &mut series, warnings).await)?;
+            unless_unknown(add_neighbors(plan, steps, fill, &device, &mut series, warnings).await)?;
             items.extend((!series.points.is_empty()).then_some(series));
             if items.len() > SERIES_MAX {
                 return Err(ApiError::Invalid(too_many_series()));
@@ -165,6 +167,7 @@ async fn add_neighbors(
     plan: &Plan,
     steps: &Steps,
     fill: Fill,
+    device: &DeviceId,
     series: &mut Cursor,
     warnings: &mut Warnings,
 ) -> Result<(), ApiError> {
@@ -174,14 +177,13 @@ async fn add_neighbors(
     };
     let usable_for = Some(steps.statistic);
     series.points.reserve_exact(2);
-    if let Some(point) =
-        nearest(plan, &series.name, Side::Before(steps.start), usable_for, warnings).await?.and_then(as_step)
+    if let Some(point) = nearest(plan, device, Side::Before(steps.start), usable_for, warnings).await?.and_then(as_step)
     {
         plan.query.meter.add(bytes_of(&point.1))?;
         series.points.push_front(point);
     }
     if fill == Fill::Linear {
-        let after = nearest(plan, &series.name, Side::From(steps.end), usable_for, warnings).await?;
+        let after = nearest(plan, device, Side::From(steps.end), usable_for, warnings).await?;
         series.points.extend(after.and_then(as_step));
     }
     Ok(())

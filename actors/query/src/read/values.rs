@@ -3,6 +3,7 @@
 use crate::{
     ApiError, Query, WHOLE_EVENTS,
     historian::{Point, Statistic, time_of},
+    scope::DeviceId,
     series::By,
     warnings::{Listed, Warnings},
 };
@@ -27,7 +28,9 @@ pub enum Side {
 /// A series for each device.
 pub async fn read(plan: &Plan, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
     match devices {
-        Devices::One(device) => return Ok(Listed::complete(vec![of_device(plan, device.clone(), 1).await?])),
+        Devices::One(device) => {
+            return Ok(Listed::complete(vec![of_device(plan, DeviceId::bare(device.clone()), 1).await?]));
+        }
         _ if plan.chart.is_some() => return Err(invalid("`points` needs a single device: use `aggregate`")),
         _ if devices.by() != By::Device => {
             return Err(invalid(
@@ -40,7 +43,7 @@ pub async fn read(plan: &Plan, devices: &Devices) -> Result<Listed<Cursor>, ApiE
         }
         Devices::Many(_) => {}
     }
-    let Listed { items: names, mut warnings } = devices.names(plan).await?;
+    let Listed { items: names, mut warnings } = devices.members(plan).await?;
     let count = names.len();
     if count > SERIES_MAX {
         return Err(invalid(format!(
@@ -60,9 +63,10 @@ fn invalid(why: impl Into<String>) -> ApiError {
 }
 
 /// The values of one of `count` devices.
-async fn of_device(plan: &Plan, device: String, count: usize) -> Result<Cursor, ApiError> {
-    if plan.is_finished(&device) {
-        return Ok(Cursor::of(device, Vec::new()));
+async fn of_device(plan: &Plan, device: DeviceId, count: usize) -> Result<Cursor, ApiError> {
+    let name = device.to_string();
+    if plan.is_finished(&name) {
+        return Ok(Cursor::of(name, Vec::new()));
     }
     // The allocator keeps much of the memory of whole events, which have many small parts.
     let page_bytes = Some(plan.page_bytes / if plan.query.metric == WHOLE_EVENTS { 2 } else { count });
@@ -74,11 +78,12 @@ async fn of_device(plan: &Plan, device: String, count: usize) -> Result<Cursor, 
     {
         query.start = time.saturating_sub(ROUNDING);
     }
-    let mut series = match (&plan.chart, plan.position(&device)) {
+    let mut series = match (&plan.chart, plan.position(&name)) {
         (Some(chart), _) => chart.read(&plan.source, query, plan.query.start).await?,
         (None, Some(position)) => Cursor::resume(&plan.source, query, position).await?,
         (None, None) => Cursor::open(&plan.source, query).await?,
     };
+    series.name = name;
     series.warnings.add(warnings);
     Ok(series)
 }
@@ -87,7 +92,7 @@ async fn of_device(plan: &Plan, device: String, count: usize) -> Result<Cursor, 
 /// count for that aggregate.
 pub async fn nearest(
     plan: &Plan,
-    device: &str,
+    device: &DeviceId,
     side: Side,
     usable_for: Option<Statistic>,
     warnings: &mut Warnings,

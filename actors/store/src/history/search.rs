@@ -72,6 +72,14 @@ pub(super) enum Found<'a> {
 }
 
 impl Reader {
+    /// The numbers among which all events are deleted.
+    pub fn deleted_events(&self) -> Result<RangeSet, ReadError> {
+        let reader = self.snapshot()?;
+        let mut deleted = RangeSet::from_iter(reader.catalog()?.tiers.gaps.iter().copied());
+        deleted.insert(0, reader.floors()?[millpond_core::record::Class::Raw as usize].0);
+        Ok(deleted)
+    }
+
     /// Begins a search for `devices`, which are sorted, or for all. It skips the records `without`.
     pub fn search<'a>(&self, devices: Option<&'a [String]>, without: &'a RangeSet) -> Result<Search<'a>, ReadError> {
         let reader = self.snapshot()?;

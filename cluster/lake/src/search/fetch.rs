@@ -171,7 +171,10 @@ impl<'a> Group<'a> {
             rows: rows_in_time(self.footer, self.number, &of.rows, &search.range),
             source,
             needs_sources: source.is_none()
-                && (search.query.is_ordered() || search.site.is_some() || !search.query.overlay.is_empty()),
+                && (search.query.is_ordered()
+                    || search.query.is_by_site
+                    || search.site.is_some()
+                    || !search.query.overlay.is_empty()),
             needs_records: search.query.is_ordered() && may_tie(),
         };
         (!part.rows.is_empty()).then_some(part)

@@ -159,7 +159,7 @@ fn a_released_archive_goes_on_with_new_files() {
 fn a_device_is_forgotten_in_a_released_archive() {
     block_on(async {
         let lake = golden().await;
-        lake.forget(TENANT, "press-1", T0 + 10 * DAY_MS).await.unwrap();
+        lake.forget(TENANT, None, "press-1", T0 + 10 * DAY_MS).await.unwrap();
         let mut expected = said(&released());
         expected.retain(|said| said.1 != "press-1");
         assert_eq!(rows(&lake).await, expected);

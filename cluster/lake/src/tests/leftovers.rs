@@ -37,7 +37,7 @@ fn a_forgotten_device_is_in_no_draft() {
     let folder = tempfile::tempdir().unwrap();
     block_on(async {
         let (lake, drafts) = interrupted(folder.path()).await;
-        lake.forget(TENANT, "press-1", T0 + 10 * DAY_MS).await.unwrap();
+        lake.forget(TENANT, None, "press-1", T0 + 10 * DAY_MS).await.unwrap();
         assert!(drafts.iter().all(|draft| !draft.exists()));
     });
 }
@@ -53,7 +53,7 @@ fn the_draft_of_an_upload_under_way_stays() {
         let mut upload = other.put_multipart(&place).await.unwrap();
         upload.put_part(PutPayload::from_static(b"half ")).await.unwrap();
         lake.remove_drafts().await.unwrap();
-        lake.forget(TENANT, "press-1", T0 + 10 * DAY_MS).await.unwrap();
+        lake.forget(TENANT, None, "press-1", T0 + 10 * DAY_MS).await.unwrap();
         assert!(
             drafts.iter().all(|draft| draft.exists()),
             "they cannot be distinguished from those of the other process"

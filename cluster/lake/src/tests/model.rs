@@ -66,7 +66,7 @@ impl Model {
                 let device = format!("press-{number}");
                 lake.refresh().await?;
                 for tenant in [TENANT, "other"] {
-                    lake.forget(tenant, &device, NOW).await?;
+                    lake.forget(tenant, None, &device, NOW).await?;
                 }
                 self.forgotten.push(device);
             }

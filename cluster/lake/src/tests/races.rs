@@ -84,7 +84,7 @@ fn what_is_forgotten_or_left_out_while_others_write_is_gone() {
         b.refresh().await.unwrap();
         a.append(&pieces[6..], &[taken(7, 12)], T0).await.unwrap();
         a.compact(T0 + 10 * DAY_MS).await.unwrap();
-        b.forget(TENANT, "press-1", T0 + 10 * DAY_MS).await.unwrap();
+        b.forget(TENANT, None, "press-1", T0 + 10 * DAY_MS).await.unwrap();
         let gone = |said: &Said| said.4 == 9 && said.1 == "press-3";
         let seqs: Vec<u64> = said(&pieces).into_iter().filter(gone).filter_map(|said| said.3).collect();
         assert!(!seqs.is_empty());
@@ -97,7 +97,7 @@ fn what_is_forgotten_or_left_out_while_others_write_is_gone() {
         assert_eq!(rows(&a).await, expected);
         // Neither does a handle that appends.
         let late = open(&store).await;
-        b.forget(TENANT, "press-2", T0 + 10 * DAY_MS).await.unwrap();
+        b.forget(TENANT, None, "press-2", T0 + 10 * DAY_MS).await.unwrap();
         let more = records(13, 14);
         late.append(&more, &[taken(13, 14)], T0).await.unwrap();
         expected.extend(said(&more));

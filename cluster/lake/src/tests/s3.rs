@@ -95,10 +95,10 @@ fn a_lake_in_a_bucket_is_the_same() {
         b.compact(T0 + 10 * DAY_MS).await.unwrap();
         assert_rows(&b, &pieces).await;
         assert_rows(&open(store()).await, &pieces).await;
-        b.forget(TENANT, "press-1", T0 + 10 * DAY_MS).await.unwrap();
+        b.forget(TENANT, None, "press-1", T0 + 10 * DAY_MS).await.unwrap();
         pass_commits(&b, T0 + 10 * DAY_MS).await;
         assert!(b.sweep(T0 + 20 * DAY_MS).await.unwrap().files > 0);
-        assert_eq!(b.prove_forgotten(TENANT, "press-1").await.unwrap(), []);
+        assert_eq!(b.prove_forgotten(TENANT, None, "press-1").await.unwrap(), []);
     });
 }
 

@@ -1,4 +1,4 @@
-//! Reports of a cloud, from the shifts that its sites have delivered. A range has the shifts that begin in it.
+//! Reports from the stored shifts of other sites. A range has the shifts that begin in it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,9 +31,14 @@ const DEFAULT_RANGE: Span = Span::from_secs(7 * 86_400);
 const LAG_DAYS_MAX: i32 = 2;
 
 pub async fn report(floor: &Floor, site: &str, tenant: Option<&str>, asked: ReportQuery) -> Result<Report, ApiError> {
-    let cloud = floor.cloud.as_ref().ok_or_else(|| ApiError::Invalid("only a cloud has the shifts of sites".into()))?;
     let is_all = site == ALL_SITES;
-    let mut sites = cloud.sites_with_shifts(tenant);
+    let mut sites = match &floor.cloud {
+        Some(cloud) => cloud.sites_with_shifts(tenant),
+        None if is_all => {
+            return Err(ApiError::Invalid("only a cloud has the shifts of all sites: name one in `site`".into()));
+        }
+        None => floor.plane.site.rows.ledger().sites().map(str::to_owned).collect(),
+    };
     sites.retain(|name| is_all || name == site);
     if sites.is_empty() && !is_all {
         return Err(ApiError::NotFound(format!(

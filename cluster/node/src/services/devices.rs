@@ -5,27 +5,28 @@ use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
 use millpond_macros::boxed_async;
 use millpond_proto::shared::QUARANTINE;
 use millpond_query::{
-    ApiError, Json,
+    ApiError, DEFAULT_TENANT, Json,
+    scope::{Directory, Scope},
     warnings::{Listed, Missing, Warning, Warnings},
 };
 
-use super::{RELEASE, is_of_another};
+use super::{RELEASE, Stores};
 use crate::{config::entries::Entry, services::Combined};
 
 #[boxed_async]
 impl DeviceApi for Combined {
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
         let mut listed = Listed::complete(Vec::new());
-        // The cloud's own site belongs to the default tenant.
-        if !is_of_another(asked.tenant.as_deref()) {
+        let stores = self.stores(&asked.scope)?;
+        if stores.has_own {
             listed.items = self.plane.devices_here(asked.clone()).await?;
             let here = listed.items.into_iter().map(|device| device.0.into()).collect();
             let Listed { items, warnings } = self.site.merge_devices(asked.clone(), here).await?;
             listed = Listed { items: items.into_iter().filter_map(of_json).collect(), warnings };
         }
-        if let Some(cloud) = &self.cloud {
-            let of_sites = cloud.devices(asked.tenant.as_deref()).await?.into_iter();
-            let of_sites = of_sites.filter(|device| asked.only.matches_json(device)).filter_map(of_json);
+        let of_sites = self.of_other_sites(&asked.scope).await?.noting(&mut listed.warnings);
+        if !of_sites.is_empty() {
+            let of_sites = of_sites.into_iter().filter(|device| asked.only.matches_json(device)).filter_map(of_json);
             listed.items.extend(of_sites.filter(|device| device.name() > asked.after.as_deref().unwrap_or_default()));
             listed.items.sort_by(|a, b| a.name().cmp(b.name()));
             listed.items.truncate(asked.limit);
@@ -33,25 +34,57 @@ impl DeviceApi for Combined {
         Ok(listed)
     }
 
-    async fn device_names(&self, tenant: Option<&str>) -> Result<Listed<String>, ApiError> {
+    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
         let mut listed = Listed::complete(Vec::new());
-        if !is_of_another(tenant) {
+        if self.stores(scope)?.has_own {
             listed = self.site.merge_device_names(self.plane.device_names_here().await?).await?;
         }
-        if let Some(cloud) = &self.cloud {
-            let of_sites = cloud.devices(tenant).await?;
-            listed.items.extend(of_sites.iter().filter_map(|device| device["device_id"].as_str()).map(str::to_owned));
-        }
+        let of_sites = self.of_other_sites(scope).await?.noting(&mut listed.warnings);
+        listed.items.extend(of_sites.iter().filter_map(|device| device["device_id"].as_str()).map(str::to_owned));
         listed.items.sort();
         listed.items.dedup();
         Ok(listed)
+    }
+
+    async fn directory(&self, scope: &Scope, names: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
+        let home = scope.site.clone().unwrap_or_else(|| self.site.site_name());
+        let Some(cloud) = self.cloud.as_ref().filter(|_| scope.site.is_none()) else {
+            return Ok((Directory { home, ..Directory::default() }, Warnings::default()));
+        };
+        let mut directory = match cloud.directory(scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT), names).await {
+            // Damage in another time must not fail the query.
+            Err(ApiError::Failed(why)) => {
+                let message = format!("devices of several sites that have one name may count as one: {why}");
+                let warnings = Warnings::from_iter([Warning::new(String::new(), Missing::Devices, message)]);
+                return Ok((Directory { home, ..Directory::default() }, warnings));
+            }
+            directory => Directory { home, ..directory? },
+        };
+        // The cloud's registry also has the devices of its sites, so only one with a home is the cloud's own.
+        if self.stores(scope)?.has_own {
+            for name in self.plane.device_names_here().await?.into_iter().chain(self.site.devices_with_home().await?) {
+                if let Some(sites) = directory.sites.get_mut(&name).filter(|sites| !sites.contains(&directory.home)) {
+                    sites.push(directory.home.clone());
+                }
+            }
+        }
+        Ok((directory, Warnings::default()))
     }
 
     async fn device(&self, device: &str) -> Result<Device, ApiError> {
         let here = if_known(self.plane.device_here(device).await)?.map(|device| device.0.into());
         let mut found = if_known(self.site.merge_device(device, here).await)?.and_then(of_json);
         if let (None, Some(cloud)) = (&found, &self.cloud) {
-            found = cloud.devices(None).await?.into_iter().find(|row| row["device_id"] == device).and_then(of_json);
+            let mut rows = cloud.devices(&Scope::default()).await?;
+            rows.retain(|row| row["device_id"] == device);
+            if let [first, second, ..] = &mut rows[..] {
+                let message = format!(
+                    "this is `{device}` of the tenant {}, and {} has one too: add ?site=NAME",
+                    first["tenant"], second["tenant"]
+                );
+                first["warnings"] = serde_json::json!([Warning::new(String::new(), Missing::Devices, message)]);
+            }
+            found = rows.into_iter().next().and_then(of_json);
         }
         self.or_unknown(device, found).await
     }
@@ -90,6 +123,19 @@ impl DeviceApi for Combined {
 }
 
 impl Combined {
+    async fn of_other_sites(&self, scope: &Scope) -> Result<Listed<Json>, ApiError> {
+        match self.stores(scope)? {
+            Stores { cloud: Some(cloud), .. } => Ok(Listed::complete(cloud.devices(scope).await?)),
+            Stores { other: Some(site), .. } => {
+                let (mut names, warnings) = self.site.devices_of_other_site(site).await?;
+                names.extend(self.plane.site.rows.corrections().of(site).new_names().map(str::to_owned));
+                let row = |name| serde_json::json!({ "device_id": name, "tenant": DEFAULT_TENANT, "sites": [site] });
+                Ok(Listed { items: names.into_iter().map(row).collect(), warnings })
+            }
+            _ => Ok(Listed::complete(Vec::new())),
+        }
+    }
+
     /// The error for a device that does not exist has the name that was probably meant.
     async fn or_unknown<T>(&self, device: &str, found: Option<T>) -> Result<T, ApiError> {
         if let Some(found) = found {

@@ -62,7 +62,7 @@ impl Combined {
             (parts.iter().map(|(_, part)| part.events).sum(), parts.iter().any(|(_, part)| part.truncated));
         let mut alerts: Vec<PreviewedAlert> = parts.into_iter().flat_map(|(_, part)| part.alerts).collect();
         alerts.sort_by_key(|alert| alert.since);
-        let (arrived, lacking) = self.metric_units(None).await?;
+        let (arrived, lacking) = self.metric_units(&Default::default()).await?;
         for metric in rule.when.metrics().iter().filter(|metric| lacking.is_empty() && !arrived.contains_key(*metric)) {
             let message = crate::unheard::notice(metric, None, arrived.keys().map(String::as_str));
             warnings.add([Warning::new(String::new(), Missing::Events, message)]);

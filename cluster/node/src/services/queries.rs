@@ -1,21 +1,19 @@
 //! Queries over the events of one device, or of many.
 
-use millpond_actors::journal::{
-    read::search,
-    search::{Journal, find},
-    units::metric_units,
-};
-use millpond_api::{queries::QueryApi, rules::Preview};
+use millpond_actors::journal::{read::search, search::Journal, units::metric_units};
+use millpond_api::{devices::DeviceApi, other_sites::OtherSiteApi, queries::QueryApi, rules::Preview};
+use millpond_cluster::sites::answer::earlier_keeper;
 use millpond_core::{correction::Added, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
     self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer, corrected,
     read::Pages,
-    series::{Series, SeriesQuery, TypePatterns},
+    scope::{Scope, warning_of_namesakes},
+    series::{By, Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Missing, Warning, Warnings},
 };
 
-use super::is_of_another;
+use super::{Stores, is_of_another};
 use crate::services::Combined;
 
 #[boxed_async]
@@ -33,7 +31,11 @@ impl Pages for Combined {
     }
 
     fn added(&self, device: &str, question: &Query) -> Vec<Added> {
-        let mut all = self.cloud.as_ref().map(|cloud| cloud.added(None, device, question)).unwrap_or_default();
+        if let Some(site) = question.site.as_ref().filter(|site| !self.site.is_own_site(site)) {
+            return corrected::added(self.plane.site.rows.corrections().of(site), site, device, question);
+        }
+        let cloud = self.cloud.as_ref().filter(|_| question.site.is_none());
+        let mut all = cloud.map(|cloud| cloud.added(device, question)).unwrap_or_default();
         if !is_of_another(question.tenant.as_deref()) {
             all.extend(corrected::added(self.plane.site.rows.corrections().own(), "", device, question));
         }
@@ -44,12 +46,16 @@ impl Pages for Combined {
 #[boxed_async]
 impl QueryApi for Combined {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
-        let question = query::series::question(&asked, self.device_types());
-        let (PartialResult::Rows(rows), mut warnings) = self.search(&question).await? else {
-            return Err(ApiError::Unavailable);
+        let mut question = query::series::question(&asked, self.device_types());
+        let (directory, mut warnings) = match asked.selection.by {
+            By::Device => self.directory(&question.scope(), asked.selection.names().as_deref()).await?,
+            By::None | By::Type | By::Site => Default::default(),
         };
-        warnings.add(rows.warnings(&question));
-        Ok(Listed { items: rows.answer(&question, asked.series_max)?, warnings })
+        question.is_by_site =
+            asked.selection.by == By::Site || directory.sites.keys().any(|name| directory.is_ambiguous(name));
+        let found = self.search(&question).await?.ok_or_else(earlier_keeper)?.noting(&mut warnings);
+        let items = query::series::of_sites(&asked, &question, &directory, found)?.noting(&mut warnings);
+        Ok(Listed { items, warnings })
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
@@ -59,13 +65,17 @@ impl QueryApi for Combined {
     }
 
     /// Names from the schemas, from the stored events, and from the sites of a cloud.
-    async fn metric_units(&self, tenant: Option<&str>) -> Result<(MetricUnits, Warnings), ApiError> {
-        let mut units = match &self.cloud {
-            Some(cloud) => cloud.metric_units(tenant.unwrap_or(DEFAULT_TENANT)).await?,
-            None => MetricUnits::new(),
+    async fn metric_units(&self, scope: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
+        let stores = self.stores(scope)?;
+        let mut units = match stores {
+            Stores { other: Some(site), .. } => return self.site.metrics_of_other_site(site).await,
+            Stores { cloud: Some(cloud), .. } => {
+                cloud.metric_units(scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT)).await?
+            }
+            _ => MetricUnits::new(),
         };
         let mut warnings = Warnings::default();
-        if is_of_another(tenant) {
+        if !stores.has_own {
             return Ok((units, warnings));
         }
         query::join_units(&mut units, self.plane.read(metric_units).await?);
@@ -85,8 +95,17 @@ impl QueryApi for Combined {
 
 impl Combined {
     async fn answer(&self, question: &Query) -> Result<QueryAnswer, ApiError> {
-        let (found, warnings) = self.search(question).await?;
-        let mut answer = query::answer(question, found);
+        let Some(Listed { items: found, mut warnings }) = self.search(question).await? else {
+            return self.site.points_of_other_site(question).await;
+        };
+        if self.cloud.as_ref().is_some_and(|cloud| !cloud.is_roaming(&question.device_id)) {
+            let with_values = found.iter().filter(|(site, of_site)| !site.is_empty() && !of_site.is_empty());
+            warnings.add(warning_of_namesakes(
+                &question.device_id,
+                &Vec::from_iter(with_values.map(|(site, _)| site.clone())),
+            ));
+        }
+        let mut answer = query::answer(question, query::join_sites(question, found)?);
         answer.warnings.add(warnings);
         Ok(answer)
     }
@@ -101,26 +120,46 @@ impl Combined {
         ))
     }
 
-    async fn search(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
-        let (mut found, mut warnings) = self.search_own(question).await?;
-        if let Some(cloud) = &self.cloud {
-            query::join(&mut found, cloud.find(question).await?);
-            warnings.add(cloud.warning());
-            warnings.add(cloud.warnings_of_loss(question));
-            warnings.add(cloud.warning_of_move(question.tenant.as_deref().unwrap_or(query::DEFAULT_TENANT)));
+    /// The results by site. `None` when the node that has another site's records returns only points.
+    async fn search(&self, question: &Query) -> Result<Option<Listed<(String, PartialResult)>>, ApiError> {
+        let scope = question.scope();
+        let stores = self.stores(&scope)?;
+        if let Some(site) = stores.other {
+            return self.search_other(site, question).await;
+        }
+        let mut items = Vec::new();
+        let mut warnings = Warnings::default();
+        if stores.has_own {
+            let (found, lacking) = self.search_own(question).await?;
+            items.push((self.site.site_name(), found));
+            warnings = lacking;
+        }
+        if let Some(cloud) = stores.cloud {
+            items.extend(cloud.find(question).await?.noting(&mut warnings));
         }
         warnings.add(self.inventory.iter().flat_map(|files| {
             files.warnings(&self.plane.settings.now().name, Missing::Events, question.start, question.end)
         }));
         warnings.add(self.undecodable.warnings(Missing::Events, question.tenant.as_deref()));
-        Ok((found, warnings))
+        Ok(Some(Listed { items, warnings }))
     }
 
-    /// Searches the events of this node and its site. They belong to the default tenant only.
-    async fn search_own(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
-        if is_of_another(question.tenant.as_deref()) {
-            return Ok((find(&[], question)?, Warnings::default()));
+    async fn search_other(
+        &self,
+        site: &str,
+        question: &Query,
+    ) -> Result<Option<Listed<(String, PartialResult)>>, ApiError> {
+        let selected = corrected::select(self.plane.site.rows.corrections().of(site), site, question);
+        let question = &Query { overlay: selected.overlay.clone(), ..question.clone() };
+        let Some((mut found, warnings)) = self.site.search_other_site(site, question).await? else { return Ok(None) };
+        if let Some(values) = corrected::own_values(&selected, question)? {
+            query::join(&mut found, values);
         }
+        Ok(Some(Listed { items: vec![(site.to_owned(), found)], warnings }))
+    }
+
+    /// Searches the events of this node and its site.
+    async fn search_own(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
         let selected = corrected::select(self.plane.site.rows.corrections().own(), "", question);
         let question = &Query { overlay: selected.overlay.clone(), ..question.clone() };
         let (mut found, mut warnings) = match self.with_peers() {

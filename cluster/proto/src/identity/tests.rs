@@ -136,6 +136,7 @@ fn an_invitation_keeps_host_names_before_ip_addresses() {
 
 fn token(addrs: Vec<core::net::SocketAddr>) -> Token {
     Token {
+        is_for_neighbor: false,
         addrs,
         names: Vec::new(),
         authority: [3; 32],

@@ -39,6 +39,9 @@ pub struct Token {
     /// It connects another site to this one, instead of admitting nodes.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_for_site: bool,
+    /// It connects two sites that are no clouds. Earlier versions take it for an invitation of a node, and are refused.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_for_neighbor: bool,
     /// The ticket is for the new box of a site.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<Predecessor>,

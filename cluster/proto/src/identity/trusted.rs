@@ -5,6 +5,7 @@
 //! classes = ["alert", "pane"]         # which records of this site its nodes may fetch
 //! devices = ["press-*", "oven-*"]     # from which devices; default: all
 //! addresses = ["10.1.0.5:7800"]       # where this node fetches that site's records; default: nowhere
+//! mutual = true                       # each site fetches over the connections that either one opens; default: false
 //! take = ["alert", "pane"]            # which classes it fetches; default: all that the other site permits
 //! uplink = ["10.9.0.5:7800"]          # where this node delivers its site's records, if the other one is a cloud
 //! permit = ["alerts", "commands"]     # what that cloud may do; default: rollouts, alerts and registry
@@ -58,6 +59,8 @@ pub struct Trusted {
     pub terms: SharingPolicy,
     /// Nodes of the site from which records are fetched, as `host:port`.
     pub addresses: Vec<String>,
+    /// Each site fetches over the connections that either one opens.
+    pub is_mutual: bool,
     /// The classes that are fetched.
     pub take: Vec<Class>,
     /// Nodes to which this site's records are delivered within the sharing policy, as `host:port`. The first one that
@@ -84,6 +87,8 @@ struct File {
     devices: Vec<String>,
     #[serde(default)]
     addresses: Vec<String>,
+    #[serde(default, rename = "mutual", skip_serializing_if = "std::ops::Not::not")]
+    is_mutual: bool,
     #[serde(default = "all_classes")]
     take: Vec<Class>,
     #[serde(default)]
@@ -125,6 +130,7 @@ impl Trusted {
             authority,
             terms,
             addresses: Vec::new(),
+            is_mutual: false,
             take: all_classes(),
             uplink: Vec::new(),
             budget: None,
@@ -140,6 +146,10 @@ impl Trusted {
         let classes = if uplink.is_empty() { vec![Class::Alert, Class::Pane] } else { all_classes() };
         let terms = SharingPolicy { classes, devices: all_devices(), masks: Masks::default() };
         Ok(Trusted { uplink, ..Trusted::new(authority, terms)? })
+    }
+
+    pub fn is_fetched(&self) -> bool {
+        self.is_mutual || !self.addresses.is_empty()
     }
 
     pub fn permits(&self) -> Vec<String> {
@@ -173,11 +183,11 @@ impl Trusted {
     }
 
     fn file(&self) -> File {
-        let Trusted { site, authority, terms, addresses, take, uplink, budget, permit } = self.clone();
+        let Trusted { site, authority, terms, addresses, is_mutual, take, uplink, budget, permit } = self.clone();
         let authority = pem::encode(pem::CERTIFICATE, &authority);
         let SharingPolicy { classes, devices, masks: Masks { masks: mask, secret } } = terms;
         let secret = (secret != NO_SECRET).then(|| hex::encode(secret));
-        File { classes, devices, addresses, take, uplink, authority, site, secret, budget, permit, mask }
+        File { classes, devices, addresses, is_mutual, take, uplink, authority, site, secret, budget, permit, mask }
     }
 
     /// Reads the file `name`.
@@ -223,8 +233,8 @@ impl Trusted {
         if let Some(word) = file.permit.iter().flatten().find(|word| !all_permits().contains(&word.as_str())) {
             return Err(wrong(format!("permit: {word:?} is not one of {}", all_permits().join(", "))));
         }
-        let File { addresses, take, uplink, budget, permit, .. } = file;
-        Ok(Trusted { addresses, take, uplink, budget, permit, ..trusted })
+        let File { addresses, is_mutual, take, uplink, budget, permit, .. } = file;
+        Ok(Trusted { addresses, is_mutual, take, uplink, budget, permit, ..trusted })
     }
 }
 
@@ -275,6 +285,7 @@ mod tests {
         let terms = SharingPolicy { classes: vec![Class::Pane], devices: vec!["oven-*".to_owned()], masks };
         let (authority, addresses) = (authority.certificate().clone(), vec!["oven.example:7800".to_owned()]);
         Trusted {
+            is_mutual: true,
             permit: Some(vec!["commands".to_owned()]),
             site: "bakery".to_owned(),
             authority,

@@ -92,6 +92,44 @@ impl Mask {
     }
 }
 
+pub const MASK_EXAMPLES: &str = "for example drop:operator*, token:badge@press-*, round/1:temperature, names@press-*";
+
+/// The form that people write: `HOW:METRIC,…@DEVICE,…`.
+impl std::str::FromStr for Mask {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Mask, String> {
+        let (rest, devices) = text.split_once('@').unwrap_or((text, "*"));
+        let (how, metrics) = rest.split_once(':').unwrap_or((rest, ""));
+        let (how, digits) = how.split_once('/').map_or((how, None), |(how, digits)| (how, Some(digits)));
+        let list =
+            |text: &str| text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();
+        let (how, device) = match how {
+            "drop" => (How::Drop, false),
+            "token" => (How::Token, false),
+            "round" => (How::Round, false),
+            "names" => (How::Token, true),
+            _ => return Err("a mask begins with drop, token, round or names".to_owned()),
+        };
+        let digits = digits.map(str::parse).transpose().map_err(|_| "the digits are not a number")?;
+        let mask = Mask { devices: list(devices), metrics: list(metrics), how, digits, device };
+        mask.problem().map_or(Ok(mask), Err)
+    }
+}
+
+impl fmt::Display for Mask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let how = match self.how {
+            How::Drop => "drop".to_owned(),
+            How::Token if self.device => "names".to_owned(),
+            How::Token => "token".to_owned(),
+            How::Round => format!("round/{}", self.digits.unwrap_or(0)),
+        };
+        let metrics = if self.metrics.is_empty() { String::new() } else { format!(":{}", self.metrics.join(",")) };
+        write!(f, "{how}{metrics}@{}", self.devices.join(","))
+    }
+}
+
 /// The masks for a site.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

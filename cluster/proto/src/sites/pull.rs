@@ -64,6 +64,8 @@ struct Address {
     /// The address is not used before this time.
     again_at: Mono,
     failures: u32,
+    /// There is no connection.
+    is_closed: bool,
 }
 
 #[derive(Debug)]
@@ -94,7 +96,7 @@ impl Pull {
         if now < self.paused_until {
             return Step::Wait { until: self.paused_until };
         }
-        let awake = |address: &&(usize, &Address)| address.1.again_at <= now;
+        let awake = |address: &&(usize, &Address)| !address.1.is_closed && address.1.again_at <= now;
         if let Some((address, _)) =
             self.addresses.iter().enumerate().filter(|d| awake(&d)).find(|(_, d)| d.look_at <= now)
         {
@@ -106,14 +108,42 @@ impl Pull {
                 Step::Fetch { address, wanted }
             }
             None => {
-                let next = self.addresses.iter().map(|address| address.look_at.max(address.again_at)).min();
+                let next = self
+                    .addresses
+                    .iter()
+                    .filter(|address| !address.is_closed)
+                    .map(|address| address.look_at.max(address.again_at))
+                    .min();
                 Step::Wait { until: next.unwrap_or(now.after(RETRY.max)) }
             }
         }
     }
 
+    /// An address has a new connection, and is queried at once. A new address has the next number.
+    pub fn open(&mut self, address: usize) {
+        if address == self.addresses.len() {
+            self.addresses.push(Address::default());
+        }
+        let known = &mut self.addresses[address];
+        *known = Address { heard: std::mem::take(&mut known.heard), ..Address::default() };
+    }
+
+    /// It is not used until it is opened again.
+    pub fn close(&mut self, address: usize) {
+        self.addresses[address].is_closed = true;
+        self.addresses[address].offers.clear();
+    }
+
     /// Applies the offers of an address.
     pub fn offered(&mut self, address: usize, now: Mono, offers: &[Offer]) {
+        self.announced(address, offers);
+        let Some(address) = self.addresses.get_mut(address) else { return };
+        address.look_at = now.after(LOOK_EVERY);
+        address.failures = 0;
+    }
+
+    /// The same between two queries.
+    pub fn announced(&mut self, address: usize, offers: &[Offer]) {
         let mut journal_ids: BTreeSet<JournalId> = self.held.keys().map(|(_, journal_id)| *journal_id).collect();
         let mut taken: BTreeMap<Lane, RangeSet> = BTreeMap::new();
         for offer in offers {
@@ -129,7 +159,6 @@ impl Pull {
         }
         let Some(address) = self.addresses.get_mut(address) else { return };
         (address.heard, address.offers) = (taken.clone(), taken);
-        (address.look_at, address.failures) = (now.after(LOOK_EVERY), 0);
     }
 
     /// Records have moved between journals.

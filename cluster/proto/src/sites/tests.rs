@@ -332,6 +332,7 @@ fn question() -> impl Strategy<Value = Question> {
     let revoked = vec(any::<u8>(), 0..50).prop_map(Bytes::from);
     prop_oneof![
         (any::<u16>(), revoked).prop_map(|(version, revoked)| Question::Offers {
+            only_stored: version % 2 == 0,
             version,
             revoked,
             timelines: None,
@@ -340,7 +341,15 @@ fn question() -> impl Strategy<Value = Question> {
         (any::<u8>(), any::<bool>(), any::<(u64, u64)>(), classes).prop_map(|(origin, raw, (first, last), classes)| {
             let JournalId { origin, incarnation } = journal_id(origin);
             let track = if raw { Track::Raw } else { Track::Results };
-            Question::Range { origin, incarnation, track, first: Seq(first), last: Seq(last), classes }
+            Question::Range {
+                origin,
+                incarnation,
+                track,
+                first: Seq(first),
+                last: Seq(last),
+                classes,
+                only_stored: first % 2 == 0,
+            }
         }),
     ]
 }

@@ -43,9 +43,18 @@ pub fn digest(fingerprints: impl Iterator<Item = u64>) -> u64 {
     fingerprints.fold(0, u64::wrapping_add)
 }
 
-/// The cloud's response to [`Request::Compare`].
-pub fn compare(book: &Book, theirs: u64) -> Response {
-    let own = Vec::from_iter(book.entries().map(|entry| entry.fingerprint()));
+/// Why entries of another site cannot be added to its book.
+pub fn problem_of(book: &Book, entries: &[Entry]) -> Option<String> {
+    let is_too_full = || entries.iter().any(|entry| book.is_too_full_for(entry));
+    entries
+        .iter()
+        .find_map(Entry::problem)
+        .or_else(|| is_too_full().then(|| "it has as many of this site as it keeps".to_owned()))
+}
+
+/// The response to [`Request::Compare`].
+pub fn compare(entries: impl Iterator<Item = Entry>, theirs: u64) -> Response {
+    let own = Vec::from_iter(entries.map(|entry| entry.fingerprint()));
     if digest(own.iter().copied()) == theirs { Response::Has } else { Response::Differs(own) }
 }
 
@@ -103,7 +112,7 @@ mod tests {
         while let Some(request) = sender.next(shared) {
             assert!(record::encode(&request).len() < crate::sites::QUESTION_BYTES_MAX);
             let response = match request.clone() {
-                Request::Compare(theirs) => compare(cloud, theirs),
+                Request::Compare(theirs) => compare(cloud.entries(), theirs),
                 Request::Fetch(_) => panic!("a sender fetches nothing"),
                 Request::Store(entries) => {
                     sent += entries.len();

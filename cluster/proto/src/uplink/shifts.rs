@@ -88,8 +88,9 @@ fn blocks_of(stamps: &Stamps, machine: &str) -> impl Iterator<Item = Block> {
 }
 
 /// The cloud's response to [`Request::List`].
-pub fn list(stamps: &Stamps, after: Option<&Block>) -> Response {
-    let machines = stamps.keys().filter(|machine| after.is_none_or(|after| **machine >= after.machine));
+pub fn list(stamps: &Stamps, after: Option<&Block>, is_permitted: impl Fn(&str) -> bool) -> Response {
+    let machines =
+        stamps.keys().filter(|machine| is_permitted(machine) && after.is_none_or(|after| **machine >= after.machine));
     let is_later =
         |block: &Block| after.is_none_or(|after| (&block.machine, block.first) > (&after.machine, after.first));
     Response::Blocks(

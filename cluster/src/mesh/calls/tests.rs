@@ -17,6 +17,10 @@ fn every_call_has_its_released_bytes() {
     golden.check(devices::DEVICES);
     golden.check(edit_copies::HAS_EDITS);
     golden.check(other_sites::OTHER_SITE);
+    golden.check(other_sites::SEARCH);
+    golden.check(other_sites::DEVICES);
+    golden.check(other_sites::METRICS);
+    golden.check(sites::COPY);
     golden.check(outlook::GLIMPSE);
     golden.check(outlook::FLEETS);
     golden.check(outlook::OPEN_PANES);

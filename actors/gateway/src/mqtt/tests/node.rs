@@ -195,6 +195,10 @@ impl MemberApi for FakeSite {
 
 #[boxed_async]
 impl OtherSiteApi for FakeSite {
+    fn is_own_site(&self, _: &str) -> bool {
+        false
+    }
+
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Err(ApiError::Unavailable)
     }

@@ -1,0 +1,106 @@
+//! Deletes the events of a device at all nodes of the cloud, with its shifts and corrections.
+
+use std::collections::BTreeSet;
+
+use millpond_api::{cloud::Forgotten, instructions::InstructionApi, peers::Answers};
+use millpond_core::{level::Level, time::Timestamp};
+use millpond_query::{
+    ApiError,
+    corrected::View,
+    scope::{Scope, ambiguity},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Cloud,
+    peers::{FETCH, FORGET},
+};
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Forget {
+    pub device: String,
+    pub tenant: String,
+    /// `None`: at all sites of the tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+}
+
+impl Forget {
+    /// For a site of its tenant.
+    pub fn holds_at(&self, site: &str) -> bool {
+        self.site.as_deref().is_none_or(|own| own == site)
+    }
+}
+
+pub(crate) async fn forget(cloud: &Cloud, scope: &Scope, device: &str) -> Result<Forgotten, ApiError> {
+    let of_all = |answers: Answers<()>| match answers.missing.first() {
+        Some((peer, why)) => Err(ApiError::Failed(format!(
+            "the node {} may still have events of {device}, so repeat this later: {why}",
+            peer.name
+        ))),
+        None => Ok(()),
+    };
+    // Forgetting empties the replicas, from which an absent peer has yet to copy the events of other devices.
+    of_all(cloud.peers().ask(FETCH, &()).await?)?;
+    let mut forget = Forget { device: device.to_owned(), tenant: cloud.tenant_in(scope), site: scope.site.clone() };
+    match &forget.site {
+        Some(site) if !cloud.knows(site)? => {
+            return Err(ApiError::NotFound(format!("there are no records of a site `{site}` here")));
+        }
+        None if !cloud.is_roaming(device) => {
+            let mut sites = sites_with(cloud, &forget.tenant, device).await?;
+            if let Some(why) = ambiguity(device, &sites) {
+                return Err(ApiError::Invalid(why));
+            }
+            forget.site = sites.pop();
+        }
+        _ => {}
+    }
+    let names = cloud.stored_names(&forget).await?;
+    if cloud.inner.plane.site.level() < Level::TOMBSTONES_OF_SITES {
+        for name in &names {
+            if let Some(other) =
+                sites_with(cloud, &forget.tenant, name).await?.iter().find(|site| !forget.holds_at(site))
+            {
+                return Err(ApiError::Invalid(format!(
+                    "{other} has a `{name}` too, and the cloud can forget that of one site only after `millpond upgrade --confirm`"
+                )));
+            }
+        }
+        forget.site = None;
+    }
+    let mut rows_in_files_to_be_swept = 0;
+    for name in &names {
+        let of_name = Forget { device: name.clone(), ..forget.clone() };
+        rows_in_files_to_be_swept += forget_here(cloud, &of_name).await?;
+        of_all(cloud.peers().ask(FORGET, &of_name).await?)?;
+    }
+    cloud.erase_shifts(&forget, &names).await?;
+    cloud.erase_corrections(&forget, &names).await?;
+    let Forget { device, tenant, site } = forget;
+    Ok(Forgotten { device, tenant, site, rows_in_files_to_be_swept })
+}
+
+/// Returns the number of rows in files that the next sweep deletes.
+pub(crate) async fn forget_here(cloud: &Cloud, forget: &Forget) -> Result<u64, ApiError> {
+    let remains = cloud.opened_archive()?.forget(cloud, forget).await.map_err(ApiError::Failed)?;
+    Ok(remains.iter().map(|remains| remains.rows).sum())
+}
+
+/// The sites that have or had a device, or at least two of them. So a repeated request cannot hit the remaining namesake.
+async fn sites_with(cloud: &Cloud, tenant: &str, device: &str) -> Result<Vec<String>, ApiError> {
+    let mut sites = BTreeSet::from_iter(cloud.sites_of(device));
+    sites.retain(|site| cloud.is_of(Some(tenant), site));
+    let commit = cloud.inner.border()?.map(|(_, commit)| commit).unwrap_or_default();
+    let tombstones = commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant && *stone.device == *device);
+    sites.extend(tombstones.filter_map(|stone| stone.site.as_deref().map(str::to_owned)));
+    for site in cloud.inner.known_sites()? {
+        for view in [View::as_sent(), View::default()] {
+            let is_open = sites.len() < 2 && !sites.contains(&site) && cloud.is_of(Some(tenant), &site);
+            if is_open && cloud.has_events(tenant, Some(&site), device, Timestamp::MIN, view).await? {
+                sites.insert(site.clone());
+            }
+        }
+    }
+    Ok(sites.into_iter().collect())
+}

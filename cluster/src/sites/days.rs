@@ -1,0 +1,78 @@
+//! Reads stored shifts for another site or a cloud, and stores those that have arrived.
+
+use std::collections::BTreeMap;
+
+use millpond_actors::DataPlaneHandle;
+use millpond_core::{
+    plant::{
+        clock::Date,
+        ledger::{Packed, Row},
+    },
+    time::Timestamp,
+};
+use millpond_proto::uplink::shifts::BYTES_MAX;
+use millpond_query::{ApiError, budget::Meter};
+
+/// Days of machines, from one site and from all. Each takes about 200 bytes of memory.
+const OF_SITE_MAX: usize = 1_000_000;
+const OF_ALL_MAX: usize = 5_000_000;
+
+/// As many as fit into a message, without the erased ones.
+///
+/// # Errors
+/// When they cannot be read.
+pub async fn first_days(
+    plane: &DataPlaneHandle,
+    site: &str,
+    wanted: Vec<(String, Date)>,
+) -> Result<Vec<Packed>, ApiError> {
+    let mut days: Vec<Packed> = Vec::new();
+    let mut bytes = 0;
+    for (machine, date) in wanted {
+        let found = plane.days(site, &machine, date..=date, Meter::default()).await?;
+        for day in found.into_iter().filter(|day| !day.bytes.is_empty()) {
+            bytes += day.bytes.len();
+            days.push(day);
+        }
+        if bytes >= BYTES_MAX {
+            break;
+        }
+    }
+    Ok(days)
+}
+
+/// The days of a forgotten machine are stored as erased.
+///
+/// # Errors
+/// `Invalid` when they are malformed or too many.
+pub async fn store_days(
+    plane: &DataPlaneHandle,
+    site: &str,
+    days: Vec<Packed>,
+    forgotten_until: &(dyn Fn(&str) -> Option<Timestamp> + Sync),
+) -> Result<(), ApiError> {
+    if is_too_full_for(plane, site, &days) {
+        return Err(ApiError::Invalid("it has as many as it keeps".into()));
+    }
+    let mut rows = Vec::new();
+    for packed in days {
+        let day = packed.day().ok_or_else(|| ApiError::Invalid("it cannot read them".into()))?;
+        let is_forgotten = |name: &str| forgotten_until(name).is_some_and(|until| day.start() <= until);
+        rows.push(Row::Day(if is_forgotten(&packed.machine) || is_forgotten(&day.source) {
+            Packed::erased(site, &packed.machine, packed.date)
+        } else {
+            let stored = first_days(plane, site, vec![(packed.machine.clone(), packed.date)]).await?;
+            let now = plane.env.wall();
+            stored.iter().fold(Packed { site: site.to_owned(), ..packed }, |new, stored| new.replacing(stored, now))
+        }));
+    }
+    plane.store_plant(rows).await
+}
+
+fn is_too_full_for(plane: &DataPlaneHandle, site: &str, days: &[Packed]) -> bool {
+    let ledger = plane.site.rows.ledger();
+    let stamps = ledger.stamps(site);
+    let is_new = |day: &Packed| !stamps.get(&day.machine).is_some_and(|known| known.contains_key(&day.date));
+    let of_site: usize = stamps.values().map(BTreeMap::len).sum();
+    (of_site >= OF_SITE_MAX || ledger.days() >= OF_ALL_MAX) && days.iter().any(is_new)
+}
