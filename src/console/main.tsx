@@ -27,6 +27,7 @@ import { Firmware } from './pages/firmware';
 import { Help } from './pages/help';
 import { Overview } from './pages/overview';
 import { Sinks } from './pages/sinks';
+import { SiteDevicePage } from './pages/site-device';
 import { Sources } from './pages/sources';
 import { Empty, Loading, Problem } from './parts/basics';
 import { Frame, viewOf } from './parts/frame';
@@ -50,6 +51,8 @@ function Page() {
   if (page === 'reports') return <Reports />;
   if (page === 'setup') return <Setup key={route.value.params.get('new')} kind={name} name={more[0]} />;
   if (page === 'overview') return <Overview />;
+  const site = route.value.params.get('site');
+  if (page === 'devices' && name && site) return <SiteDevicePage key={`${site}/${name}`} site={site} device={name} />;
   if (page === 'devices') return name === undefined ? <Devices /> : <DevicePage key={name} device={name} />;
   if (page === 'alerts') return <Alerts />;
   if (page === 'explore') return <Explore />;

@@ -1,5 +1,9 @@
 // Generated from the OpenAPI document by schemas.mjs. Do not edit.
 export type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
+export type Acceptance = {
+  policy: SharingPolicy | null;
+  token: string;
+}
 export type Aggregates = {
   count: number;
   doubts?: DoubtReason[];
@@ -656,6 +660,7 @@ export type FirmwareStep =
 export type Forgotten = {
   device: string;
   rows_in_files_to_be_swept: number;
+  site?: string;
   tenant: string;
 }
 export type Health = {
@@ -754,6 +759,7 @@ export type Invitation = {
 }
 export type Joined = {
   cloud: string | null;
+  site?: string;
 }
 export type Journal = {
   classes: {
@@ -995,6 +1001,15 @@ export type NamedText = {
   name: string;
   text: string;
 }
+export type Neighbor = {
+  addresses: string[];
+  fetched: boolean;
+  policy: SharingPolicy;
+  site: string;
+}
+export type Neighbors = {
+  neighbors: Neighbor[];
+}
 export type NewAlert = {
   device_id: string;
   message: string;
@@ -1049,6 +1064,7 @@ export type NewInvitation = {
   address: string | null;
   expires: Duration | null;
   for_site: boolean;
+  policy: SharingPolicy | null;
   replaces: string | null;
   tenant: string | null;
 }
@@ -1560,6 +1576,11 @@ export type ShadowRule = {
   only_new: number;
   only_old: number;
   rule: string;
+}
+export type SharingPolicy = {
+  classes: Class[];
+  devices: string[];
+  masks: string[];
 }
 export type ShiftSpec = {
   breaks: string[];

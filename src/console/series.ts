@@ -19,14 +19,14 @@ export type Lines = {
 
 /** The values of a metric of a device. With `wantsBand`, peaks stay visible in every range. */
 export async function deviceLines(
-  device: string,
+  { site, device }: { site?: string; device: string },
   metric: string,
   from: number,
   to: number,
   signal?: AbortSignal,
   wantsBand = true,
 ): Promise<Lines> {
-  const range = { device_id: device, metric, start: Math.round(from), end: Math.round(to) };
+  const range = { site, device_id: device, metric, start: Math.round(from), end: Math.round(to) };
   const load = async (how: Record<string, string | number>) =>
     get<Points>(path(['query'], { ...range, ...how }), signal);
   if (to - from <= RAW_MS_MAX) {

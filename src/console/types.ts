@@ -64,6 +64,7 @@ export type Action =
   | 'sinks'
   | 'sinks_change'
   | 'mute'
+  | 'neighbors'
   | 'quarantine'
   | 'losses'
   | 'refusals'

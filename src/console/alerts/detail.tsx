@@ -48,7 +48,7 @@ export function AlertDetail({ alert, onChange }: { alert: Alert; onChange: () =>
       <dl>
         <dt>{t.alerts.device}</dt>
         <dd>
-          <a href={href(['devices', alert.key], { metric: alert.metric })}>{alert.key}</a>
+          <a href={href(['devices', alert.key], { site: alert.site ?? '', metric: alert.metric })}>{alert.key}</a>
         </dd>
         <dt>{t.alerts.rule}</dt>
         <dd>
@@ -135,9 +135,12 @@ function Around({ alert, unit }: { alert: Alert; unit: string | undefined }) {
   const [from, to] = [alert.since - margin, Math.min(end + margin, now)];
   useEffect(() => {
     const loading = new AbortController();
-    deviceLines(alert.key, alert.metric, from, to, loading.signal).then(setAnswer, () => {
-      if (!loading.signal.aborted) setAnswer({ lines: [], hasBand: false });
-    });
+    deviceLines({ site: alert.site ?? '', device: alert.key }, alert.metric, from, to, loading.signal).then(
+      setAnswer,
+      () => {
+        if (!loading.signal.aborted) setAnswer({ lines: [], hasBand: false });
+      },
+    );
     return () => loading.abort();
   }, [from, to]);
   if (!answer) return <Loading />;

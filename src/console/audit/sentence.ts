@@ -62,6 +62,8 @@ const PHRASES: Record<string, string> = {
   'POST site/conflicts/resolve': 'resolve a conflict',
   'POST site/invitations': 'create an invitation',
   'POST site/join': 'join a site or a cloud',
+  'PUT site/neighbors/*': 'change what the site % gets',
+  'DELETE site/neighbors/*': 'disconnect the site %',
   'DELETE site/members/*': 'remove the node %',
 };
 

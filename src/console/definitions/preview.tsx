@@ -91,7 +91,7 @@ function Past({ device, metric, result, alerts, limit }: PastProps) {
   const [answer, setAnswer] = useState<Lines>();
   useEffect(() => {
     const loading = new AbortController();
-    deviceLines(device, metric, range.from, range.to, loading.signal).then(setAnswer, () => undefined);
+    deviceLines({ device }, metric, range.from, range.to, loading.signal).then(setAnswer, () => undefined);
     return () => loading.abort();
   }, [range]);
   const spans = useMemo(

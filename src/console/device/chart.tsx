@@ -121,7 +121,7 @@ function Numbers({
 
   useEffect(() => {
     const loading = new AbortController();
-    deviceLines(device, metric, from, to, loading.signal).then(
+    deviceLines({ device }, metric, from, to, loading.signal).then(
       (lines) => {
         setAnswer(lines);
         setError(undefined);

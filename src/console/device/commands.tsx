@@ -21,9 +21,9 @@ const TONES: Record<Command['status'], Tone> = {
   expired: 'warning',
 };
 
-export function Commands({ device }: { device: string }) {
+export function Commands({ device, site = '' }: { device: string; site?: string }) {
   const [sent, setSent] = useState<Command[]>([]);
-  const { data, error, reload } = useLoaded<Api.Commands>(path(['devices', device, 'commands']), 3000);
+  const { data, error, reload } = useLoaded<Api.Commands>(path(['devices', device, 'commands'], { site }), 3000);
   const mine = new Set(sent.map(({ id }) => id));
   const others = (data?.commands ?? []).filter(({ id }) => !mine.has(id)).reverse();
   const add = (command: Command) => {
@@ -33,11 +33,11 @@ export function Commands({ device }: { device: string }) {
   if (!can('command') && others.length === 0) return null;
   return (
     <Card title={t.commands.title}>
-      {can('command') && <Form device={device} onSent={add} />}
+      {can('command') && <Form device={device} site={site} onSent={add} />}
       <Problem error={error} />
       <ul class="rows">
         {sent.map((command) => (
-          <Followed key={command.id} device={device} command={command} />
+          <Followed key={command.id} device={device} site={site} command={command} />
         ))}
         {others.map((command) => (
           <Row key={command.id} command={command} />
@@ -47,7 +47,7 @@ export function Commands({ device }: { device: string }) {
   );
 }
 
-function Form({ device, onSent }: { device: string; onSent: (command: Command) => void }) {
+function Form({ device, site, onSent }: { device: string; site: string; onSent: (command: Command) => void }) {
   const [body, setBody] = useState('');
   const { run, isBusy, error } = useAction();
   const isValid = parsedObject(body) !== undefined;
@@ -58,7 +58,7 @@ function Form({ device, onSent }: { device: string; onSent: (command: Command) =
     const [name, seconds] = [String(fields.get('name')), Number(fields.get('deadline'))];
     void run(async () => {
       const wanted = { name, body: parsedObject(body) ?? null, deadline_s: seconds };
-      const answer = await send<Command>('POST', path(['devices', device, 'commands']), wanted);
+      const answer = await send<Command>('POST', path(['devices', device, 'commands'], { site }), wanted);
       onSent({ ...answer, name, body: wanted.body, created: Date.now(), deadline: Date.now() + seconds * 1000 });
     });
   };
@@ -94,13 +94,15 @@ function Form({ device, onSent }: { device: string; onSent: (command: Command) =
 }
 
 /** A command that was sent here: it stays when it has finished. */
-function Followed({ device, command }: { device: string; command: Command }) {
+function Followed({ device, site, command }: { device: string; site: string; command: Command }) {
   const [state, setState] = useState(command);
   const isOpen = state.status === 'queued' || state.status === 'sent';
   useEffect(() => {
     if (!isOpen) return;
     const timer = setInterval(async () => {
-      const answer = await get<Command>(path(['devices', device, 'commands', command.id])).catch(() => undefined);
+      const answer = await get<Command>(path(['devices', device, 'commands', command.id], { site })).catch(
+        () => undefined,
+      );
       if (answer) setState((state) => ({ ...state, ...answer }));
     }, 1000);
     return () => clearInterval(timer);

@@ -9,8 +9,8 @@ import { t } from '../texts';
 import type { Json, Twin as State } from '../types';
 import { deltaOf, parsedObject, patchOf } from './patch';
 
-export function Twin({ device }: { device: string }) {
-  const twin = useLoaded<State>(path(['devices', device, 'twin']), 3000);
+export function Twin({ device, site = '' }: { device: string; site?: string }) {
+  const twin = useLoaded<State>(path(['devices', device, 'twin'], { site }), 3000);
   const [isOpen, setOpen] = useState(false);
   const { data, error } = twin;
   const keys = [...new Set([...Object.keys(data?.desired ?? {}), ...Object.keys(data?.reported ?? {})])].sort();
@@ -56,7 +56,9 @@ export function Twin({ device }: { device: string }) {
           {t.twin.reportedAt} <Ago at={data.reported_at} />
         </small>
       )}
-      {isOpen && data && <Editor device={device} twin={data} loaded={twin} onClose={() => setOpen(false)} />}
+      {isOpen && data && (
+        <Editor device={device} site={site} twin={data} loaded={twin} onClose={() => setOpen(false)} />
+      )}
     </Card>
   );
 }
@@ -66,13 +68,14 @@ const shown = (value: Json | undefined): string =>
 
 interface EditorProps {
   device: string;
+  site: string;
   twin: State;
   loaded: Loaded<State>;
   onClose: () => void;
 }
 
 /** Edits the desired state as JSON, and shows what the device then has to change. */
-function Editor({ device, twin, loaded, onClose }: EditorProps) {
+function Editor({ device, site, twin, loaded, onClose }: EditorProps) {
   const [before] = useState(twin.desired);
   const [text, setText] = useState(() => JSON.stringify(twin.desired, null, 2));
   const after = parsedObject(text);
@@ -80,7 +83,7 @@ function Editor({ device, twin, loaded, onClose }: EditorProps) {
   const delta = after && deltaOf(twin.reported, after);
   const save = async () => {
     if (!patch) throw new Error(t.notAnObject);
-    await send('PATCH', path(['devices', device, 'twin', 'desired']), patch);
+    await send('PATCH', path(['devices', device, 'twin', 'desired'], { site }), patch);
     loaded.reload();
   };
   return (

@@ -18,6 +18,7 @@ export const TOPICS = {
   zone: 'guides/plant#the-time-zone',
   address: 'guides/address',
   nodes: 'guides/site#in-the-console',
+  otherSites: 'guides/other-sites#in-the-console',
 };
 
 export const OF_PAGES: Record<string, string> = {

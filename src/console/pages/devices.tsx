@@ -8,6 +8,7 @@ import { overview } from '../node';
 import { Ago, Empty, Loading, Name, Problem } from '../parts/basics';
 import { DeviceState } from '../parts/device-state';
 import { Icon } from '../parts/icon';
+import { isCloud, useOtherSites } from '../parts/other-sites';
 import { useDeviceTypes } from '../parts/types';
 import { around, labelOf, plant } from '../plant/model';
 import { go, href, route, setParams } from '../router';
@@ -22,19 +23,22 @@ export function Devices() {
   const { params } = route.value;
   const [search, type] = [params.get('search') ?? '', params.get('type') ?? ''];
   const place = params.get('place') ?? '';
+  const site = params.get('site') ?? '';
+  const sites = useOtherSites().names;
   const [limit, setLimit] = useState(FIRST);
   const [chosen, setChosen] = useState(-1);
   const [isOpening, setOpening] = useState(false);
   const { data, error, isCurrent } = useLoaded<Answer>(
-    path(['devices'], { search, type, place, limit, sources: 'true' }),
+    path(['devices'], { site, search, type, place, limit, sources: 'true' }),
     limit > FIRST ? 30_000 : 5000,
   );
   const devices = data?.devices ?? [];
+  const rows = rowsOf(devices, site);
   // The overview counts only the devices of this node.
   const isOfPeers = devices.some(({ home }) => home && home !== overview.value?.name);
   // A list that is not cut has all matches, and without a search all devices match.
-  const all = search || type || place || isOfPeers ? undefined : overview.value?.devices.known;
-  const matches = data && (devices.length < limit ? devices.length : all);
+  const all = site || search || type || place || isOfPeers ? undefined : overview.value?.devices.known;
+  const matches = data && (devices.length < limit ? rows.length : all);
   const types = useDeviceTypes(devices);
   const list = useRef<HTMLUListElement>(null);
 
@@ -44,16 +48,16 @@ export function Devices() {
     setChosen(-1);
   };
   const move = (step: number) => {
-    const next = Math.min(Math.max(chosen + step, 0), devices.length - 1);
+    const next = Math.min(Math.max(chosen + step, 0), rows.length - 1);
     setChosen(next);
     list.current?.children[next]?.scrollIntoView({ block: 'nearest' });
   };
   // Enter opens the match of what is in the field, also before the answer to it has arrived.
   useEffect(() => {
-    const device = devices[Math.max(chosen, 0)];
+    const row = rows[Math.max(chosen, 0)];
     if (!isOpening || !isCurrent) return;
     setOpening(false);
-    if (device) go(['devices', device.device_id]);
+    if (row) go(['devices', row.device.device_id], { site: row.site });
   }, [isOpening, isCurrent]);
   return (
     <>
@@ -65,7 +69,22 @@ export function Devices() {
           onMove={move}
           onOpen={() => setOpening(true)}
         />
-        {types.length > 0 && (
+        {sites.length > 0 && (
+          <select
+            aria-label={t.plant.ofSite}
+            value={site}
+            onChange={(event) => {
+              setParams({ type: '', place: '' });
+              change('site', event.currentTarget.value);
+            }}
+          >
+            <option value="">{isCloud() ? t.plant.allSites : t.sites.own}</option>
+            {sites.map((name) => (
+              <option key={name}>{name}</option>
+            ))}
+          </select>
+        )}
+        {!site && types.length > 0 && (
           <select
             aria-label={t.devices.type}
             value={type}
@@ -77,7 +96,7 @@ export function Devices() {
             ))}
           </select>
         )}
-        {Boolean(plant.value?.places.length) && (
+        {!site && Boolean(plant.value?.places.length) && (
           <select
             aria-label={t.device.place}
             value={place}
@@ -100,9 +119,13 @@ export function Devices() {
       )}
       {devices.length > 0 && (
         <ul class="card rows devices" ref={list}>
-          {devices.map((device, at) => (
-            <Row key={device.device_id} device={device} isChosen={at === chosen} />
-          ))}
+          {rows.map(({ device, site }, at) =>
+            site ? (
+              <RowOfSite key={`${site}/${device.device_id}`} device={device} site={site} isChosen={at === chosen} />
+            ) : (
+              <Row key={device.device_id} device={device} isChosen={at === chosen} />
+            ),
+          )}
         </ul>
       )}
       {devices.length === limit && limit < MOST && (
@@ -112,6 +135,25 @@ export function Devices() {
     </>
   );
 }
+
+/** Devices of several sites that have one name get a row each. `site` is empty where the name is enough. */
+function rowsOf(devices: Device[], chosen: string): { device: Device; site: string }[] {
+  return devices.flatMap((device, at) => {
+    const sites = device.sites ?? [];
+    const hasNamesake = [devices[at - 1], devices[at + 1]].some((other) => other?.device_id === device.device_id);
+    const needsSite = sites.length > 1 || (sites.length === 1 && hasNamesake);
+    return (needsSite ? sites : [chosen]).map((site) => ({ device, site }));
+  });
+}
+
+const RowOfSite = ({ device, site, isChosen }: { device: Device; site: string; isChosen: boolean }) => (
+  <li class={isChosen ? 'chosen' : ''}>
+    <a href={href(['devices', device.device_id], { site })}>
+      <Name text={device.device_id} />
+      <small class="end">{t.sites.at(site)}</small>
+    </a>
+  </li>
+);
 
 const Row = ({ device, isChosen }: { device: Device; isChosen: boolean }) => (
   <li class={isChosen ? 'chosen' : ''}>

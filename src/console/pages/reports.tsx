@@ -1,4 +1,4 @@
-// The figures of lines and machines in any range, and the reasons of their stops. A cloud has those of its sites.
+// The figures of lines and machines in any range, and the reasons of their stops. Other sites have those of their stored shifts.
 
 import { type Params, path } from '../api';
 import { Applied } from '../corrections/list';
@@ -8,6 +8,7 @@ import { canOperate } from '../operate/places';
 import { Choice, Field } from '../parts/action';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
+import { isCloud, useOtherSites } from '../parts/other-sites';
 import { Bars } from '../plant/bars';
 import { ALL_SITES, Approximations, FigureTable, figureOf, nameOf, TimeTable } from '../plant/figures';
 import { marksOf } from '../plant/marks';
@@ -16,8 +17,7 @@ import { Outside, Revisions, Standing, Waterfall } from '../plant/sections';
 import { Ranking, Stops } from '../plant/stops';
 import type { Figure, Figures, Report } from '../plant/types';
 import { href, route, setParams } from '../router';
-import type * as Api from '../schemas';
-import { can, session } from '../session';
+import { can } from '../session';
 import { t } from '../texts';
 
 /** As a field of the type `datetime-local` has it. */
@@ -26,13 +26,12 @@ const local = (ms: number) => new Date(ms - new Date(ms).getTimezoneOffset() * M
 /** What the address asks for. A cloud without machines of its own compares its sites. */
 function viewOf() {
   const params = Object.fromEntries(route.value.params);
-  const isCloud = session.value?.node.is_cloud ?? false;
-  const hasOwnPlant = !isCloud || plant.value?.machines.length !== 0;
+  const hasOwnPlant = !isCloud() || plant.value?.machines.length !== 0;
   const { site = hasOwnPlant ? '' : ALL_SITES, product = '', from = '', to = '', by = 'shift' } = params;
   const place = site ? '' : (params.place ?? '');
   const last = params.last ?? (site && !from ? '7d' : '');
   const figure = (params.figure ?? 'oee') as Figure;
-  return { isCloud, hasOwnPlant, site, place, product, last, from, to, by, figure };
+  return { hasOwnPlant, site, place, product, last, from, to, by, figure };
 }
 
 type View = ReturnType<typeof viewOf>;
@@ -48,7 +47,7 @@ export function Reports() {
   const range = { site, place, last, start: from, end: to };
   const asked = { ...range, product, by: isLive ? '' : by };
   const everyMs = isLive ? 10 * SECOND : 0;
-  const awaitsModel = view.isCloud && can('plant') && !plant.value && !plantError.value;
+  const awaitsModel = isCloud() && can('plant') && !plant.value && !plantError.value;
   const { data, error, isCurrent, reload } = useLoaded<Report>(
     awaitsModel ? null : path(['plant', 'report'], asked),
     everyMs,
@@ -120,10 +119,11 @@ const optionsOf = (names: string[]) =>
   [...new Set(names)].filter(Boolean).map((name): [string, string] => [name, name]);
 
 function Filters(props: { view: View; report: Report | undefined; products: string[] }) {
-  const { isCloud, hasOwnPlant, site, place, product, last, from, to } = props.view;
-  const sites = useLoaded<Api.Sites>(isCloud ? '/v1/cloud/sites' : null);
-  const siteNames = [...(sites.data?.sites.map((of) => of.site) ?? []), site].filter((name) => name !== ALL_SITES);
-  const siteOptions: [string, string][] = [[ALL_SITES, t.plant.allSites], ...optionsOf(siteNames)];
+  const { hasOwnPlant, site, place, product, last, from, to } = props.view;
+  const sites = useOtherSites();
+  const siteOptions = optionsOf([...sites.names, site].filter((name) => name !== ALL_SITES));
+  const hasSites = isCloud() || siteOptions.length > 0;
+  if (isCloud()) siteOptions.unshift([ALL_SITES, t.plant.allSites]);
   if (hasOwnPlant) siteOptions.unshift(['', t.plant.ownPlant]);
   const products = optionsOf([...props.products, product]);
   const range = { from: Number(from) || props.report?.start, to: Number(to) || props.report?.end };
@@ -132,7 +132,7 @@ function Filters(props: { view: View; report: Report | undefined; products: stri
   return (
     <>
       <div class="inline">
-        {isCloud && <Select label={t.plant.ofSite} of="site" value={site} options={siteOptions} />}
+        {hasSites && <Select label={t.plant.ofSite} of="site" value={site} options={siteOptions} />}
         {!site && (
           <Select label={t.plant.fields.place} of="place" value={place} options={[['', t.plant.site], ...parts()]} />
         )}

@@ -6,10 +6,12 @@ import { overview } from '../node';
 import { Card, Empty, Loading, Name, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
 import { NotUnderstood } from '../parts/not-understood';
+import { isCloud } from '../parts/other-sites';
 import { labelOf } from '../plant/model';
 import { href, route } from '../router';
 import { Editor } from '../setup/editor';
 import { type Entry, GROUPS } from '../setup/entries';
+import { Neighbors } from '../setup/neighbors';
 import type { Root } from '../setup/schema';
 import { Joining, SiteAddress, Zone } from '../setup/site';
 import { Untimed } from '../setup/untimed';
@@ -132,6 +134,7 @@ const Kinds = ({ entries }: { entries: Entry[] }) => (
       <Zone />
       <SiteAddress />
       <Joining />
+      {!isCloud() && <Neighbors />}
     </div>
   </>
 );

@@ -8,6 +8,7 @@ import type { Range } from '../range';
 import { t } from '../texts';
 import { Field, IconButton } from './action';
 import { Icon } from './icon';
+import { isCloud } from './other-sites';
 
 export interface Wanted {
   at: number;
@@ -84,11 +85,13 @@ export function Selection({ wanted, metrics, types, csv, onChange, onRemove }: P
       )}
       <Field label={t.explore.by}>
         <select value={wanted.by} onChange={(event) => onChange({ ...wanted, by: event.currentTarget.value })}>
-          {Object.entries(t.explore.groups).map(([value, text]) => (
-            <option key={value} value={value}>
-              {text}
-            </option>
-          ))}
+          {Object.entries(isCloud() ? { ...t.explore.groups, site: t.sites.each } : t.explore.groups).map(
+            ([value, text]) => (
+              <option key={value} value={value}>
+                {text}
+              </option>
+            ),
+          )}
         </select>
       </Field>
       <a class="button" href={csv} download title={t.download}>

@@ -66,9 +66,12 @@ export function SiteAddress() {
   );
 }
 
+/** The IP address of this node, if the browser uses it. */
+export const ownAddress = (): string =>
+  /^[\d.]+$/.test(location.hostname) && location.hostname !== siteAddress.value ? location.hostname : '';
+
 export function Joining() {
-  const isOwnAddress = /^[\d.]+$/.test(location.hostname) && location.hostname !== siteAddress.value;
-  const [address, setAddress] = useState(isOwnAddress ? location.hostname : '');
+  const [address, setAddress] = useState(ownAddress);
   const [token, setToken] = useState('');
   const [result, setResult] = useState<{ text: string; token?: string }>();
   const { run, isBusy, error } = useAction();
