@@ -35,6 +35,9 @@ class Benchmarks(Case):
         lines = script("connectors/alert_latency.py", "paths", "--alerts=20", wrapper=UNSHARE).splitlines()
         self.assertEqual([line.split(":")[0] for line in lines], ["both paths", "path 1 is cut meanwhile", "path 2 is cut meanwhile"])
 
+    def test_between_sites(self) -> None:
+        self.assertRegex(script("connectors/between_sites.py", "--events=3"), r"^3 events: p50 [1-9]")
+
     def test_starts(self) -> None:
         self.assertEqual(first_cells(script("connectors/starts.py", "--starts=20", "--turns=1"))[2:], ["a start", "a connection"])
 

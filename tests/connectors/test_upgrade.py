@@ -111,6 +111,19 @@ class Upgrade(Case):
         self.assert_is_refused(site[2], signal.SIGKILL)
         self.assert_is_refused(clouds[1], signal.SIGTERM)
 
+    def test_sites_of_both_versions_fetch_from_each_other(self):
+        old = Node(self, "", "old", in_site=True, program=EARLIER)
+        new = Node(self, "", "new", in_site=True)
+        for node, other, program in ((old, new, EARLIER), (new, old, MILLPOND)):
+            node.send(range(100))
+            run(program, "site", "trust", other.data / "identity/site.crt", "--classes=raw", "--address", other.site, "--data", node.data)
+
+        def fetched(node, site):
+            return node.call(f"/v1/query?device_id=press-0&metric=n&start={START}&site={site}")
+
+        until("the events", lambda: len(fetched(old, "new")["points"]) == len(fetched(new, "old")["points"]) == 10)
+        self.assertIn("not corrected", str(fetched(new, "old")["warnings"]))
+
     def test_it_is_confirmed_only_when_all_nodes_have_it(self):
         north, south = self.nodes("", "north", "south")
         install(north, MILLPOND)

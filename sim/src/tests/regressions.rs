@@ -238,3 +238,17 @@ fn an_only_box_warns_of_what_it_cannot_get_back_yet() {
     plant(None);
     assert!(is_found);
 }
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn namesakes_stay_apart_at_other_sites_and_in_the_cloud() {
+    for scenario in [
+        include_str!("../../regressions/namesakes_are_one.toml"),
+        include_str!("../../regressions/newest_of_namesake.toml"),
+        include_str!("../../regressions/other_site_uncorrected.toml"),
+        include_str!("../../regressions/pattern_with_site.toml"),
+        include_str!("../../regressions/tenant_refused.toml"),
+    ] {
+        check_company(scenario);
+    }
+}
