@@ -113,6 +113,12 @@ impl<S: Ord> PaneShares<S> {
         self.0.get(store).is_some_and(|share| share.branches.iter().any(|said| said.has_branches() || !said.pane.open))
     }
 
+    /// Whether a store has closed the pane, or another node has continued it.
+    pub fn has_end_of(&self, store: &S) -> bool {
+        let is_closed = |said: &Said| !said.pane.open;
+        self.0.get(store).is_some_and(|share| share.adopted.is_some() || share.own.as_ref().is_some_and(is_closed))
+    }
+
     /// Stores on whose behalf other nodes have published.
     pub fn spoken_for(&self) -> impl Iterator<Item = &S> {
         self.0.iter().filter(|(_, share)| share.adopted.is_some()).map(|(store, _)| store)

@@ -28,6 +28,8 @@ use crate::journal::{
     replica::Replica,
 };
 
+const RESTORED: &str = "a node was restored or cloned";
+
 /// The panes that a request selects.
 pub struct Selected {
     pub panes: Vec<Pane>,
@@ -197,16 +199,17 @@ impl Shares {
     pub fn warning(&self, limit: usize) -> Option<Warning> {
         let fork = |store: &(Origin, u16)| self.forks.get(store).copied().unwrap_or_default();
         let ((_, start, ..), _) = self.panes.iter().rev().take(limit).find(|(_, shares)| shares.lacks_total(fork))?;
-        Some(lack_of_branch(*start))
+        Some(lack_around(*start, RESTORED))
     }
 
-    /// About the last events of a branch, if they are in no pane. Its site cannot add them unless it has got them back.
+    /// About the last events of a branch or of a lost store, if they are in no pane. Its site cannot add them unless it has got
+    /// them back.
     ///
     /// # Errors
     /// When the replica cannot be read.
-    pub fn warning_of_end(&self, branch: &Replica, asked: &PaneQuery) -> Result<Option<Warning>, ApiError> {
+    pub fn warning_of_end(&self, ended: &Replica, asked: &PaneQuery) -> Result<Option<Warning>, ApiError> {
         let mut last = None;
-        newest(&branch.reader, Class::Raw, |row| {
+        newest(&ended.reader, Class::Raw, |row| {
             last = Some(row.max_time).filter(|_| row.kind == RecordKind::Events);
             last.is_none()
         })?;
@@ -214,9 +217,13 @@ impl Shares {
         let oldest = self.panes.keys().rev().nth(asked.limit.saturating_sub(1)).map(|(_, start, ..)| *start);
         let is_listed =
             oldest.or(asked.start).is_none_or(|start| start <= last) && asked.end.is_none_or(|end| last < end);
-        let store = (branch.origin, branch.incarnation.founding());
-        let is_counted = self.panes.iter().any(|((end, ..), shares)| last < *end && shares.has_branch_of(&store));
-        Ok((is_listed && !is_counted).then(|| lack_of_branch(last)))
+        let store = (ended.origin, ended.incarnation.founding());
+        let is_branch = ended.incarnation.is_branch();
+        let counts =
+            |shares: &PaneShares<_>| if is_branch { shares.has_branch_of(&store) } else { shares.has_end_of(&store) };
+        let is_counted = self.panes.iter().any(|((end, ..), shares)| last < *end && counts(shares));
+        let cause = if is_branch { RESTORED } else { "a node has lost its disk" };
+        Ok((is_listed && !is_counted).then(|| lack_around(last, cause)))
     }
 
     /// The merged panes, the newest ends first.
@@ -227,8 +234,8 @@ impl Shares {
     }
 }
 
-fn lack_of_branch(time: Timestamp) -> Warning {
-    let message = format!("panes around {time} may lack events, because a node was restored or cloned");
+fn lack_around(time: Timestamp, cause: &str) -> Warning {
+    let message = format!("panes around {time} may lack events, because {cause}");
     Warning::new(String::new(), Missing::Panes, message)
 }
 

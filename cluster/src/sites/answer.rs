@@ -60,8 +60,8 @@ pub(super) fn answer(
         Question::Panes { window, key, start, end, limit } => {
             let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
             let shares = shares(copies, windows, &asked)?;
-            for branch in copies.iter().filter(|copy| copy.incarnation.is_branch()) {
-                warnings.add(shares.warning_of_end(branch, &asked)?);
+            for ended in copies.iter().filter(|copy| has_ended(copy, copies)) {
+                warnings.add(shares.warning_of_end(ended, &asked)?);
             }
             Ok(listed_panes(&shares, asked, warnings))
         }
@@ -70,6 +70,13 @@ pub(super) fn answer(
             Ok(listed_alerts(&alerts(copies, &BTreeMap::new(), &BTreeMap::new(), &asked)?, warnings))
         }
     }
+}
+
+/// Whether it is a branch, or its node has begun another store.
+fn has_ended(copy: &Replica, all: &[Replica]) -> bool {
+    let is_successor =
+        |other: &Replica| other.origin == copy.origin && other.incarnation.founding() > copy.incarnation.founding();
+    copy.incarnation.is_branch() || all.iter().any(is_successor)
 }
 
 /// What a question is about, and its times.

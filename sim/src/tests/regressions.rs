@@ -200,6 +200,7 @@ fn restores_clones_and_a_deleted_log_change_no_answer() {
         include_str!("../../regressions/deleted_log.toml"),
         include_str!("../../regressions/clone_without_cloud.toml"),
         include_str!("../../regressions/other_site_restored.toml"),
+        include_str!("../../regressions/other_site_wiped.toml"),
         include_str!("../../regressions/fetched_before_confirmation.toml"),
         include_str!("../../regressions/clone_polls.toml"),
         include_str!("../../regressions/resent_to_a_clone.toml"),
