@@ -3,12 +3,7 @@
 
 use millpond_core::record::Class;
 
-use super::{
-    Member, Site,
-    book::{JournalIndex, Row},
-    converges::is_settled,
-    short,
-};
+use super::{Member, Site, book::Row, converges::is_settled, short};
 use crate::{
     checks::{
         faults,
@@ -23,6 +18,7 @@ use crate::{
 
 /// Events that are deleted this shortly before the end may not show in health yet.
 const REPORTED_WITHIN_NS: u64 = 30_000_000_000;
+const COPIED_EVENTS: &str = "millpond_site_copied_records_total{track=\"raw\"}";
 
 pub fn check(site: &Site<'_>, said: &mut Findings) {
     if site.members.iter().all(|member| is_settled(site, member)) {
@@ -54,13 +50,12 @@ fn was_short(site: &Site<'_>, journal_id: JournalId, seq: u64, replicas_wanted: 
 
 /// Whether a replica at its limit has stored events after `until`, for which it may have deleted the last copy of others.
 /// These are new events, or older ones that it has fetched after its last sample, because their holder has stopped first.
-fn has_just_deleted(member: &Member<'_>, journal_id: JournalId, book: &JournalIndex, until: i64) -> bool {
+fn has_just_deleted(member: &Member<'_>, journal_id: JournalId, until: i64) -> bool {
     let Some(copy) = member.copies.get(&journal_id) else { return false };
     let is_late = |row: &Row| row.class == Class::Raw && row.said_ms >= until;
-    let last_event =
-        |book: &JournalIndex| book.records.iter().rfind(|(_, row)| row.class == Class::Raw).map(|(seq, _)| *seq);
-    let has_caught_up = was_missing_events(member, journal_id) && last_event(&copy.book) == last_event(book);
-    copy.held.class_floor(Class::Raw).0 > 0 && (copy.book.records.values().any(is_late) || has_caught_up)
+    let copied = member.node.last_metrics.iter().rev().find_map(|(_, metrics)| metrics.get(COPIED_EVENTS).copied());
+    let has_fetched = was_missing_events(member, journal_id) && copied > Some(last_metric(member, COPIED_EVENTS));
+    copy.held.class_floor(Class::Raw).0 > 0 && (copy.book.records.values().any(is_late) || has_fetched)
 }
 
 fn copies(site: &Site<'_>, said: &mut Findings) {
@@ -72,7 +67,7 @@ fn copies(site: &Site<'_>, said: &mut Findings) {
     for (journal_id, book) in site.books() {
         let origin = site.journals.get(&journal_id).map(|(number, _)| &site.members[*number]);
         let is_reported = origin.map_or_else(|| site.members.iter().any(reports_capacity), reports_capacity);
-        let is_too_recent = site.members.iter().any(|member| has_just_deleted(member, journal_id, book, until));
+        let is_too_recent = site.members.iter().any(|member| has_just_deleted(member, journal_id, until));
         // Replicas delete a little later than their origin, and each at its own time.
         let is_kept =
             |seq: u64, said_ms: i64| !book.gave_up(Class::Raw, seq) && said_ms > site.deleted_until().as_millis();
