@@ -1,17 +1,28 @@
 """Two plants have a `press-1` each. A cloud keeps them apart, and so does each plant when it has the other's records.
 
-Needs Python with tests/requirements.txt, Chromium, and Node.js.
+Needs Python with tests/requirements.txt, socat, Chromium, and Node.js.
 """
 
 import json
 import urllib.parse
 from typing import Any
 
-from support import ROOT, START, Case, Node, run, until
+from support import ROOT, START, Case, Node, Process, free_port, run, until
 
 HOT = '[[rules]]\nname = "hot"\nwhen = { type = "threshold", metric = "strokes", op = ">", value = 0.0 }\n'
 WINDOW = '[[windows]]\nname = "minute"\nsize = "1m"\nlateness = "6h"\naggregates = ["max"]\n'
+SHIFT = """
+[[plant.shifts]]
+name = "early"
+hours = "06:00-14:00"
+[[plant.machines]]
+name = "press-1"
+state = "state"
+pieces = "strokes"
+cycle = "1m"
+"""
 HOUR = 3_600_000
+DAY = 24 * HOUR
 BEGIN = START // HOUR * HOUR - 3 * HOUR
 RANGE = f"start={BEGIN}&end={BEGIN + HOUR}"
 # The digits of each counter tell its plant.
@@ -145,6 +156,27 @@ class Sites(Case):
         (survivor,) = nodes.values()
         forge.call("/v1/telemetry", {"device": "press-1", "ts": BEGIN + 1, "strokes": FIRST["forge"]})
         until("the next event", lambda: len(values(survivor, "forge")) == 61)
+
+    def test_it_is_enough_that_one_site_reaches_the_other_over_tcp(self) -> None:
+        port = free_port()
+        mill = Node(self, "", "mill", in_site=True, sets={"site.advertise": f"127.0.0.1:{port}"})
+        forge = Node(self, "", "forge", in_site=True)
+        Process(self, ["socat", f"TCP-LISTEN:{port},bind=127.0.0.1,fork,reuseaddr", f"TCP:{mill.site}"], port)
+        self.connect(mill, forge)
+        produce(mill, "mill")
+        produce(forge, "forge")
+        until("the events", lambda: len(values(mill, "forge")) == len(values(forge, "mill")) == 60)
+        assert [neighbor["addresses"] for node in (mill, forge) for neighbor in node.call("/v1/site/neighbors")["neighbors"]] == [[], [f"127.0.0.1:{port}"]]
+
+    def test_a_site_has_the_stored_shifts_of_another(self) -> None:
+        mill, forge = Node(self, "", "mill", in_site=True), Node(self, SHIFT, "forge", in_site=True)
+        self.connect(mill, forge)
+        day = (START // DAY - 2) * DAY
+        forge.call("/v1/telemetry", [{"device": "press-1", "ts": day + n * 60_000, "state": "running", "strokes": n} for n in range(1000)])
+        report = f"/v1/plant/report?start={day}&end={day + DAY}"
+        until("the stored shift", lambda: forge.call(report)["is_stored"])
+        rows = until("the shift", lambda: mill.call(f"{report}&site=forge")["rows"])
+        assert rows == forge.call(report)["rows"] and rows[0]["pieces"] == 480, rows
 
     def test_two_sites_are_connected_in_the_console(self) -> None:
         mill, forge = self.plants()
