@@ -4,6 +4,7 @@ Needs Python with tests/requirements.txt, socat, Chromium, and Node.js.
 """
 
 import json
+import secrets
 import urllib.parse
 from typing import Any
 
@@ -156,6 +157,18 @@ class Sites(Case):
         (survivor,) = nodes.values()
         forge.call("/v1/telemetry", {"device": "press-1", "ts": BEGIN + 1, "strokes": FIRST["forge"]})
         until("the next event", lambda: len(values(survivor, "forge")) == 61)
+
+    def test_a_site_warns_of_events_that_were_deleted_before_it_could_fetch_them(self) -> None:
+        mill = Node(self, "", "mill", in_site=True)
+        forge = Node(self, "retention.raw = { max_bytes = 1_100_000, floor_bytes = 65_536 }", "forge", in_site=True)
+        for first in range(0, 14_400, 1800):
+            events = [{"device": "press-1", "ts": BEGIN + n * 100, "strokes": n, "note": f"x{secrets.token_hex(100)}"} for n in range(first, first + 1800)]
+            forge.call("/v1/telemetry", events)
+            forge.call("/v1/journal/seal", None, "POST")
+        self.connect(forge, mill)
+        count = f"/v1/query?device_id=press-1&metric=strokes&aggregate=count&step=1h&{RANGE}&site=forge"
+        until("the warning", lambda: "it deleted some" in str(mill.call(count).get("warnings")))
+        assert mill.call(count)["points"][0][1] < 14_400
 
     def test_it_is_enough_that_one_site_reaches_the_other_over_tcp(self) -> None:
         port = free_port()

@@ -26,6 +26,16 @@ impl Usage {
         &self.classes[class as usize]
     }
 
+    /// Of a node's own journal: the number up to which all records of a class are deleted. It is 0 until one is.
+    pub fn deleted_through(&self, class: Class) -> Seq {
+        let usage = self.class(class);
+        if usage.dropped.iter().all(|dropped| dropped.records == 0) {
+            return Seq(0);
+        }
+        let first_kept = if usage.values == 0 { self.next_seq } else { usage.first_seq };
+        Seq(first_kept.0.saturating_sub(1))
+    }
+
     pub(crate) fn class_mut(&mut self, class: Class) -> &mut ClassUsage {
         &mut self.classes[class as usize]
     }

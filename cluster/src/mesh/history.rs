@@ -88,11 +88,7 @@ impl File {
 
     /// What the node's own journal keeps.
     fn kept(&self, retention: &Retention) -> Kept {
-        let deleted = self.usage.classes.map(|class| match class.values {
-            _ if class.dropped.iter().all(|dropped| dropped.records == 0) => 0,
-            0 => self.usage.next_seq.0 - 1,
-            _ => class.first_seq.0 - 1,
-        });
+        let deleted = Class::ALL.map(|class| self.usage.deleted_through(class).0);
         let limits = retention.rules.map(|rule| Limit { max_bytes: rule.max_bytes, max_age_ms: rule.max_age_ms });
         let first = self.sealed.hours.map(|hours| hours.first.0);
         Kept {

@@ -9,7 +9,7 @@ use std::{
 use millpond_core::{
     batch::ColumnValues,
     block::{self, BlockError, MetricReader},
-    ids::device_hash,
+    ids::{Seq, device_hash},
     ranges::RangeSet,
     readings::{Aggregate, Part, Run, Sink, Values},
     record::Class,
@@ -76,7 +76,10 @@ impl Reader {
     pub fn deleted_events(&self) -> Result<RangeSet, ReadError> {
         let reader = self.snapshot()?;
         let mut deleted = RangeSet::from_iter(reader.catalog()?.tiers.gaps.iter().copied());
-        deleted.insert(0, reader.floors()?[millpond_core::record::Class::Raw as usize].0);
+        // Only a replica has floors.
+        let floor = reader.floors()?[Class::Raw as usize];
+        let through = if floor > Seq(0) { floor } else { reader.stats()?.deleted_through(Class::Raw) };
+        deleted.insert(0, through.0);
         Ok(deleted)
     }
 
