@@ -45,8 +45,8 @@ class CloudNodes(Case):
         doomed.start()
         clouds.append(doomed)
         until("the one that is back", lambda: have(4100))
-        for site in ("mill", "forge"):
-            until("that all forget", lambda site=site: others[0].call(f"/v1/cloud/devices/press-3/events?site={site}", None, "DELETE"))
+        events = "/v1/cloud/devices/press-3/events"
+        until("that all forget", lambda: [others[0].call(f"{events}?site={site}", None, "DELETE") for site in ("mill", "forge")])
         assert not any(cloud.values("press-3", "n") for cloud in clouds)
 
     def test_a_site_delivers_to_a_node_that_has_joined_the_cloud_after_its_ticket(self) -> None:

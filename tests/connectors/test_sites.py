@@ -95,8 +95,9 @@ class Sites(Case):
 
     def test_a_cloud_keeps_namesakes_apart_in_every_way_of_asking(self) -> None:
         cloud = self.cloud()
-        for is_archived in (False, True):
-            until("the archive", lambda is_archived=is_archived: not is_archived or cloud.call("/v1/cloud/lake")["rows"] == 140)
+        for awaits_archive in (False, True):
+            if awaits_archive:
+                until("the archive", lambda: cloud.call("/v1/cloud/lake")["rows"] == 140)
             assert pieces(cloud, "by=device") == {"forge/press-1": 118, "mill/press-1": 59}
             assert pieces(cloud, "by=site") == {"forge": 118, "mill": 59}
             assert list(pieces(cloud, "by=none").values()) == [177]
