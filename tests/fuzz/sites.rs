@@ -62,6 +62,7 @@ fuzz_target!(|data: &[u8]| {
             take(&offers.offers, choice);
             learn(offers.timelines);
         }
+        Some(Answer::News(offers)) => take(&offers, choice),
         Some(Answer::Run(run)) => {
             let sound = run.is_sound();
             let terms = SharingPolicy {
