@@ -414,7 +414,7 @@ impl State {
                     self.losses_due = now;
                 }
                 self.checkpoints.bytes_since += committed.bytes;
-                if self.group.room() != Room::Enough {
+                if matches!(self.group.room(), Room::Refusing { .. } | Room::Failing { .. }) {
                     tracing::info!(committed = committed.records, "the journal accepts events again");
                 }
                 self.group.committed(now);

@@ -12,9 +12,10 @@
 //! The disk may fill. States: *enough* → *tight* (a commit failed because the disk was full, or the file system has
 //! less free space than the reserve) → *refusing* (deleting is not allowed or did not help) → *enough*. In *tight*,
 //! commits make the store delete the oldest records of the lowest class. In *refusing*, units of events are refused on
-//! arrival, except one probe per second; while the file system reports less free space than the reserve, there are no
-//! probes either, and only urgent events may use the first half of the reserve. All other units stay in the queue, because results and drop ranges must not be lost. Commits are not
-//! retried more often than once a second either: after a failed commit the store must reopen and read its file.
+//! arrival, except one probe per second, which deletes more. Where deleting is not allowed, there are no probes while the
+//! file system has less free space than the reserve. Only urgent events may use the first half of the reserve. All other
+//! units stay in the queue, because results and drop ranges must not be lost. Commits are not retried more often than once
+//! a second either: after a failed commit the store must reopen and read its file.
 //!
 //! When the disk reports errors the state is *failing*. It refuses units like *refusing*, and ends only with a
 //! successful commit. So that this needs no events, an empty commit probes the disk once a second.
@@ -135,7 +136,7 @@ impl<U: Weighed> Group<U> {
             && unit.class() == Class::Raw
             && !uses_reserve
         {
-            if self.short || now < *probe_at {
+            if (self.short && !self.may_give_way) || now < *probe_at {
                 return Some(unit);
             }
             *probe_at = now.after(PROBE_EVERY);
@@ -394,6 +395,20 @@ mod tests {
         assert_eq!(committed_numbers(group.next(at(1100))), [2, 5]);
         group.committed(at(1101));
         assert_eq!(group.room(), Room::Enough);
+    }
+
+    #[test]
+    fn a_file_that_fills_its_disk_gives_way_again_after_one_deletion_was_too_little() {
+        let mut group = Group::new(Limit::None, true);
+        group.space(at(1), 0, 10);
+        group.push(at(1), Small(1, Class::Raw));
+        let Next::Commit { units, give_way: true } = group.next(at(1)) else { panic!() };
+        assert_eq!(numbers(&group.failed_full(at(2), units, true)), [1]);
+        group.space(at(1100), 0, 10);
+        assert_eq!(group.push(at(1100), Small(2, Class::Raw)), None);
+        assert!(matches!(group.next(at(1100)), Next::Commit { give_way: true, .. }));
+        group.committed(at(1101));
+        assert_eq!(group.room(), Room::Tight);
     }
 
     #[test]
