@@ -133,7 +133,10 @@ impl Certificates {
         if entries.is_empty() {
             return Ok(());
         }
+        let begun = self.plane.env.now();
         self.mesh.share(entries.clone(), DefinitionEdits::new()).await?;
+        // The next comparison lets the sources begin. Without peers that respond they begin all the same.
+        self.mesh.until_edits_have_copies(begun).await;
         for ((kind, name), text) in entries {
             let by = Author { via: "file".to_owned(), ..Author::default() };
             let mut record = AuditRecord::new(by, APPLY, format!("{kind}/{name}"));

@@ -34,7 +34,7 @@ impl Mesh {
 impl MeshApi {
     /// Waits for the copies of all shared rows, and of the documents that were edited here since a time. Returns `false`
     /// when the time for that is over.
-    pub(super) async fn until_edits_have_copies(&self, since: Mono) -> bool {
+    pub async fn until_edits_have_copies(&self, since: Mono) -> bool {
         if self.node.progress.is_alone() {
             return true;
         }

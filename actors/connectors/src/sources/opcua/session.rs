@@ -28,6 +28,9 @@ use crate::{address::CONNECT_TIMEOUT, login, unblock, within};
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// A session ends within this time when its server is no longer trusted.
 const CHECK_TRUST_EVERY: Span = Span::from_secs(5);
+/// How long a source waits until a certificate in this node's folder has become an entry of the site.
+const SHARED_WITHIN: Span = Span::from_secs(10);
+const CHECK_SHARED_EVERY: Span = Span::from_millis(100);
 
 /// The server has ended the connection, and the reason may be the node's certificate.
 #[derive(Debug, thiserror::Error)]
@@ -79,6 +82,23 @@ pub async fn with<T, F: Future<Output = Result<T>>>(
     let leaving = futures_util::future::join(until_lost(&mut events), session.disconnect());
     let _ = env.timeout(Span::from_secs(2), leaving).await;
     result
+}
+
+/// Waits until the whole site trusts a server that only this node's folder trusts. So the peers can continue a source
+/// from its first value on.
+pub async fn until_trust_is_shared(env: &Env, data: &Path, session: &Session) -> Result<()> {
+    let folder = data.join(FOLDER);
+    let Some(server) = examine(env, &folder, &session.endpoint_info().endpoint).await? else { return Ok(()) };
+    let deadline = env.now().after(SHARED_WITHIN);
+    while env.now() < deadline {
+        let folder = folder.clone();
+        let server = server.clone();
+        if unblock(env, move || trust::is_trusted_by_site(&folder, &server)).await? {
+            break;
+        }
+        env.sleep(CHECK_SHARED_EVERY).await;
+    }
+    Ok(())
 }
 
 /// The site's certificate. It is created if there is none.

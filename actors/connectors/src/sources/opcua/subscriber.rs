@@ -66,7 +66,8 @@ impl Connector for Opcua {
     async fn run(&mut self, status: &mut Status) -> Result<Infallible> {
         let (node, settings, source) = (&self.node.clone(), &self.settings.clone(), &mut *self);
         let intake = Intake::of_device(node, "opcua", &settings.name);
-        let work = |session, certificate_end| async move {
+        let work = |session: Arc<opcua_client::Session>, certificate_end| async move {
+            session::until_trust_is_shared(&node.env, &node.settings.data, &session).await?;
             let subscriptions =
                 Subscriptions::new(&node.env, settings.every, settings.poll || source.undecodable >= UNDECODABLE_MAX);
             let (server, mut changes) =

@@ -33,8 +33,7 @@ pub fn examine(folder: &Path, chain: &[u8]) -> Result<ServerCertificate> {
 
 /// By an entry of the site, or by a file in the folder `trusted`. Blocks.
 pub fn is_trusted(folder: &Path, server: &ServerCertificate) -> Result<bool> {
-    let of_site = Mirror::decode(unless_missing(fs::read(folder.join(MIRROR)))?).trusted;
-    if of_site.contains(&server.fingerprint) || of_site.contains(&server.thumbprint) {
+    if is_trusted_by_site(folder, server)? {
         return Ok(true);
     }
     for file in unless_missing(fs::read_dir(folder.join("trusted")))?.into_iter().flatten() {
@@ -45,6 +44,12 @@ pub fn is_trusted(folder: &Path, server: &ServerCertificate) -> Result<bool> {
         }
     }
     Ok(false)
+}
+
+/// Blocks.
+pub fn is_trusted_by_site(folder: &Path, server: &ServerCertificate) -> Result<bool> {
+    let of_site = Mirror::decode(unless_missing(fs::read(folder.join(MIRROR)))?).trusted;
+    Ok(of_site.contains(&server.fingerprint) || of_site.contains(&server.thumbprint))
 }
 
 fn unless_missing<T>(read: std::io::Result<T>) -> Result<Option<T>> {
