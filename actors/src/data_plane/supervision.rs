@@ -13,8 +13,10 @@
 //! │   └─ device …          on demand, passivated when idle; fails → restarts when needed
 //! ├─ notifier              continues from the outbox
 //! ├─ peer …                one per peer; its link is opened again
-//! ├─ uplink …              one per cloud; continues with what the cloud lacks
-//! ├─ site …                one per site from which records are fetched
+//! ├─ uplink …              one per cloud, and per invitation of another site; continues with what that lacks
+//! ├─ site …                one per site that is invited to deliver
+//! ├─ intake …              the windows of those that deliver, and the copies from each peer
+//! ├─ cloud …               one per subject of a cloud
 //! ├─ firmware …            its rollouts, exchanges and downloads
 //! └─ source …, sink …      also restart when the other system fails
 //!
@@ -24,13 +26,17 @@
 //! When the node stops, shards stop first and the journal last.
 
 mod outages;
+mod subject;
 mod supervisor;
 
 use millpond_core::time::Span;
 use millpond_env::Mono;
 
 pub(crate) use self::outages::Outages;
-pub use self::supervisor::{Child, Run, Scope, Supervisor, Work};
+pub use self::{
+    subject::{Inbox, Mailbox, Owner, Published, Subject, View},
+    supervisor::{Child, Run, Scope, Supervisor, Work},
+};
 
 /// The node ends after more failures of the pipeline than this within the time, because further rebuilds would not help.
 const REBUILDS_MAX: usize = 8;
@@ -48,12 +54,26 @@ pub enum Branch {
     Firmware,
     Source,
     Sink,
+    Intake,
+    Cloud,
 }
 
 impl Branch {
     /// In the order of the variants.
-    pub const NAMES: [&str; 10] =
-        ["journal", "pipeline", "directory", "notifier", "peer", "uplink", "site", "firmware", "source", "sink"];
+    pub const NAMES: [&str; 12] = [
+        "journal",
+        "pipeline",
+        "directory",
+        "notifier",
+        "peer",
+        "uplink",
+        "site",
+        "firmware",
+        "source",
+        "sink",
+        "intake",
+        "cloud",
+    ];
 
     pub fn name(self) -> &'static str {
         Branch::NAMES[self as usize]
