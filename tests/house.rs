@@ -43,13 +43,13 @@ const ARROWS: [(&str, &str); 22] = [
 
 /// The only crates that may name a package.
 const OWNERS: [(&str, &str); 18] = [
-    ("async-trait", "actors cloud lake sql cluster sim"),
+    ("async-trait", "actors lake sql cluster sim"),
     ("rmp-serde", "core"),
     ("cel", "core"),
     ("redb", "store sim"),
     ("foca", "proto"),
     ("automerge", "proto"),
-    ("ractor", "actors cluster cloud"),
+    ("ractor", "actors cluster"),
     ("parquet", "lake"),
     ("datafusion", "sql"),
     ("object_store", "lake sim"),

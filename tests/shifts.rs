@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::{
-    cloud::{cloud, connect},
+    cloud::{cloud, connect, trust},
     corrections::{DAY, HOUR, MINUTE, PRESS, correct, lone_node, midnight, noise, send_day, succeeds},
     support::{
         Node, folder,
@@ -233,5 +233,35 @@ fn a_cloud_compares_the_shifts_of_its_sites() {
     succeeds(&above, "device forget press --site mill");
     has(&[("All", 0.5), ("forge", 0.5)]);
     succeeds(&above, "device forget press --site forge");
+    has(&[]);
+}
+
+#[test]
+fn the_shifts_of_a_site_reach_the_cloud_above_its_cell_and_are_forgotten_there() {
+    let folder = folder();
+    let day = midnight();
+    let empty = write(folder.path(), "cloud.toml", "");
+    let [cell_data, world_data] = ["eu", "world"].map(|name| folder.path().join(name));
+    let cell = cloud(&cell_data, &empty, &["site.listen=127.0.0.1:0", "node.name=eu"]);
+    let world = cloud(&world_data, &empty, &["site.listen=127.0.0.1:0", "node.name=world"]);
+    let certificate = |data: &Path| data.join("identity/site.crt").display().to_string();
+    trust(&[&certificate(&cell_data)], &world_data);
+    trust(&[&certificate(&world_data), "--uplink", &world.site.expect("it is in a site").to_string()], &cell_data);
+    let (mill, north) = Place::found("mill", "north", &write(folder.path(), "edge.toml", PRESS), &[]);
+    connect(std::slice::from_ref(&mill), &cell, &cell_data);
+    send(&north, day, 0..2000, 600..840);
+
+    let has = |expected: &[(&str, f64)]| {
+        world.wait_for("the shifts", |world| {
+            let found = report(world, day, "&site=*");
+            let rows =
+                found["rows"].as_array()?.iter().filter_map(|row| Some((row["label"].as_str()?, row["oee"].as_f64()?)));
+            rows.eq(expected.iter().copied()).then_some(())
+        });
+    };
+    has(&[("All", 0.5), ("eu/mill", 0.5)]);
+    assert_eq!(report(&world, day, "&site=eu/mill")["rows"], stored(&north, day)["rows"]);
+    assert_eq!(figures(&report(&world, day, "&site=eu"), ["oee"]), [Some(0.5)]);
+    succeeds(&cell, "device forget press --site mill");
     has(&[]);
 }

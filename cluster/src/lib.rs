@@ -2,7 +2,9 @@
 
 pub mod delivery_spans;
 pub mod identity;
+pub mod intake;
 pub mod lineage;
+pub mod link;
 pub mod mesh;
 pub mod quic;
 mod rearrange;

@@ -96,6 +96,8 @@ pub use self::{
 };
 use crate::{
     identity::{IdentityError, NodeIdentity},
+    intake::{self, Intake},
+    link::{Caller, OfCloud, Receiving},
     rehearsal::RehearsalOptions,
     settings::SiteSettings,
     sites::{self, FirmwareLinks, Sites},
@@ -114,6 +116,8 @@ pub fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus::Error>
 
 /// Timeout for saying goodbye to the peers.
 const GOODBYE: Span = Span::from_secs(2);
+/// Those that write the records of other sites, at a node that is not a cloud's.
+const INTAKE_THREADS: usize = 2;
 
 /// The running mesh of a node.
 pub struct MeshHandle {
@@ -262,28 +266,48 @@ impl MeshHandle {
         })
     }
 
-    /// Begins to handle the requests of other sites, and those of peers about them. A cloud node gives its `intake`.
-    /// Returns the API for the rest of the node.
-    pub fn open_to_sites(&mut self, intake: Option<Arc<dyn sites::Intake>>) -> Arc<MeshApi> {
-        if intake.is_some() {
-            self.transport.accept_tunnels();
-        }
-        let api = MeshApi { intake, ..MeshApi::clone(&self.api) };
+    /// Begins to handle the requests of other sites, and those of peers about them. Returns the API for the rest of the node,
+    /// and its intake.
+    ///
+    /// # Errors
+    /// When the intake of a node that is not a cloud's cannot start.
+    pub async fn open_to_sites(&mut self, cloud: Option<OfCloud>) -> Result<(Arc<MeshApi>, Intake), MeshError> {
+        let sites = self.sites.0.clone();
+        let (receiving, mut handlers) = match cloud {
+            Some(OfCloud { intake, part, handlers }) => {
+                self.transport.accept_tunnels();
+                (Receiving { sites, intake, cloud: Some(part) }, handlers)
+            }
+            None => (Receiving { sites, intake: self.start_intake().await?, cloud: None }, Vec::new()),
+        };
+        handlers.extend(receiving.handlers());
+        let intake = receiving.intake.clone();
+        let api = MeshApi { receiving: Some(receiving.clone()), ..MeshApi::clone(&self.api) };
         api.serve(other_sites::handlers().with(api.clone()));
+        api.serve(intake::handlers().with(intake.clone()));
         let mut events = std::mem::replace(&mut self.of_other_sites, mpsc::unbounded_channel().1);
-        let api = Arc::new(api);
-        let inside = api.clone();
         self.env.spawn(async move {
             while let Some(Event::OtherSite { site, from, frame, more, replies }) = events.recv().await {
-                inside.sites.asked(inside.intake.as_deref(), &site, from, &frame, more, replies);
+                receiving.asked(&handlers, Caller { site, node: from, invited: None }, &frame, more, replies);
             }
         });
-        api
+        Ok((Arc::new(api), intake))
     }
 
-    /// Begins to deliver to clouds, and to carry out their instructions.
-    pub fn start_uplinks(&self, node: Arc<millpond_api::Services>) {
-        self.env.spawn(self.sites.clone().start_uplinks(node));
+    async fn start_intake(&self) -> Result<Intake, MeshError> {
+        let parts = intake::Parts {
+            plane: self.api.node.clone(),
+            replicas: self.sites.0.replicas.clone(),
+            threads: Arc::new(intake::Threads::new(&self.env, INTAKE_THREADS)),
+            links: self.cloud_links(),
+            receiver: Arc::new(intake::OfSite),
+        };
+        Intake::start(parts).await.map_err(MeshError::Actor)
+    }
+
+    /// Begins to deliver to clouds, to carry out their instructions, and to invite other sites.
+    pub fn start_links(&self, node: Arc<millpond_api::Services>, intake: Intake) {
+        self.env.spawn(self.sites.clone().start_links(node, intake));
     }
 
     pub fn cloud_links(&self) -> crate::sites::CloudLinks {

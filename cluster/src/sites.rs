@@ -1,19 +1,17 @@
-//! Exchanges records with other sites directly, without a cloud or broker between them.
+//! The other sites that this one trusts, and the state of its [links](crate::link) to them.
 //!
 //! ```text
-//!   trust files ──► sharing policies ──► serve: handles requests of other sites from this node's journal and replicas
-//!            ├────► uplink addresses ──► uplink: one actor per cloud sends this site's records to a node of the cloud
-//!            └────► other addresses ───► pull: one actor per site fetches missing records ──► sites/NAME/ (replicas)
-//!                                                                             queries ──► results from these replicas
+//!   trust files ──► sharing policies ──► what a link sends
+//!            ├────► uplink addresses ──► one uplink actor per cloud
+//!            └────► other addresses ───► one host actor per site ──► intake ──► sites/NAME/ (replicas) ──► queries
 //! ```
 //!
-//! Fetching from a site is a duty of one node. The other nodes of its site copy from it, and forward queries to it.
 //! Nothing of another site enters the mesh, or this site's windows, rules and documents. The replicas are in their own
 //! folder per site, and are read only for queries that name the site.
 //!
 //! Invariants
-//! 1. Records that leave have passed [`Filter`](millpond_proto::sites::policy::Filter) with the policy for the site
-//!    that requests them, as it was at the time of the request.
+//! 1. Records that leave have passed [`Filter`](millpond_proto::sites::policy::Filter) with the policy for their receiver.
+//!    A change of the policy ends the deliveries under the earlier one.
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
 
@@ -21,16 +19,11 @@ pub mod answer;
 mod audit;
 mod cloud_links;
 mod cloud_nodes;
-mod copies;
-pub mod days;
 mod firmware_links;
-mod links;
+pub(crate) mod links;
 mod metrics;
 mod open_files;
-mod pull;
 mod replica_store;
-mod rows;
-mod serve;
 
 use std::{
     collections::BTreeMap,
@@ -38,50 +31,40 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::{
-    DataPlaneHandle, audit::Trail, journal::replica::Replica, settings::Current, supervision::Branch,
-};
+use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Branch};
 use millpond_api::{
     Services,
     calls::Handlers,
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
-use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track, time::Timestamp, window::WindowSpec};
+use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track, window::WindowSpec};
 use millpond_env::{Env, catalog::Register};
-use millpond_macros::boxed_async;
 use millpond_proto::{
     RangeSet,
     replication::JournalId,
-    sites,
-    sites::contact::Contact,
+    sites::{WINDOWS_MAX, contact::Contact, policy::SharingPolicy},
     uplink::{cloud_definitions::Outcome, progress::Progress},
-    wire,
 };
-use millpond_query::{
-    ApiError, Json,
-    warnings::{Missing, Warnings},
-};
+use millpond_query::ApiError;
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use self::{
-    answer::{self as other_sites, Question},
-    metrics::Metrics,
-};
-pub(crate) use self::{audit::AUDIT, copies::COPY, firmware_links::FIRMWARE, pull::duty_of};
+use self::metrics::Metrics;
+pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
 pub use self::{
     cloud_links::CloudLinks,
     firmware_links::{FirmwareLinks, Responder},
     replica_store::{FOLDER, SiteReplicas},
 };
-pub use crate::uplink::read::{read_back, read_copy};
 use crate::{
     identity::{self, Revocations, Trusted},
+    intake::Intake,
+    link::{Caller, host::Host},
     mesh::{self, Mesh, MeshApi, MeshMsg, OnOffer},
-    transport::{OtherSite, Replies, ReplyFrames, SiteLink, Transport},
+    transport::{OtherSite, SiteLink, Transport},
     uplink::{self, bandwidth, cloud_definitions},
 };
 
@@ -90,7 +73,7 @@ pub(crate) fn describe_metrics(catalog: &dyn Register) -> Result<(), prometheus:
     Metrics::new(catalog).map(drop)
 }
 
-/// Maximum number of requests of one site that are served concurrently. Further ones get `Busy` and must retry later.
+/// Maximum number of fetches of one site that are served concurrently. Further ones get `Busy` and must retry later.
 const PERMITS: usize = 2;
 
 /// `sites` selects the exchange from the state of the handlers.
@@ -99,28 +82,20 @@ pub(crate) fn handlers(sites: fn(&MeshApi) -> &Sites) -> Handlers<MeshApi> {
         .on(AUDIT, move |api, from, message| async move {
             sites(&api).audit().respond(None, from, message).await.ok_or(ApiError::Unavailable)
         })
-        .on(COPY, move |api, _, (site, question)| async move {
-            let Sites(inner) = sites(&api);
-            let replicas = inner.replicas.clone();
-            inner
-                .env
-                .unblock(move || copies::respond(&replicas, &site, &question))
-                .await
-                .unwrap_or(Err(ApiError::Unavailable))
-        })
         .on(FIRMWARE, move |api, _, request| async move {
             sites(&api).0.firmware.respond(None, request).await.ok_or(ApiError::Unavailable)
         })
 }
 
-/// The part of a cloud node that accepts what sites deliver.
-#[boxed_async]
-pub trait Intake: Send + Sync {
-    /// Handles a request or a delivery of a site's node in its own task.
-    fn asked(&self, site: &str, from: Origin, question: sites::Question, more: ReplyFrames, replies: Replies);
-
-    /// Runs a query on what a site has delivered, archived or not. `None` if the site is unknown.
-    async fn answer(&self, site: &str, question: Question) -> Option<Result<Json, ApiError>>;
+/// The same calls from the sites of a cloud.
+pub(crate) fn handlers_of_cloud() -> Handlers<Sites, Caller> {
+    Handlers::<Sites, Caller>::default()
+        .on(AUDIT, async |sites, caller, message| {
+            sites.audit().respond(Some(&caller.site), caller.node, message).await.ok_or(ApiError::Unavailable)
+        })
+        .on(FIRMWARE, async |sites, caller, request| {
+            sites.0.firmware.respond(Some(caller.site), request).await.ok_or(ApiError::Unavailable)
+        })
 }
 
 /// What the exchange with other sites gets from the rest of its node.
@@ -131,7 +106,7 @@ pub struct Parts {
 
 /// The exchange with other sites; one per node of a site.
 #[derive(Clone)]
-pub(crate) struct Sites(Arc<Inner>);
+pub(crate) struct Sites(pub Arc<Inner>);
 
 pub(crate) struct Inner {
     pub env: Env,
@@ -141,9 +116,9 @@ pub(crate) struct Inner {
     pub replicas: Arc<SiteReplicas>,
     pub metrics: Metrics,
     pub own: Own,
-    /// Clouds that are trusted, and have no actor yet.
-    new_uplinks: Mutex<Vec<(Arc<Trusted>, CancellationToken)>>,
-    has_new_uplinks: Notify,
+    /// Sites that are trusted, and have no actors yet.
+    unstarted: Mutex<Vec<Entry>>,
+    has_unstarted: Notify,
     firmware: firmware_links::Requests,
     audit: audit::State,
     own_nodes: Mutex<cloud_nodes::Cached>,
@@ -163,13 +138,15 @@ pub(crate) struct State {
     pub trusted: BTreeMap<String, Entry>,
     /// Nodes that this site's authority has revoked. Other sites get this list.
     pub revoked: Revocations,
-    /// The known records of each site from which this node fetches.
-    ledger: BTreeMap<String, Vec<Row>>,
-    contacts: BTreeMap<String, Contact>,
+    /// The known records of each site that this node has invited.
+    pub ledger: BTreeMap<String, Vec<Row>>,
+    pub contacts: BTreeMap<String, Contact>,
     /// What their nodes have last reported against their records.
-    cautions: BTreeMap<String, BTreeMap<String, Cautions>>,
+    pub cautions: BTreeMap<String, BTreeMap<String, Cautions>>,
     /// The state of the deliveries, by cloud.
     pub upward: BTreeMap<String, Upward>,
+    /// By receiver, the last record of this node that it is known to have.
+    pub confirmed: BTreeMap<String, Seq>,
     /// Why the trust files could not be read the last time.
     wrong: Option<String>,
     has_looked: bool,
@@ -196,8 +173,6 @@ pub(crate) struct Upward {
     pub why: String,
     /// Whether it has been connected since the start.
     pub known: bool,
-    /// The last record of this node that the cloud is known to have.
-    pub confirmed: Seq,
     pub refill_left: u64,
     /// The cloud has records of an earlier journal of this node, which wait for a format level with refills.
     pub has_lost_records: bool,
@@ -209,21 +184,22 @@ pub(crate) struct Upward {
     pub order: Option<Outcome>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Entry {
     pub trusted: Arc<Trusted>,
-    pub revoked: Revocations,
-    permits: Arc<Semaphore>,
-    links: Arc<links::Links>,
-    ended: CancellationToken,
+    pub revoked: Arc<Revocations>,
+    pub permits: Arc<Semaphore>,
+    pub links: Arc<links::Links>,
+    pub ended: CancellationToken,
 }
 
 /// One track of a journal of another site.
-struct Row {
-    journal_id: JournalId,
-    name: String,
-    track: Track,
-    held: RangeSet,
-    head: u64,
+pub(crate) struct Row {
+    pub journal_id: JournalId,
+    pub name: String,
+    pub track: Track,
+    pub held: RangeSet,
+    pub head: u64,
 }
 
 /// The content of the trust files and revocation lists.
@@ -252,8 +228,8 @@ impl Sites {
             audit: audit::State::new(trail),
             own_nodes: Mutex::default(),
             lines: Mutex::default(),
-            new_uplinks: Mutex::default(),
-            has_new_uplinks: Notify::new(),
+            unstarted: Mutex::default(),
+            has_unstarted: Notify::new(),
             state: Mutex::default(),
             transport,
             mesh,
@@ -289,7 +265,7 @@ impl Sites {
         self.0.state.lock().wrong.as_ref().map(|why| format!("changes of the trusted sites are not in effect: {why}"))
     }
 
-    /// For health: the sites that do not respond to this node's fetches.
+    /// For health: the invited sites that do not report.
     pub fn unheard(&self) -> Option<String> {
         let now = self.0.env.now();
         let state = self.0.state.lock();
@@ -305,7 +281,7 @@ impl Sites {
         let site = match state.held_back.iter().find(|(site, _)| state.trusted.contains_key(*site)) {
             Some((_, HeldBack::Parted { has_epochs: false })) => "this site",
             Some((site, _)) => site,
-            None if state.contacts.values().any(|contact| contact.awaits_upgrade) => "this site",
+            None if state.contacts.values().any(|contact| contact.is_held_back(self.0.env.now())) => "this site",
             None => return None,
         };
         Some(format!(
@@ -325,7 +301,7 @@ impl Sites {
     /// Whether a cloud has records of this node that it cannot get back at this format level.
     pub fn has_parted_from_cloud(&self) -> bool {
         let state = self.0.state.lock();
-        state.held_back.iter().any(|(site, why)| *why != HeldBack::Branch && state.trusted.contains_key(site))
+        state.held_back.iter().any(|(site, why)| *why != HeldBack::Branch && state.upward.contains_key(site))
     }
 
     /// The same for records from before this node's present journal.
@@ -374,121 +350,15 @@ impl Sites {
             begun
         };
         self.0.believe();
-        for (trusted, ended) in begun {
-            self.0.metrics.begin_at_zero(&trusted);
+        for entry in begun {
+            let trusted = &entry.trusted;
+            self.0.metrics.begin_at_zero(trusted);
             tracing::info!(site = trusted.site, classes = ?trusted.terms.classes, devices = ?trusted.terms.devices, take = trusted.is_fetched(), "trusting site");
-            let (supervisor, site) = (&self.0.own.node.supervisor, &trusted.site);
-            if trusted.is_fetched() {
-                let links = self.0.state.lock().trusted[site].links.clone();
-                supervisor.spawn_work(
-                    Branch::Site,
-                    site,
-                    &ended,
-                    pull::SiteActor { sites: self.0.clone(), trusted: trusted.clone(), links },
-                );
-            }
-            if !trusted.uplink.is_empty() {
-                self.0.new_uplinks.lock().push((trusted, ended));
-                self.0.has_new_uplinks.notify_one();
+            if trusted.is_fetched() || !trusted.uplink.is_empty() {
+                self.0.unstarted.lock().push(entry);
+                self.0.has_unstarted.notify_one();
             }
         }
-    }
-
-    /// Handles a request of a node of another site.
-    pub fn asked(
-        &self,
-        intake: Option<&dyn Intake>,
-        site: &str,
-        from: Origin,
-        frame: &[u8],
-        more: ReplyFrames,
-        replies: Replies,
-    ) {
-        let question = wire::decode::<sites::Question>(frame);
-        if let Ok(sites::Question::Ledger { boot: Some(boot), .. }) = &question {
-            self.0.transport.note_boot(site, from, *boot, &more);
-        }
-        if let (Some(_), Ok(sites::Question::Ledger { nodes: Some(known), .. })) = (intake, &question)
-            && let Some(nodes) = self.nodes_other_than(*known)
-        {
-            return self.respond_with_nodes(nodes, replies);
-        }
-        if let Ok(sites::Question::Reverse) = &question
-            && let Some(entry) = self.0.state.lock().trusted.get(site).filter(|entry| entry.trusted.is_mutual)
-        {
-            entry.links.add(links::Dialer::OtherSite, Arc::new(SiteLink::back_to(from, &more)));
-        }
-        use sites::Question::{Deliver, Instructions, Ledger, Obey, Stamps};
-        match (intake, question) {
-            (
-                Some(intake),
-                Ok(
-                    question @ (Ledger { .. }
-                    | Deliver { .. }
-                    | Obey { .. }
-                    | Stamps { .. }
-                    | sites::Question::Timelines
-                    | sites::Question::Refill { .. }
-                    | Instructions(_)
-                    | sites::Question::Corrections(_)
-                    | sites::Question::Shifts(_)
-                    | sites::Question::Wishes(_)
-                    | sites::Question::Diagnostics(_)),
-                ),
-            ) => intake.asked(site, from, question, more, replies),
-            (Some(_), Ok(sites::Question::Firmware(body))) => self.respond_on_firmware(site.to_owned(), body, replies),
-            (Some(_), Ok(sites::Question::Audit(body))) => self.respond_on_audit(site.to_owned(), from, body, replies),
-            (_, question) => serve::answer(&self.0, site, from, question, replies),
-        }
-    }
-
-    /// Runs a query on this node's replicas and, in a cloud, the archive. `None` if it has nothing of the site.
-    pub async fn answer(
-        &self,
-        intake: Option<&dyn Intake>,
-        site: &str,
-        question: Question,
-    ) -> Option<Result<Json, ApiError>> {
-        if let Some(cloud) = intake {
-            return cloud.answer(site, question).await;
-        }
-        let (missing, times) = other_sites::subject_of(&question);
-        self.read(site, missing, times, move |copies, windows, warnings| {
-            other_sites::answer(copies, windows, &question, warnings)
-        })
-        .await
-    }
-
-    /// Calls `read` off the executor, with what the replicas lack between two times. `None` if there are none.
-    pub async fn read<T: Send + 'static>(
-        &self,
-        site: &str,
-        missing: Missing,
-        times: [Timestamp; 2],
-        read: impl FnOnce(&[Replica], &[WindowSpec], Warnings) -> Result<T, ApiError> + Send + 'static,
-    ) -> Option<Result<T, ApiError>> {
-        let (copies, windows) = self.0.replicas.copies(site).filter(|_| !self.0.replicas.is_of_cloud())?;
-        if self.0.replicas.is_moving(site) {
-            return Some(Err(ApiError::Busy(format!(
-                "a node of {site} was restored, and its records are being sorted"
-            ))));
-        }
-        let mut warnings = {
-            let state = self.0.state.lock();
-            let mut warnings = other_sites::of_contact(site, state.contacts.get(site), missing, self.0.env.now());
-            warnings
-                .add(state.cautions.get(site).into_iter().flat_map(|all| other_sites::cautioned(all, missing, times)));
-            warnings
-        };
-        let replicas = self.0.replicas.clone();
-        let site = site.to_owned();
-        let done = self.0.env.unblock(move || {
-            if missing == Missing::Events {
-                warnings.add(other_sites::of_gaps(&replicas, &site)?.filter(|gap| gap.touches(times)));
-            }
-            read(&copies, &windows, warnings)
-        });
-        Some(done.await.unwrap_or(Err(ApiError::Unavailable)))
     }
 
     /// Whether another site has this name.
@@ -522,22 +392,33 @@ impl Sites {
         rows.map(shown).collect()
     }
 
-    /// Starts an actor for each cloud that is trusted, now or later, until the node stops.
-    pub async fn start_uplinks(self, services: Arc<Services>) {
+    /// Starts the actors for each site that is trusted, now or later, until the node stops.
+    pub async fn start_links(self, services: Arc<Services>, intake: Intake) {
+        let sites = &self.0;
+        let supervisor = &sites.own.node.supervisor;
         loop {
-            let new = std::mem::take(&mut *self.0.new_uplinks.lock());
-            for (trusted, ended) in new.into_iter().filter(|(_, ended)| !ended.is_cancelled()) {
-                let cloud = trusted.site.clone();
-                let uplink = uplink::UplinkActor { sites: self.0.clone(), services: services.clone(), trusted };
-                self.0.own.node.supervisor.spawn_work(Branch::Uplink, &cloud, &ended, uplink);
+            let new = std::mem::take(&mut *sites.unstarted.lock());
+            for Entry { trusted, links, ended, .. } in new.into_iter().filter(|entry| !entry.ended.is_cancelled()) {
+                if trusted.is_fetched() {
+                    let host = Host { sites: sites.clone(), trusted: trusted.clone(), links, intake: intake.clone() };
+                    supervisor.spawn_work(Branch::Site, &trusted.site, &ended, host);
+                }
+                if !trusted.uplink.is_empty() {
+                    let uplink = uplink::UplinkActor {
+                        sites: sites.clone(),
+                        services: services.clone(),
+                        trusted: trusted.clone(),
+                    };
+                    supervisor.spawn_work(Branch::Uplink, &trusted.site, &ended, uplink);
+                }
             }
-            if self.0.audit.stop.run_until_cancelled(self.0.has_new_uplinks.notified()).await.is_none() {
+            if sites.audit.stop.run_until_cancelled(sites.has_unstarted.notified()).await.is_none() {
                 return;
             }
         }
     }
 
-    /// Stops all fetches and deliveries.
+    /// Stops all deliveries and invitations.
     pub fn stop(&self) {
         self.0.audit.stop.cancel();
         self.0.state.lock().trusted.values().for_each(|entry| entry.ended.cancel());
@@ -546,7 +427,7 @@ impl Sites {
 
 impl State {
     /// Applies new trust files and returns those that are new or have changed.
-    fn replace(&mut self, trusted: Vec<(Trusted, Revocations)>) -> Vec<(Arc<Trusted>, CancellationToken)> {
+    fn replace(&mut self, trusted: Vec<(Trusted, Revocations)>) -> Vec<Entry> {
         let mut before = std::mem::take(&mut self.trusted);
         let mut begun = Vec::new();
         for (trusted, revoked) in trusted {
@@ -555,18 +436,18 @@ impl State {
                 Some(known) if *known.trusted == trusted => known,
                 known => {
                     known.inspect(|known| known.ended.cancel());
-                    let (trusted, ended) = (Arc::new(trusted), CancellationToken::new());
-                    begun.push((trusted.clone(), ended.clone()));
-                    Entry {
-                        trusted,
-                        revoked: Revocations::default(),
+                    let entry = Entry {
+                        trusted: Arc::new(trusted),
+                        revoked: Arc::default(),
                         permits: Arc::new(Semaphore::new(PERMITS)),
                         links: Arc::default(),
-                        ended,
-                    }
+                        ended: CancellationToken::new(),
+                    };
+                    begun.push(entry.clone());
+                    entry
                 }
             };
-            let revoked = if revoked.len() > entry.revoked.len() { revoked } else { entry.revoked.clone() };
+            let revoked = if revoked.len() > entry.revoked.len() { Arc::new(revoked) } else { entry.revoked.clone() };
             self.trusted.insert(site, Entry { revoked, ..entry });
         }
         for (site, entry) in before {
@@ -575,12 +456,29 @@ impl State {
             self.ledger.remove(&site);
             self.upward.remove(&site);
             self.cautions.remove(&site);
+            self.contacts.remove(&site);
+            self.confirmed.remove(&site);
         }
         begun
     }
 }
 
 impl Inner {
+    pub fn entry(&self, site: &str) -> Option<Entry> {
+        self.state.lock().trusted.get(site).cloned()
+    }
+
+    /// The definitions of the windows whose panes a receiver gets.
+    pub fn windows_for(&self, policy: &SharingPolicy) -> Vec<WindowSpec> {
+        self.settings.now().windows.iter().filter(|spec| policy.has_window(spec)).take(WINDOWS_MAX).cloned().collect()
+    }
+
+    /// The nodes that this site's authority has revoked, with its signature. Empty if there are none.
+    pub fn revoked(&self) -> Bytes {
+        let state = self.state.lock();
+        if state.revoked.is_empty() { Bytes::new() } else { state.revoked.encode() }
+    }
+
     pub fn set_held_back(&self, site: &str, why: Option<HeldBack>) {
         let held_back = &mut self.state.lock().held_back;
         match why {
@@ -612,7 +510,7 @@ impl Inner {
             let Some(entry) = state.trusted.get_mut(site) else { return };
             let list = Revocations::read(bytes, &entry.trusted.authority);
             let Some(list) = list.filter(|list| list.len() > entry.revoked.len()) else { return };
-            entry.revoked = list.clone();
+            entry.revoked = Arc::new(list.clone());
             list
         };
         self.believe();

@@ -402,8 +402,8 @@ impl Transport {
     }
 
     /// Accepts requests over a connection that this node has opened, until it closes.
-    pub async fn serve_back(&self, link: &SiteLink) {
-        site_link::serve_back(&self.shared, link).await;
+    pub async fn serve_back(&self, link: &SiteLink, streams_max: u32) {
+        site_link::serve_back(&self.shared, link, streams_max).await;
     }
 
     /// Also listens on the TCP port with the number of the UDP port, for the tunnels of other sites.

@@ -18,11 +18,15 @@ use millpond_proto::{
     replication::{FetchEnd, JournalId, RunKey},
     sites::{
         Answer, Offer, Question,
+        earlier::{
+            corrections,
+            pull::{Pull, Step},
+            shifts,
+        },
         policy::{ByDevice, Filter, SharingPolicy},
-        pull::{Pull, Step},
+        rows::{Compare, Comparison, Days, Differing, Row, Settled},
     },
     timelines::{Teller, Timelines, Told, steps},
-    uplink::{corrections, shifts},
     wire::{self, Record, Run},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -40,7 +44,7 @@ fuzz_target!(|data: &[u8]| {
     }
     match millpond_core::record::decode(bytes) {
         Ok(shifts::Request::Offer(blocks)) => _ = shifts::compare(&Default::default(), &blocks),
-        Ok(shifts::Request::List(after)) => _ = shifts::list(&Default::default(), after.as_ref(), |_| true),
+        Ok(shifts::Request::List(after)) => _ = shifts::list(&Default::default(), after.as_ref()),
         Ok(shifts::Request::Fetch(blocks, differing)) => {
             assert!(shifts::wanted(&Default::default(), &blocks, &differing).is_empty())
         }
@@ -51,6 +55,7 @@ fuzz_target!(|data: &[u8]| {
         }
         Err(_) => {}
     }
+    compare_rows(bytes);
     assert!(millpond_cluster::transport::datagrams_in(data).0.concat().len() < data.len());
     if let Some(terms) = stays_the_same::<SharingPolicy>(bytes) {
         left_of(record(kind, b"rubbish"), &terms, &[]);
@@ -60,9 +65,7 @@ fuzz_target!(|data: &[u8]| {
         Some(Answer::Offers(offers)) => {
             windows = offers.windows;
             take(&offers.offers, choice);
-            learn(offers.timelines);
         }
-        Some(Answer::News(offers)) => take(&offers, choice),
         Some(Answer::Run(run)) => {
             let sound = run.is_sound();
             let terms = SharingPolicy {
@@ -81,6 +84,8 @@ fuzz_target!(|data: &[u8]| {
         Some(Answer::Timelines(kept)) => learn(kept.into_iter().flatten().map(|kept| kept.timeline).collect()),
         Some(
             Answer::Busy { .. }
+            | Answer::Report(_)
+            | Answer::Called { .. }
             | Answer::Lacks(_)
             | Answer::Ledger(_)
             | Answer::Stamps(_)
@@ -109,6 +114,20 @@ fn stays_the_same<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let again = wire::decode::<T>(&written).unwrap_or_else(|error| panic!("what was written cannot be read: {error}"));
     assert_eq!(wire::encode(&again), written);
     Some(read)
+}
+
+/// Requests and responses of a comparison, with a shelf that has no rows.
+fn compare_rows(bytes: &[u8]) {
+    let stamps = Default::default();
+    let shelf = Days { stamps: &stamps, filter: None };
+    if let Some(request) = stays_the_same::<Compare>(bytes) {
+        let _ = request.with(&shelf);
+    }
+    if let Some(response) = stays_the_same::<Vec<Differing>>(bytes) {
+        let differences = Comparison::new(&shelf, &Settled::default()).responded(&shelf, response);
+        assert!(differences.iter().flatten().all(|difference| difference.own.is_none()));
+    }
+    stays_the_same::<Vec<Row>>(bytes);
 }
 
 fn record(kind: RecordKind, payload: &[u8]) -> Record {

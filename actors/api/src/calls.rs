@@ -1,4 +1,4 @@
-//! Calls between the nodes of a site. A [`Call`] has the name, the request and the response of one in a single constant,
+//! Calls between nodes, of one site or of two. A [`Call`] has the name, the request and the response of one in a single constant,
 //! which both the caller and the handler use.
 //!
 //! The bytes of a released call never change. `tests/golden/calls` has those of each.
@@ -170,6 +170,16 @@ impl<Request, Response> Call<Request, Response> {
     }
 }
 
+impl Answer {
+    pub fn ok(body: Bytes) -> Answer {
+        Answer { status: OK, body }
+    }
+
+    pub fn is_ok(&self) -> bool {
+        self.status == OK
+    }
+}
+
 impl Name {
     /// Whether a request is meant for this call.
     pub fn is_of(&self, what: &str, body: &Bytes) -> bool {
@@ -254,30 +264,30 @@ impl<Request, Response> Copy for Call<Request, Response> {}
 
 pub type Responding = Pin<Box<dyn Future<Output = Answer> + Send>>;
 /// Gets the state of a part, the calling node and the request. Returns `None` for a malformed request.
-type Handle<State> = Box<dyn Fn(State, Origin, &Bytes) -> Option<Responding> + Send + Sync>;
+type Handle<State, Caller> = Box<dyn Fn(State, Caller, &Bytes) -> Option<Responding> + Send + Sync>;
 
 /// The calls that one part of a node handles.
-pub struct Handlers<State>(Vec<(Name, Handle<State>)>);
+pub struct Handlers<State, Caller = Origin>(Vec<(Name, Handle<State, Caller>)>);
 
 /// The handler of one call, with the state of its part.
 #[derive(Clone)]
-pub struct Handler {
+pub struct Handler<Caller = Origin> {
     pub name: Name,
-    handle: Arc<Handle<()>>,
+    handle: Arc<Handle<(), Caller>>,
 }
 
-impl<State> Default for Handlers<State> {
+impl<State, Caller> Default for Handlers<State, Caller> {
     fn default() -> Self {
         Handlers(Vec::new())
     }
 }
 
-impl<State: Clone + Send + Sync + 'static> Handlers<State> {
+impl<State: Clone + Send + Sync + 'static, Caller: 'static> Handlers<State, Caller> {
     #[must_use]
     pub fn on<Request: 'static, Response: 'static, Handled>(
         mut self,
         call: Call<Request, Response>,
-        handle: impl Fn(State, Origin, Request) -> Handled + Send + Sync + 'static,
+        handle: impl Fn(State, Caller, Request) -> Handled + Send + Sync + 'static,
     ) -> Self
     where
         Handled: Future<Output = Result<Response, ApiError>> + Send + 'static,
@@ -291,7 +301,7 @@ impl<State: Clone + Send + Sync + 'static> Handlers<State> {
     }
 
     #[must_use]
-    pub fn and(mut self, more: Handlers<State>) -> Self {
+    pub fn and(mut self, more: Handlers<State, Caller>) -> Self {
         self.0.extend(more.0);
         self
     }
@@ -300,8 +310,8 @@ impl<State: Clone + Send + Sync + 'static> Handlers<State> {
         self.0.iter().map(|(name, _)| *name).collect()
     }
 
-    pub fn with(self, state: State) -> Vec<Handler> {
-        let handler = |(name, handle): (Name, Handle<State>)| {
+    pub fn with(self, state: State) -> Vec<Handler<Caller>> {
+        let handler = |(name, handle): (Name, Handle<State, Caller>)| {
             let state = state.clone();
             Handler { name, handle: Arc::new(Box::new(move |(), from, body| handle(state.clone(), from, body))) }
         };
@@ -309,9 +319,9 @@ impl<State: Clone + Send + Sync + 'static> Handlers<State> {
     }
 }
 
-impl Handler {
+impl<Caller> Handler<Caller> {
     /// `None` for a malformed request.
-    pub fn respond(&self, from: Origin, body: &Bytes) -> Option<Responding> {
+    pub fn respond(&self, from: Caller, body: &Bytes) -> Option<Responding> {
         (self.handle)((), from, body)
     }
 }

@@ -30,6 +30,13 @@ use crate::journal::{
 
 const RESTORED: &str = "a node was restored or cloned";
 
+/// Why no node writes to a journal any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    Restored,
+    DiskLost,
+}
+
 /// The panes that a request selects.
 pub struct Selected {
     pub panes: Vec<Pane>,
@@ -202,12 +209,12 @@ impl Shares {
         Some(lack_around(*start, RESTORED))
     }
 
-    /// About the last events of a branch or of a lost store, if they are in no pane. Its site cannot add them unless it has got
+    /// About the last events of a journal that has ended, if they are in no pane. Its site cannot add them unless it has got
     /// them back.
     ///
     /// # Errors
     /// When the replica cannot be read.
-    pub fn warning_of_end(&self, ended: &Replica, asked: &PaneQuery) -> Result<Option<Warning>, ApiError> {
+    pub fn warning_of_end(&self, ended: &Replica, cause: End, asked: &PaneQuery) -> Result<Option<Warning>, ApiError> {
         let mut last = None;
         newest(&ended.reader, Class::Raw, |row| {
             last = Some(row.max_time).filter(|_| row.kind == RecordKind::Events);
@@ -218,7 +225,7 @@ impl Shares {
         let is_listed =
             oldest.or(asked.start).is_none_or(|start| start <= last) && asked.end.is_none_or(|end| last < end);
         let store = (ended.origin, ended.incarnation.founding());
-        let is_branch = ended.incarnation.is_branch();
+        let is_branch = cause == End::Restored;
         let counts =
             |shares: &PaneShares<_>| if is_branch { shares.has_branch_of(&store) } else { shares.has_end_of(&store) };
         let is_counted = self.panes.iter().any(|((end, ..), shares)| last < *end && counts(shares));

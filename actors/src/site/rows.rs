@@ -46,7 +46,7 @@ pub struct SharedRows {
     ledger: RwLock<Ledger>,
     wishes: RwLock<wishes::Book>,
     pub names: Arc<Names>,
-    /// What clouds do not take, and why. By the name of the cloud and the kind of rows.
+    /// What clouds and other sites do not take, and why. By their names and the kind of rows.
     refusals: Mutex<BTreeMap<(String, Kind), String>>,
     changed: Notify,
     confirmed: Notify,
@@ -114,22 +114,22 @@ impl SharedRows {
         self.wishes.read()
     }
 
-    pub fn set_refusal(&self, cloud: &str, kind: Kind, problem: Option<String>) {
+    pub fn set_refusal(&self, receiver: &str, kind: Kind, problem: Option<String>) {
         let mut refusals = self.refusals.lock();
-        let key = (cloud.to_owned(), kind);
+        let key = (receiver.to_owned(), kind);
         refusals.remove(&key);
         if let Some(problem) = problem {
             refusals.insert(key, problem);
         }
     }
 
-    pub fn forget_refusals(&self, cloud: &str) {
-        self.refusals.lock().retain(|(of, _), _| of != cloud);
+    pub fn forget_refusals(&self, receiver: &str) {
+        self.refusals.lock().retain(|(of, _), _| of != receiver);
     }
 
     /// For health.
     pub fn refusals(&self) -> Vec<String> {
-        self.refusals.lock().iter().map(|((cloud, _), problem)| format!("the cloud {cloud} {problem}")).collect()
+        self.refusals.lock().values().cloned().collect()
     }
 
     pub fn table(&self) -> MutexGuard<'_, Table> {

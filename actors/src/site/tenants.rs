@@ -93,7 +93,9 @@ impl Tenants {
 }
 
 impl State {
+    /// The site of a cell, `CELL/SITE`, has the tenant of the cell.
     fn tenant_of(&self, site: &str) -> &str {
+        let site = site.split_once('/').map_or(site, |(cell, _)| cell);
         let assigned = self.assigned.get(site).and_then(|assignment| assignment.tenant.as_deref());
         assigned.or_else(|| Some(&self.of_file.get(site)?.tenant)).unwrap_or(DEFAULT_TENANT)
     }

@@ -10,25 +10,17 @@ use millpond_core::{alert::AlertState, limits::LIST_LINES_MAX};
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 
-use crate::{Cloud, presence::SILENT_RULE};
+use crate::{Context, presence::SILENT_RULE};
 
-struct AllAlerts {
-    cloud: Cloud,
-    own: Arc<dyn AlertApi>,
-}
-
-impl Cloud {
-    /// Adds the alerts of the sites to those of the cloud's own nodes. Their sites change them, or the cloud ends those of
-    /// a lost box.
-    pub fn alerts(&self, own: Arc<dyn AlertApi>) -> Arc<dyn AlertApi> {
-        Arc::new(AllAlerts { cloud: self.clone(), own })
-    }
+pub(crate) struct AllAlerts {
+    pub cloud: Arc<Context>,
+    pub own: Arc<dyn AlertApi>,
 }
 
 impl AllAlerts {
     fn of_sites(&self, asked: &AlertQuery) -> Alerts {
-        let table = self.cloud.inner.facts.0.lock();
-        let book = self.cloud.inner.plane.site.rows.wishes();
+        let table = self.cloud.facts.read();
+        let book = self.cloud.plane.site.rows.wishes();
         let is_wanted = asked.filter();
         let mut found = Vec::new();
         for (site, known) in table.sites.iter().filter(|(site, _)| self.cloud.is_of(asked.tenant.as_deref(), site)) {

@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use millpond_api::cloud::{
     self, ArchiveFile, CloudApi, Forgotten, JournalLedger, Repair, Repaired, SiteLedger, SiteOfCloud, Sites, SqlQuery,
 };
+use millpond_cluster::intake::JournalBalance;
 use millpond_core::record::Class;
 use millpond_lake::{Commit, File, Lake, Tier, results::noun};
 use millpond_macros::boxed_async;
 use millpond_proto::uplink::account::Balance;
 use millpond_query::{ApiError, budget::Meter, scope::Scope, sql::SqlAnswer, warnings::Warnings};
 
-use crate::{Cloud, JournalBalance, archive::Archive, peers::LEDGERS};
+use crate::{Cloud, archive::Archive, fleet, peers::LEDGERS};
 
 /// By site.
 pub(crate) type Ledgers = BTreeMap<String, Vec<JournalLedger>>;
@@ -19,18 +20,19 @@ pub(crate) type Ledgers = BTreeMap<String, Vec<JournalLedger>>;
 #[boxed_async]
 impl CloudApi for Cloud {
     fn tenant_of(&self, site: &str) -> String {
-        self.inner.settings.site(site).tenant
+        self.context.settings.site(site).tenant
     }
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         let (all, warnings) = self.ledgers(None).await?;
-        let all = all.into_iter().filter(|(site, _)| self.is_of(tenant, site) && !self.is_removed(site));
+        let all =
+            all.into_iter().filter(|(site, _)| self.context.is_of(tenant, site) && !self.context.is_removed(site));
         Ok(Sites { sites: all.map(|(site, rows)| self.site_row(site, &rows)).collect(), warnings })
     }
 
     async fn site_ledger(&self, tenant: Option<&str>, site: &str) -> Result<SiteLedger, ApiError> {
         let (mut all, warnings) = self.ledgers(Some(site)).await?;
-        let rows = all.remove(site).filter(|_| self.is_of(tenant, site));
+        let rows = all.remove(site).filter(|_| self.context.is_of(tenant, site));
         let rows = rows.ok_or_else(|| ApiError::NotFound(format!("there are no records of a site `{site}` here")))?;
         Ok(SiteLedger { site: site.to_owned(), rows, warnings })
     }
@@ -42,21 +44,24 @@ impl CloudApi for Cloud {
 
     async fn archive_now(&self) -> Result<cloud::Archive, ApiError> {
         let archive = self.opened_archive()?;
-        for archive in self.inner.archives.iter().rev() {
-            archive.now(self).await.map_err(ApiError::Failed)?;
+        for archive in self.context.archives.iter().rev() {
+            archive.now().await.map_err(ApiError::Failed)?;
         }
-        self.inner.save_all().await.map_err(ApiError::Failed)?;
+        self.context.saver.now().await.map_err(ApiError::Failed)?;
         shown(archive.lake(), &archive.lake().newest(), None).await
     }
 
     async fn repair_archive(&self, Repair { accept_loss }: Repair) -> Result<Repaired, ApiError> {
-        let mut changes = self.opened_archive()?.repair(self, accept_loss).await.map_err(ApiError::Failed)?;
-        for (class, archive) in Class::RESULTS.into_iter().zip(&self.inner.archives) {
+        let mut changes = self.opened_archive()?.repair(accept_loss).await.map_err(ApiError::Failed)?;
+        for (class, archive) in Class::RESULTS.into_iter().zip(&self.context.archives) {
             let named = |text: String| format!("results/{}: {text}", noun(class));
-            let more = archive.repair(self, accept_loss).await.map_err(|why| ApiError::Failed(named(why)))?;
+            let more = archive.repair(accept_loss).await.map_err(|why| ApiError::Failed(named(why)))?;
             changes.extend(more.into_iter().map(named));
         }
-        Ok(Repaired { changes, problems: self.inner.archives.iter().flat_map(|archive| archive.problems()).collect() })
+        Ok(Repaired {
+            changes,
+            problems: self.context.archives.iter().flat_map(|archive| archive.problems()).collect(),
+        })
     }
 
     async fn forget_device(&self, scope: &Scope, device: &str) -> Result<Forgotten, ApiError> {
@@ -74,16 +79,17 @@ impl CloudApi for Cloud {
             return Err(ApiError::Invalid(format!("`limit` must be from 1 to {ROWS_MAX}")));
         }
         let (tenant, blocking) =
-            (tenant.unwrap_or_else(|| millpond_query::DEFAULT_TENANT.to_owned()), self.inner.env.blocking.clone());
-        self.check_not_moving(&tenant)?;
+            (tenant.unwrap_or_else(|| millpond_query::DEFAULT_TENANT.to_owned()), self.context.env.blocking.clone());
+        fleet::check_not_moving(&self.context, &tenant)?;
         // The response has no warnings.
         let always = [millpond_core::time::Timestamp::MIN, millpond_core::time::Timestamp::MAX];
-        if let Some(why) = self.inner.archive(Class::Raw).and_then(|of| of.lacks(&tenant, None, always, true).pop()) {
+        if let Some(why) = self.context.archive(Class::Raw).and_then(|of| of.lacks(&tenant, None, always, true).pop()) {
             return Err(ApiError::Failed(format!("{why} (MP0406)")));
         }
-        let answer = self.inner.env.timeout(LONGEST, async {
-            let _turn = self.inner.sql.acquire().await;
-            let crate::query::Tiers { journals, archived } = self.read_tiers(&tenant, None, Ok).await?;
+        let answer = self.context.env.timeout(LONGEST, async {
+            let _turn = self.context.sql.acquire().await;
+            let crate::query::Tiers { journals, archived } =
+                crate::query::read_tiers(&self.context, &tenant, None, Ok).await?;
             let journals = journals.into_iter().map(|(source, journal)| (source.site.to_string(), journal)).collect();
             let unblock = Arc::new(move |job| blocking.run(job));
             let all = millpond_query::Query {
@@ -93,7 +99,8 @@ impl CloudApi for Cloud {
                 end: millpond_core::time::Timestamp::MAX,
                 ..Default::default()
             };
-            let corrections = Arc::new(self.select(&tenant, None, &all).into_iter().collect());
+            let corrections =
+                Arc::new(crate::corrections::select(&self.context, &tenant, None, &all).into_iter().collect());
             let readings = millpond_sql::Readings { tenant, journals, archived, corrections, unblock };
             millpond_sql::answer(readings, &sql, limit, &meter).await
         });
@@ -114,23 +121,23 @@ impl CloudApi for Cloud {
 }
 
 impl Cloud {
-    pub(crate) fn is_of(&self, tenant: Option<&str>, site: &str) -> bool {
-        tenant.is_none_or(|tenant| self.inner.settings.tenants.belongs_to(site, tenant))
-    }
-
     pub(crate) fn opened_archive(&self) -> Result<&Archive, ApiError> {
-        self.inner.archive(Class::Raw).ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
+        self.context.archive(Class::Raw).ok_or_else(|| ApiError::Invalid("this cloud has no archive".into()))
     }
 
     /// With the sites that are connected but have not delivered anything yet.
     pub(crate) async fn ledgers_here(&self, only: Option<&str>) -> Ledgers {
-        let names =
-            self.inner.control.sites().into_iter().chain(self.inner.replicas.all().into_iter().map(|(site, _)| site));
+        let names = self
+            .context
+            .control
+            .sites()
+            .into_iter()
+            .chain(self.context.replicas.all().into_iter().map(|(site, _)| site));
         let mut all = Ledgers::from_iter(
             names.filter(|site| only.is_none_or(|only| only == site)).map(|site| (site, Vec::new())),
         );
         for (site, rows) in &mut all {
-            rows.extend(self.lines(site).await.into_iter().flatten().map(row_of));
+            rows.extend(self.intake.lines(site).await.into_iter().flatten().map(row_of));
         }
         all
     }
@@ -138,7 +145,7 @@ impl Cloud {
     /// For each journal, the row of the node that has got furthest.
     async fn ledgers(&self, only: Option<&str>) -> Result<(Ledgers, Warnings), ApiError> {
         let mut all = self.ledgers_here(only).await;
-        let answers = self.peers().ask(LEDGERS, &only.map(str::to_owned)).await?;
+        let answers = self.context.peers().ask(LEDGERS, &only.map(str::to_owned)).await?;
         let warnings = answers.warnings("the newest deliveries");
         for (site, more) in answers.given.into_iter().flat_map(|(_, of)| of) {
             let rows = all.entry(site).or_default();
@@ -157,10 +164,12 @@ impl Cloud {
 
     fn site_row(&self, site: String, lines: &[JournalLedger]) -> SiteOfCloud {
         let sum = |part: fn(&JournalLedger) -> u64| lines.iter().map(part).sum::<u64>();
-        let firing = self.firing(&site).len();
-        let (env, presence) = (&self.inner.env, self.inner.presence.lock());
+        let firing = fleet::firing(&self.context, &site).len();
+        let env = &self.context.env;
+        let definitions = self.context.control.applied(&site);
+        let presence = self.context.presence.read();
         let is_silent = presence.is_silent(&site, env.now()) == Some(true);
-        let known = self.inner.settings.site(&site);
+        let known = self.context.settings.site(&site);
         SiteOfCloud {
             tenant: known.tenant,
             region: known.region,
@@ -174,7 +183,7 @@ impl Cloud {
             delivered: sum(|line| line.delivered),
             at_site: sum(|line| line.at_site),
             missing: sum(|line| line.missing),
-            definitions: self.inner.control.applied(&site),
+            definitions,
             site,
         }
     }

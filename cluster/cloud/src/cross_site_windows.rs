@@ -1,12 +1,13 @@
 //! Windows over all sites of a tenant. When the cloud defines a window with the same name as the sites, the panes of
 //! the sites are merged into one pane, a *total*. It is journaled, published and evaluated by rules like any other.
 //!
-//! One task publishes the totals that have changed, a few times a second. So their number does not grow with the sites.
+//! One actor publishes the totals that have changed, a few times a second. So their number does not grow with the sites.
 //! The published totals are also the saved state: a start reads the partial panes of only the newest ones again.
 
 mod absences;
 mod late;
 mod listing;
+mod publisher;
 mod reading;
 
 use std::{
@@ -19,39 +20,31 @@ use millpond_actors::{
     journal::read::unreadable,
     panes::cross_site_windows::{Late, Merged, RECENT, published},
     settings::Settings as Definitions,
+    supervision::{Inbox, Mailbox, Published, View},
 };
 use millpond_core::{
     ids::device_hash,
     planted::{self, Bug},
     record::{Class, RecordKind},
     time::{Mono, Span, Timestamp},
-    window::Pane,
 };
 use millpond_env::{Encoding, StateFile};
-use millpond_macros::boxed_async;
 use millpond_proto::{replication::JournalId, wire::Record};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-use self::{absences::Absences, late::Backlog};
-use crate::{Consumer, Inner, saved::Head};
+use self::{
+    late::{Backlog, Merger},
+    publisher::{Progress, Publisher},
+};
+use crate::{Cloud, Context, context::Actors, saved::Head};
 
 /// How long after its end a pane stays in memory. For later results of sites, it is merged again from all records.
 const KEEP: Span = Span::from_secs(7 * 86_400);
-/// The least time between two publications.
-const PAUSE: Span = Span::from_millis(200);
-/// So long a total waits for sites that have yet to close their pane.
-const GATHERING: Span = Span::from_secs(1);
-/// The pause while nothing arrives, and the same for a cloud without windows.
-const IDLE: Span = Span::from_secs(1);
-const IDLE_WITHOUT_WINDOWS: Span = Span::from_secs(10);
 /// Queries say so when the totals are further behind.
 const LAG_MAX: Span = Span::from_secs(4);
 /// Work that fails for this long is a reason for health.
 const PATIENCE: Span = Span::from_secs(30);
-
-const MERGING: &str = "the windows over all sites have stopped";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -76,28 +69,61 @@ struct Basis {
     deleted_until: Option<Timestamp>,
 }
 
-/// Merges the panes of the sites as they are applied.
+/// The merged panes, and the addresses of the actors that publish them.
+///
+/// The appliers of all sites and the threads that read old panes add to them, so they are behind a lock and not in an actor.
 pub(super) struct Windows {
     node: DataPlaneHandle,
     basis: Mutex<Basis>,
     merged: Arc<Mutex<Merged>>,
-    /// Totals that the journal has refused. The lock keeps revisions in order.
-    unpublished: tokio::sync::Mutex<Vec<Pane>>,
-    has_news: Notify,
-    late: Backlog,
-    /// The horizons do not go back while late panes are merged.
-    horizons: tokio::sync::Mutex<()>,
     /// When this node has last published a pane before its start.
     published_at: Option<Timestamp>,
-    /// When it last had published all totals with what they lack.
-    current_at: Mutex<Option<Mono>>,
-    /// By what could not be done: since when, and why.
-    failing: Mutex<BTreeMap<&'static str, (Mono, String)>>,
+    publisher: Mailbox<Publisher>,
+    progress: View<Progress>,
+    late: Backlog,
+    late_failure: View<Failing>,
+}
+
+/// Its actors before their start.
+pub(super) struct Unstarted {
+    publisher: Inbox<Publisher>,
+    progress: Published<Progress>,
+    merger: Inbox<Merger>,
+    late_failure: Published<Failing>,
+}
+
+/// Since when some work has failed, and why.
+#[derive(Default)]
+struct Failing(Option<(Mono, String)>);
+
+impl Failing {
+    /// Returns whether the work has succeeded.
+    fn note(&mut self, now: Mono, what: &str, outcome: Result<(), ApiError>) -> bool {
+        let since = self.0.take().map(|(since, _)| since);
+        let Err(error) = outcome else { return true };
+        if since.is_none() {
+            tracing::warn!(%error, "{what}; retrying");
+        }
+        self.0 = Some((since.unwrap_or(now), format!("{what}: {error}")));
+        false
+    }
+
+    fn problem(&self, now: Mono) -> Option<String> {
+        self.0.as_ref().filter(|(since, _)| now.since(*since) >= PATIENCE).map(|(_, why)| why.clone())
+    }
+}
+
+impl Unstarted {
+    pub fn start(self, cloud: &Cloud) {
+        let actors = &cloud.context.actors;
+        actors.start("totals", self.publisher, Publisher::new(cloud.clone(), self.progress));
+        actors.start("late totals", self.merger, Merger { cloud: cloud.context.clone(), failing: self.late_failure });
+    }
 }
 
 impl Windows {
     /// Call [`seed`](Self::seed) before the first record is applied. Blocks.
-    pub fn open(node: &DataPlaneHandle) -> Result<Windows, millpond_store::ReadError> {
+    pub fn open(node: &DataPlaneHandle, actors: &Actors) -> Result<(Windows, Unstarted), millpond_store::ReadError> {
         let panes = *node.reader.stats()?.class(Class::Pane);
         let basis = Basis {
             phase: Phase::Stale,
@@ -107,79 +133,36 @@ impl Windows {
             digest: 0,
             deleted_until: None,
         };
-        Ok(Windows {
+        let unstarted = Unstarted {
+            publisher: Inbox::default(),
+            progress: Published::default(),
+            merger: Inbox::default(),
+            late_failure: Published::default(),
+        };
+        let windows = Windows {
             node: node.clone(),
             basis: basis.into(),
             merged: Arc::new(Merged::new(&[], &[], KEEP).into()),
-            unpublished: Default::default(),
-            has_news: Notify::new(),
-            late: Backlog::open(&node.env),
-            horizons: Default::default(),
             published_at: (panes.values > 0).then(|| Timestamp::from_millis(panes.newest_ms)),
-            current_at: Mutex::default(),
-            failing: Mutex::default(),
-        })
-    }
-
-    /// Runs until the node stops.
-    pub async fn run(self: Arc<Self>, cloud: Arc<Inner>) {
-        let env = &cloud.env;
-        let mut absences = Absences::new(&cloud);
-        let mut news_since = None;
-        loop {
-            let mut outcome = self.make_whole(&cloud).await;
-            let begun = env.now();
-            let windows = Vec::from_iter(self.merged.lock().windows().cloned());
-            absences.look(&cloud, &windows).await;
-            let (lacks, has_news) = {
-                let mut merged = self.merged.lock();
-                merged.clock(env.wall());
-                (absences.with_awaited(&merged), merged.has_news())
-            };
-            news_since = has_news.then(|| news_since.unwrap_or(env.now()));
-            let may_wait = news_since.is_some_and(|since| env.now().since(since) < GATHERING);
-            if !may_wait || lacks.iter().all(|lacking| lacking.is_lasting) {
-                self.node.site.lacks.set(lacks);
-                outcome = outcome.and(self.publish().await.map(drop));
-                if outcome.is_ok() {
-                    *self.current_at.lock() = Some(begun);
-                }
-                news_since = None;
-            }
-            if !self.report(MERGING, outcome) {
-                env.sleep(IDLE).await;
-            } else if has_news {
-                env.sleep(PAUSE).await;
-            } else {
-                let idle = if windows.is_empty() { IDLE_WITHOUT_WINDOWS } else { IDLE };
-                let _ = env.timeout(idle, self.has_news.notified()).await;
-            }
-        }
-    }
-
-    /// Returns whether the work has succeeded.
-    fn report(&self, what: &'static str, outcome: Result<(), ApiError>) -> bool {
-        let mut failing = self.failing.lock();
-        let since = failing.remove(what).map(|(since, _)| since);
-        let Err(error) = outcome else { return true };
-        if since.is_none() {
-            tracing::warn!(%error, "{what}; retrying");
-        }
-        failing.insert(what, (since.unwrap_or(self.node.env.now()), error.to_string()));
-        false
+            publisher: unstarted.publisher.mailbox(),
+            progress: unstarted.progress.view(),
+            late: Backlog::open(&node.env, actors, unstarted.merger.mailbox()),
+            late_failure: unstarted.late_failure.view(),
+        };
+        Ok((windows, unstarted))
     }
 
     /// Whether the totals of a window may lack results that this node has.
     fn is_behind(&self, window: &str) -> bool {
-        let is_current = self.current_at.lock().is_some_and(|at| self.node.env.now().since(at) < LAG_MAX);
+        let is_current = self.progress.read().current_at.is_some_and(|at| self.node.env.now().since(at) < LAG_MAX);
         self.phase() != Phase::Whole || !is_current && self.merged.lock().windows().any(|spec| spec.name == window)
     }
 
     /// The reasons for health.
     pub fn problems(&self) -> Vec<String> {
-        let failing = self.failing.lock();
-        let lasting = failing.iter().filter(|(_, (since, _))| self.node.env.now().since(*since) >= PATIENCE);
-        lasting.map(|(what, (_, why))| format!("{what}: {why}")).collect()
+        let now = self.node.env.now();
+        let of_late = self.late_failure.read().problem(now);
+        of_late.into_iter().chain(self.progress.read().failing.problem(now)).collect()
     }
 
     /// The merged panes may lack something that will not be applied.
@@ -187,7 +170,7 @@ impl Windows {
         let mut basis = self.basis.lock();
         basis.phase = Phase::Stale;
         basis.generation += 1;
-        self.has_news.notify_one();
+        self.publisher.wake();
     }
 
     /// They are stale when the cloud's windows or rules have changed, or a site has moved to another tenant.
@@ -200,7 +183,7 @@ impl Windows {
             let has_moved = basis.tenants.iter().any(|(site, tenant)| !tenants.belongs_to(site, tenant));
             if has_moved || basis.definitions.windows != now.windows || basis.definitions.rules != now.rules {
                 basis.phase = Phase::Stale;
-                self.has_news.notify_one();
+                self.publisher.wake();
             }
             basis.definitions = now;
             basis.digest = digest;
@@ -208,10 +191,8 @@ impl Windows {
         basis.phase
     }
 
-    async fn make_whole(&self, cloud: &Arc<Inner>) -> Result<(), ApiError> {
-        if self.phase() == Phase::Stale {
-            self.seed(cloud).await?;
-        }
+    /// Gives seeded panes their partial panes.
+    async fn make_whole(&self, cloud: &Arc<Context>) -> Result<(), ApiError> {
         if self.phase() == Phase::Seeded {
             let deleted_until = self.basis.lock().deleted_until;
             for tenant in tenants_of(cloud) {
@@ -227,10 +208,8 @@ impl Windows {
         Ok(())
     }
 
-    /// Begins the merged panes again with those that were published.
-    pub async fn seed(&self, cloud: &Arc<Inner>) -> Result<(), ApiError> {
-        let _horizons = self.horizons.lock().await;
-        let mut unpublished = self.unpublished.lock().await;
+    /// Begins the merged panes again with those that were published. After the start, only the publisher does that.
+    pub async fn seed(&self, cloud: &Arc<Context>) -> Result<(), ApiError> {
         let generation = self.basis.lock().generation;
         let definitions = self.node.settings.now();
         let digest = self.node.site.tenants.digest();
@@ -246,6 +225,7 @@ impl Windows {
         merged.begin_at(oldest);
         let journal = self.node.reader.clone();
         let seeded = cloud
+            .threads
             .unblock(move || published(&journal, oldest..=Timestamp::MAX, |pane| merged.seed(pane)).map(|()| merged));
         let mut merged = seeded.await.ok_or(ApiError::Unavailable)?.map_err(unreadable)?;
         merged.begin_at(whole_from.min(now.saturating_sub(RECENT)));
@@ -255,11 +235,10 @@ impl Windows {
         let phase = if basis.generation == generation { Phase::Seeded } else { Phase::Stale };
         *basis = Basis { phase, generation: basis.generation, definitions, tenants, digest, deleted_until };
         *self.merged.lock() = merged;
-        unpublished.clear();
         Ok(())
     }
 
-    async fn deleted_until(&self, cloud: &Arc<Inner>) -> Result<Option<Timestamp>, ApiError> {
+    async fn deleted_until(&self, cloud: &Arc<Context>) -> Result<Option<Timestamp>, ApiError> {
         // A new node: the archive may have panes that neither a peer nor a site has.
         let has_archived = cloud.archive(Class::Pane).is_some_and(|archive| archive.lake().newest().files() > 0);
         if has_archived && self.published_at.is_none() {
@@ -267,13 +246,14 @@ impl Windows {
         }
         let replicas = cloud.replicas.all().into_iter().flat_map(|(_, journals)| journals);
         let mut ends = replicas.map(|(_, open)| Head::current(&open.reader).map(|head| head.deleted_until));
-        let latest = cloud.unblock(move || ends.try_fold(None, |latest, end| end.map(|end| end.max(latest)))).await;
+        let latest =
+            cloud.threads.unblock(move || ends.try_fold(None, |latest, end| end.map(|end| end.max(latest)))).await;
         latest.ok_or(ApiError::Unavailable)?.map_err(unreadable)
     }
 
     /// Has the totals before the horizon merged again, for a new window and after a change of windows or tenants. That
     /// change may have been made while the node was down.
-    async fn note_redefined(&self, cloud: &Inner, merged: &Merged, oldest: Timestamp) {
+    async fn note_redefined(&self, cloud: &Context, merged: &Merged, oldest: Timestamp) {
         let file = StateFile::<u64>::new(&cloud.env, "control/totals.json", Encoding::Json);
         let windows = serde_json::json!(Vec::from_iter(merged.windows()));
         let digest = device_hash(&windows.to_string()) ^ self.node.site.tenants.digest();
@@ -309,38 +289,7 @@ impl Windows {
         self.late.add(Some(site), due).await;
     }
 
-    /// Publishes the totals that have changed. Returns `false` while they are not whole.
-    async fn publish(&self) -> Result<bool, ApiError> {
-        let mut unpublished = self.unpublished.lock().await;
-        self.journal(&unpublished).await?;
-        unpublished.clear();
-        {
-            let basis = self.basis.lock();
-            if basis.phase != Phase::Whole {
-                return Ok(false);
-            }
-            *unpublished = self.merged.lock().news();
-        }
-        self.journal(&unpublished).await?;
-        unpublished.clear();
-        Ok(true)
-    }
-
-    async fn journal(&self, totals: &[Pane]) -> Result<(), ApiError> {
-        match totals.is_empty() || self.node.merge(totals.to_vec()).await {
-            true => Ok(()),
-            false => Err(ApiError::Failed("the journal does not take their panes".to_owned())),
-        }
-    }
-}
-
-fn tenants_of(cloud: &Inner) -> BTreeSet<String> {
-    cloud.replicas.sites().iter().map(|site| cloud.settings.site(site).tenant).collect()
-}
-
-#[boxed_async]
-impl Consumer for Windows {
-    async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
+    pub async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
         let is_of_windows = |record: &&Record| matches!(record.kind, RecordKind::Panes | RecordKind::LeftOut);
         if !records.iter().any(|record| is_of_windows(&record)) {
             return;
@@ -365,7 +314,11 @@ impl Consumer for Windows {
             }
             merged.take_late()
         };
-        self.has_news.notify_one();
+        self.publisher.wake();
         self.late.add(Some(site), late).await;
     }
+}
+
+fn tenants_of(cloud: &Context) -> BTreeSet<String> {
+    cloud.replicas.sites().iter().map(|site| cloud.settings.site(site).tenant).collect()
 }

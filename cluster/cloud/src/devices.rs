@@ -1,27 +1,59 @@
 //! Which site has which devices: those for which a node has recorded a home, and those with events.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use millpond_actors::journal::{
-    search::{Journal, devices_in},
-    units::metric_units,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
 };
+
+use millpond_actors::{
+    journal::{
+        search::{Journal, devices_in},
+        units::metric_units,
+    },
+    supervision::Subject,
+};
+use millpond_cluster::intake::Place;
 use millpond_core::{ranges::RangeSet, record::Track, time::Timestamp};
 use millpond_env::Boxed;
 use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, Json, MetricUnits, Query, WHOLE_EVENTS,
+    self as query, ApiError, Json, MetricUnits, Query, WHOLE_EVENTS,
     corrected::View,
     scope::{Directory, Scope},
 };
 use serde_json::json;
 
-use crate::{Cloud, board::Place, query::Tiers};
+use crate::{
+    Cloud, Context, fleet,
+    query::{Tiers, read_tiers, search},
+};
 
 type SitesByDevice = BTreeMap<String, BTreeSet<String>>;
 
+/// The actor that looks for devices. It does so only when someone asks.
+pub(crate) struct Finder {
+    cloud: Arc<Context>,
+    by_tenant: BTreeMap<String, Sightings>,
+}
+
+impl Subject for Finder {}
+
+impl Finder {
+    pub fn new(cloud: Arc<Context>) -> Finder {
+        Finder { cloud, by_tenant: BTreeMap::new() }
+    }
+
+    async fn find(&mut self, tenant: String, names: Option<Arc<BTreeSet<String>>>) -> Result<SitesByDevice, ApiError> {
+        let sightings = self.by_tenant.entry(tenant.clone()).or_default();
+        sightings.look(&self.cloud, &tenant).await?;
+        let wanted =
+            sightings.sites.iter().filter(|(name, _)| names.as_ref().is_none_or(|names| names.contains(*name)));
+        Ok(wanted.map(|(name, sites)| (name.clone(), sites.clone())).collect())
+    }
+}
+
 /// What the events of a tenant have shown so far. A site that shares no state records no homes.
 #[derive(Default)]
-pub(crate) struct Sightings {
+struct Sightings {
     sites: SitesByDevice,
     /// The number of the archive's commit, and the digest of the tenants at that time.
     archived: Option<(u64, u64)>,
@@ -37,14 +69,14 @@ impl Cloud {
         Box::pin(async move {
             let tenants = match scope {
                 Scope { tenant: None, site: None } => {
-                    let sites = self.inner.known_sites()?.into_iter().chain(self.inner.control.sites());
-                    sites.map(|site| self.inner.settings.site(&site).tenant).collect()
+                    let sites = self.context.known_sites()?.into_iter().chain(self.context.control.sites());
+                    sites.map(|site| self.context.settings.site(&site).tenant).collect()
                 }
-                _ => BTreeSet::from([self.tenant_in(scope)]),
+                _ => BTreeSet::from([self.context.tenant_in(scope)]),
             };
             let mut rows = Vec::new();
             for tenant in tenants {
-                for (device, mut sites) in self.sites_by_device(&tenant, None).await? {
+                for (device, mut sites) in sites_by_device(&self.context, &tenant, None).await? {
                     sites.retain(|site| scope.site.as_ref().is_none_or(|asked| asked == site));
                     if !sites.is_empty() {
                         rows.push(json!({ "device_id": device, "tenant": tenant, "sites": sites }));
@@ -66,116 +98,15 @@ impl Cloud {
         names: Option<&'a [String]>,
     ) -> Boxed<'a, Result<Directory, ApiError>> {
         Box::pin(async move {
-            let sites = self.sites_by_device(tenant, names).await?.into_iter().filter(|(_, sites)| !sites.is_empty());
+            let sites =
+                sites_by_device(&self.context, tenant, names).await?.into_iter().filter(|(_, sites)| !sites.is_empty());
             let sites = sites.map(|(device, sites)| (device, Vec::from_iter(sites))).collect();
-            Ok(Directory { sites, home: String::new(), roaming: self.inner.settings.roaming.clone() })
+            Ok(Directory { sites, home: String::new(), roaming: self.context.settings.roaming.clone() })
         })
     }
 
     pub fn is_roaming(&self, device: &str) -> bool {
-        self.inner.settings.roaming.iter().any(|pattern| pattern.matches(device))
-    }
-
-    pub(crate) fn tenant_in(&self, scope: &Scope) -> String {
-        match &scope.site {
-            Some(site) => self.inner.settings.site(site).tenant,
-            None => scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT).to_owned(),
-        }
-    }
-
-    /// Under this name, after corrections or as it was sent.
-    pub(crate) async fn has_events(
-        &self,
-        tenant: &str,
-        site: Option<&str>,
-        device: &str,
-        start: Timestamp,
-        view: View,
-    ) -> Result<bool, ApiError> {
-        let query = Query {
-            device_id: device.to_owned(),
-            metric: WHOLE_EVENTS.to_owned(),
-            start,
-            end: Timestamp::MAX,
-            limit: 1,
-            view,
-            ..Query::default()
-        };
-        Ok(self.search(tenant, site, &query).await?.iter().any(|(_, found)| !found.is_empty()))
-    }
-
-    async fn sites_by_device(&self, tenant: &str, names: Option<&[String]>) -> Result<SitesByDevice, ApiError> {
-        let names = names.map(|names| BTreeSet::from_iter(names.iter().map(String::as_str)));
-        let is_wanted = |name: &str| names.as_ref().is_none_or(|names| names.contains(name));
-        let mut devices: SitesByDevice = {
-            let mut all = self.inner.sightings.lock().await;
-            let sightings = all.entry(tenant.to_owned()).or_default();
-            self.look_for_devices(tenant, sightings).await?;
-            let wanted = sightings.sites.iter().filter(|(name, _)| is_wanted(name));
-            wanted.map(|(name, sites)| (name.clone(), sites.clone())).collect()
-        };
-        let commit = self.inner.border()?.map(|(_, commit)| commit).unwrap_or_default();
-        for stone in commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
-            let Some(sites) = devices.get_mut(&*stone.device) else { continue };
-            for site in sites.clone() {
-                if stone.holds_at(&site)
-                    && !self.has_events(tenant, Some(&site), &stone.device, stone.until, View::as_sent()).await?
-                {
-                    sites.remove(&site);
-                }
-            }
-        }
-        self.each_book(Some(tenant), |site, book| {
-            for name in book.new_names().filter(|name| is_wanted(name)) {
-                devices.entry(name.to_owned()).or_default().insert(site.to_owned());
-            }
-        });
-        Ok(devices)
-    }
-
-    /// Reads only what is new since the last time.
-    async fn look_for_devices(&self, tenant: &str, sightings: &mut Sightings) -> Result<(), ApiError> {
-        let tenants = self.inner.settings.tenants.digest();
-        if sightings.archived.is_some_and(|(_, before)| before != tenants) || self.warning_of_move(tenant).is_some() {
-            *sightings = Sightings::default();
-        }
-        let mut without_homes = BTreeSet::from_iter(self.inner.replicas.sites());
-        without_homes.retain(|site| self.is_of(Some(tenant), site));
-        for (site, known) in self.inner.facts.0.lock().sites.iter().filter(|(_, known)| !known.devices.is_empty()) {
-            if without_homes.remove(site) {
-                known.devices.keys().for_each(|device| sightings.note(device, site));
-            }
-        }
-        for site in without_homes {
-            for journal_id in self.inner.replicas.journals_of(&site) {
-                self.look_into_replica((site.clone(), journal_id), sightings).await?;
-            }
-        }
-        let Some((lake, commit)) = self.inner.border()? else { return Ok(()) };
-        let after = sightings.archived.map(|(number, _)| number);
-        if after != Some(commit.number) {
-            lake.learn_sites(&commit, tenant, after, &mut sightings.sites).await?;
-            sightings.sites.values_mut().for_each(|sites| sites.retain(|site| self.is_of(Some(tenant), site)));
-            sightings.archived = Some((commit.number, tenants));
-        }
-        Ok(())
-    }
-
-    async fn look_into_replica(&self, place: Place, sightings: &mut Sightings) -> Result<(), ApiError> {
-        let without = sightings.read.get(&place).cloned().unwrap_or_default();
-        let replicas = self.inner.replicas.clone();
-        let (site, journal_id) = place.clone();
-        let read = self.inner.unblock(move || {
-            let open = replicas.copy(&site, journal_id).map_err(ApiError::Failed)?;
-            let held = open.replica.lock().held().track(Track::Raw).clone();
-            let devices =
-                if held == without { BTreeSet::new() } else { devices_in(&Journal { reader: open.reader, without })? };
-            Ok::<_, ApiError>((devices, held))
-        });
-        let (devices, held) = read.await.ok_or(ApiError::Unavailable)??;
-        devices.iter().for_each(|device| sightings.note(device, &place.0));
-        sightings.read.insert(place, held);
-        Ok(())
+        self.context.settings.roaming.iter().any(|pattern| pattern.matches(device))
     }
 
     /// The metrics of a tenant's devices with their units, from the archive and the newest records.
@@ -183,7 +114,7 @@ impl Cloud {
     /// # Errors
     /// When a replica cannot be read.
     pub async fn metric_units(&self, tenant: &str) -> Result<MetricUnits, ApiError> {
-        let read = self.read_tiers(tenant, None, |Tiers { journals, archived }| {
+        let read = read_tiers(&self.context, tenant, None, |Tiers { journals, archived }| {
             let mut units = MetricUnits::new();
             for (_, journal) in journals {
                 query::join_units(&mut units, metric_units(&journal.reader)?);
@@ -203,7 +134,103 @@ impl Cloud {
     }
 }
 
+/// Under this name, after corrections or as it was sent.
+pub(crate) async fn has_events(
+    cloud: &Arc<Context>,
+    tenant: &str,
+    site: Option<&str>,
+    device: &str,
+    start: Timestamp,
+    view: View,
+) -> Result<bool, ApiError> {
+    let query = Query {
+        device_id: device.to_owned(),
+        metric: WHOLE_EVENTS.to_owned(),
+        start,
+        end: Timestamp::MAX,
+        limit: 1,
+        view,
+        ..Query::default()
+    };
+    Ok(search(cloud, tenant, site, &query).await?.iter().any(|(_, found)| !found.is_empty()))
+}
+
+async fn sites_by_device(
+    cloud: &Arc<Context>,
+    tenant: &str,
+    names: Option<&[String]>,
+) -> Result<SitesByDevice, ApiError> {
+    let names = names.map(|names| Arc::new(BTreeSet::from_iter(names.iter().cloned())));
+    let is_wanted = |name: &str| names.as_ref().is_none_or(|names| names.contains(name));
+    let of_tenant = tenant.to_owned();
+    let wanted = names.clone();
+    let mut devices = cloud.finder.run(|finder| Box::pin(finder.find(of_tenant, wanted))).await??;
+    let commit = cloud.border()?.map(|(_, commit)| commit).unwrap_or_default();
+    for stone in commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
+        let Some(sites) = devices.get_mut(&*stone.device) else { continue };
+        for site in sites.clone() {
+            if stone.holds_at(&site)
+                && !has_events(cloud, tenant, Some(&site), &stone.device, stone.until, View::as_sent()).await?
+            {
+                sites.remove(&site);
+            }
+        }
+    }
+    cloud.each_book(Some(tenant), |site, book| {
+        for name in book.new_names().filter(|name| is_wanted(name)) {
+            devices.entry(name.to_owned()).or_default().insert(site.to_owned());
+        }
+    });
+    Ok(devices)
+}
+
 impl Sightings {
+    /// Reads only what is new since the last time.
+    async fn look(&mut self, cloud: &Context, tenant: &str) -> Result<(), ApiError> {
+        let tenants = cloud.settings.tenants.digest();
+        if self.archived.is_some_and(|(_, before)| before != tenants) || fleet::warning_of_move(cloud, tenant).is_some()
+        {
+            *self = Sightings::default();
+        }
+        let mut without_homes = BTreeSet::from_iter(cloud.replicas.sites());
+        without_homes.retain(|site| cloud.is_of(Some(tenant), site));
+        for (site, known) in cloud.facts.read().sites.iter().filter(|(_, known)| !known.devices.is_empty()) {
+            if without_homes.remove(site) {
+                known.devices.keys().for_each(|device| self.note(device, site));
+            }
+        }
+        for site in without_homes {
+            for journal_id in cloud.replicas.journals_of(&site) {
+                self.look_into_replica(cloud, (site.clone(), journal_id)).await?;
+            }
+        }
+        let Some((lake, commit)) = cloud.border()? else { return Ok(()) };
+        let after = self.archived.map(|(number, _)| number);
+        if after != Some(commit.number) {
+            lake.learn_sites(&commit, tenant, after, &mut self.sites).await?;
+            self.sites.values_mut().for_each(|sites| sites.retain(|site| cloud.is_of(Some(tenant), site)));
+            self.archived = Some((commit.number, tenants));
+        }
+        Ok(())
+    }
+
+    async fn look_into_replica(&mut self, cloud: &Context, place: Place) -> Result<(), ApiError> {
+        let without = self.read.get(&place).cloned().unwrap_or_default();
+        let replicas = cloud.replicas.clone();
+        let (site, journal_id) = place.clone();
+        let read = cloud.threads.unblock(move || {
+            let open = replicas.copy(&site, journal_id).map_err(ApiError::Failed)?;
+            let held = open.replica.lock().held().track(Track::Raw).clone();
+            let devices =
+                if held == without { BTreeSet::new() } else { devices_in(&Journal { reader: open.reader, without })? };
+            Ok::<_, ApiError>((devices, held))
+        });
+        let (devices, held) = read.await.ok_or(ApiError::Unavailable)??;
+        devices.iter().for_each(|device| self.note(device, &place.0));
+        self.read.insert(place, held);
+        Ok(())
+    }
+
     fn note(&mut self, device: &str, site: &str) {
         if !self.sites.get(device).is_some_and(|sites| sites.contains(site)) {
             self.sites.entry(device.to_owned()).or_default().insert(site.to_owned());

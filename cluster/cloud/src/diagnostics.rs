@@ -9,14 +9,11 @@ use millpond_api::{
     fleet::{DIAGNOSTICS_BYTES_MAX, Piece},
     instructions::{Action, Instruction, queue},
 };
-use millpond_core::{
-    record,
-    time::{Mono, Span},
-};
-use millpond_proto::sites::Answer;
+use millpond_cluster::intake::COPIES;
+use millpond_core::time::{Mono, Span};
 use millpond_query::ApiError;
 
-use crate::{Cloud, copies::COPIES};
+use crate::{Cloud, Context};
 
 const KEPT: Span = Span::from_secs(3600);
 const ALL_BYTES_MAX: usize = 4 * DIAGNOSTICS_BYTES_MAX;
@@ -28,7 +25,7 @@ pub(crate) const DIAGNOSTICS: Call<Key, Option<Bytes>> =
     Call::message_pack(COPIES).variant("diagnostics").within(Span::from_secs(20)).bulk();
 
 pub(crate) fn handlers() -> Handlers<Cloud> {
-    Handlers::<Cloud>::default().on(DIAGNOSTICS, async |cloud, _, key| Ok(cloud.inner.diagnostics.lock().find(&key)))
+    Handlers::<Cloud>::default().on(DIAGNOSTICS, async |cloud, _, key| Ok(cloud.context.diagnostics.read().find(&key)))
 }
 
 /// With the time of the last piece.
@@ -62,40 +59,35 @@ impl Received {
     }
 }
 
-impl Cloud {
-    pub(crate) async fn take_diagnostics(&self, site: &str, piece: &[u8]) -> Answer {
-        let Ok(piece) = record::decode::<Piece>(piece) else { return Answer::Unknown };
-        let is_asked = self.status_of_request(site, &piece.id).await;
-        let is_asked = is_asked.is_ok_and(|status| matches!(status, Status::Queued | Status::Sent));
-        let is_taken = is_asked && self.inner.diagnostics.lock().add(self.inner.env.now(), site, piece);
-        if is_taken { Answer::Taken } else { Answer::Unknown }
+pub(crate) async fn take(cloud: &Context, site: String, piece: Piece) -> Result<(), ApiError> {
+    let is_asked = matches!(status_of_request(cloud, &site, &piece.id).await?, Status::Queued | Status::Sent);
+    let now = cloud.env.now();
+    if is_asked && cloud.diagnostics.ask(move |received| received.add(now, &site, piece)).await? {
+        return Ok(());
     }
+    Err(ApiError::Invalid("the cloud does not expect this piece of diagnostics".to_owned()))
+}
 
-    pub(crate) async fn find_diagnostics(
-        &self,
-        site: &str,
-        id: &str,
-    ) -> Result<(CommandStatus, Option<Bytes>), ApiError> {
-        let status = CommandStatus { id: id.to_owned(), status: self.status_of_request(site, id).await? };
-        let Status::Delivered { answer } = &status.status else { return Ok((status, None)) };
-        let is_whole = |found: &Bytes| answer["bytes"] == found.len();
-        let key = (site.to_owned(), id.to_owned());
-        let mut found = self.inner.diagnostics.lock().find(&key).filter(is_whole);
-        if found.is_none() {
-            let given = self.peers().ask(DIAGNOSTICS, &key).await?.given;
-            found = given.into_iter().filter_map(|(_, found)| found).find(is_whole);
-        }
-        let gone = || ApiError::NotFound("the cloud no longer has these diagnostics; ask the site again".to_owned());
-        Ok((status, Some(found.ok_or_else(gone)?)))
+pub(crate) async fn find(cloud: &Context, site: &str, id: &str) -> Result<(CommandStatus, Option<Bytes>), ApiError> {
+    let status = CommandStatus { id: id.to_owned(), status: status_of_request(cloud, site, id).await? };
+    let Status::Delivered { answer } = &status.status else { return Ok((status, None)) };
+    let is_whole = |found: &Bytes| answer["bytes"] == found.len();
+    let key = (site.to_owned(), id.to_owned());
+    let mut found = cloud.diagnostics.read().find(&key).filter(is_whole);
+    if found.is_none() {
+        let given = cloud.peers().ask(DIAGNOSTICS, &key).await?.given;
+        found = given.into_iter().filter_map(|(_, found)| found).find(is_whole);
     }
+    let gone = || ApiError::NotFound("the cloud no longer has these diagnostics; ask the site again".to_owned());
+    Ok((status, Some(found.ok_or_else(gone)?)))
+}
 
-    async fn status_of_request(&self, site: &str, id: &str) -> Result<Status, ApiError> {
-        let unknown = || ApiError::NotFound(format!("no diagnostics of {site} were requested under the id `{id}`"));
-        let stored = self.inner.mesh.stored_command(&queue(site), id).await?.ok_or_else(unknown)?;
-        match serde_json::from_value(stored.body) {
-            Ok(Instruction { action: Action::Diagnose(_), .. }) => Ok(stored.status),
-            _ => Err(unknown()),
-        }
+async fn status_of_request(cloud: &Context, site: &str, id: &str) -> Result<Status, ApiError> {
+    let unknown = || ApiError::NotFound(format!("no diagnostics of {site} were requested under the id `{id}`"));
+    let stored = cloud.mesh.stored_command(&queue(site), id).await?.ok_or_else(unknown)?;
+    match serde_json::from_value(stored.body) {
+        Ok(Instruction { action: Action::Diagnose(_), .. }) => Ok(stored.status),
+        _ => Err(unknown()),
     }
 }
 

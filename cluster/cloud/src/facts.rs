@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use millpond_actors::supervision::Owner;
 use millpond_api::alerts::is_passed_on;
 use millpond_cluster::sites::SiteReplicas;
 use millpond_core::{
@@ -11,14 +12,12 @@ use millpond_core::{
     record::RecordKind,
     time::Timestamp,
 };
-use millpond_macros::boxed_async;
 use millpond_proto::twins::{REPORTS, Reported};
 use millpond_store::ReadError;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use crate::{Consumer, JournalId, Record, saved::Saved};
+use crate::{Record, saved::Saved};
 
 /// For each site. The oldest that have ended go, and stay in the archive.
 const ALERTS_MAX: usize = 1000;
@@ -28,9 +27,6 @@ const ALERTS_OF_CELL_MAX: usize = 20_000;
 const FIRING_FACTOR: usize = 10;
 /// For all sites. Further reported states are not shown.
 const REPORTED_BYTES_MAX: usize = 128 << 20;
-
-#[derive(Default)]
-pub(crate) struct Facts(pub Mutex<Table>);
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -80,9 +76,9 @@ pub(crate) fn surplus(alerts: &BTreeMap<String, Alert>, expired: Timestamp) -> V
     all.into_iter().enumerate().filter(goes).map(|(_, alert)| alert.id.clone()).collect()
 }
 
-impl Facts {
+impl Table {
     /// Reads the replicas. A damaged one begins again. Blocks.
-    pub fn open(replicas: &SiteReplicas) -> Result<Facts, ReadError> {
+    pub fn open(replicas: &SiteReplicas) -> Result<Table, ReadError> {
         let mut table = Table::default();
         for (site, journals) in replicas.all() {
             for (journal_id, open) in journals {
@@ -93,24 +89,21 @@ impl Facts {
             }
             table.limit(&site);
         }
-        Ok(Facts(table.into()))
+        Ok(table)
     }
 
     /// The state of one journal was replaced by a later one. Alerts that it no longer has have ended long ago.
-    pub fn replace(&self, site: &str, before: &OfSite, after: OfSite) {
-        let mut table = self.0.lock();
-        if let Some(known) = table.sites.get_mut(site) {
+    pub fn replace(&mut self, site: &str, before: &OfSite, after: OfSite) {
+        if let Some(known) = self.sites.get_mut(site) {
             known.alerts.retain(|id, _| after.alerts.contains_key(id) || !before.alerts.contains_key(id));
         }
-        table.learn(site, after);
+        self.learn(site, after);
     }
 
-    pub fn expire(&self, expired: Timestamp) {
-        self.0.lock().sites.values_mut().for_each(|known| known.prune(expired));
+    pub fn expire(&mut self, expired: Timestamp) {
+        self.sites.values_mut().for_each(|known| known.prune(expired));
     }
-}
 
-impl Table {
     fn learn(&mut self, site: &str, more: OfSite) {
         let known = self.sites.entry(site.to_owned()).or_default();
         for (device, more) in more.devices {
@@ -147,15 +140,19 @@ impl Table {
     }
 }
 
-#[boxed_async]
-impl Consumer for Facts {
-    async fn apply(&self, site: &str, _: JournalId, records: &[Record]) {
-        let mut more = OfSite::default();
-        records.iter().for_each(|record| more.add(record.kind, &record.payload));
-        let mut table = self.0.lock();
-        table.learn(site, more);
-        table.limit(site);
+pub(crate) async fn apply(facts: &Owner<Table>, site: &str, records: &[Record]) {
+    let mut more = OfSite::default();
+    records.iter().for_each(|record| more.add(record.kind, &record.payload));
+    if more.devices.is_empty() && more.alerts.is_empty() {
+        return;
     }
+    let site = site.to_owned();
+    let learn = move |table: &mut Table| {
+        table.learn(&site, more);
+        table.limit(&site);
+    };
+    // After a stop, the table is read from the replicas.
+    let _ = facts.ask(learn).await;
 }
 
 #[cfg(test)]

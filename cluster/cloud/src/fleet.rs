@@ -15,7 +15,7 @@ use millpond_query::{
     warnings::{Missing, Warning},
 };
 
-use crate::Cloud;
+use crate::{Cloud, Context, diagnostics, wishes};
 
 /// How long a removal waits until this node has ended the site's connections.
 const DISTRUSTED_WITHIN: Span = Span::from_secs(20);
@@ -27,34 +27,34 @@ const REPLACEMENT: &str = "replacement";
 #[boxed_async]
 impl FleetApi for Cloud {
     async fn move_site(&self, site: &str, tenant: &str) -> Result<Moved, ApiError> {
-        self.check_known(site)?;
+        check_known(&self.context, site)?;
         let terms = Terms { neighbor: None, tenant: Some(tenant.to_owned()), replaces: None };
         terms.problem().map_or(Ok(()), |problem| Err(ApiError::Invalid(problem)))?;
-        let tenants = &self.inner.settings.tenants;
+        let tenants = &self.context.settings.tenants;
         let earlier_tenant = tenants.site(site).tenant;
-        self.inner.mesh.assign(site, Assignment { tenant: terms.tenant, ..tenants.assignment(site) }).await?;
-        self.follow_tenants();
+        self.context.mesh.assign(site, Assignment { tenant: terms.tenant, ..tenants.assignment(site) }).await?;
+        follow_tenants(&self.context).await?;
         Ok(Moved { site: site.to_owned(), tenant: tenant.to_owned(), earlier_tenant })
     }
 
     async fn remove_site(&self, site: &str, by: &str) -> Result<Removed, ApiError> {
-        self.check_known(site)?;
-        let inner = &self.inner;
-        inner.mesh.assign(site, Assignment { is_removed: true, ..inner.settings.tenants.assignment(site) }).await?;
-        inner.mesh.distrust(site).await?;
+        check_known(&self.context, site)?;
+        let context = &self.context;
+        context.mesh.assign(site, Assignment { is_removed: true, ..context.settings.tenants.assignment(site) }).await?;
+        context.mesh.distrust(site).await?;
         let distrusted = async {
-            while inner.links.trusts(site) {
-                inner.env.sleep(Span::from_millis(50)).await;
+            while context.links.trusts(site) {
+                context.env.sleep(Span::from_millis(50)).await;
             }
         };
         let unconfirmed = |_| ApiError::Unconfirmed(format!("this node still trusts {site}; repeat the removal"));
-        inner.env.timeout(DISTRUSTED_WITHIN, distrusted).await.map_err(unconfirmed)?;
-        self.follow_tenants();
-        Ok(Removed { site: site.to_owned(), ended_alerts: self.end_alerts(site, None, by).await? })
+        context.env.timeout(DISTRUSTED_WITHIN, distrusted).await.map_err(unconfirmed)?;
+        follow_tenants(&self.context).await?;
+        Ok(Removed { site: site.to_owned(), ended_alerts: end_alerts(&self.context, site, None, by).await? })
     }
 
     async fn diagnostics(&self, site: &str, id: &str) -> Result<(CommandStatus, Option<Bytes>), ApiError> {
-        self.find_diagnostics(site, id).await
+        diagnostics::find(&self.context, site, id).await
     }
 }
 
@@ -64,8 +64,8 @@ impl Cloud {
     /// # Errors
     /// When the cloud knows no such site.
     pub fn predecessor(&self, site: &str) -> Result<Predecessor, ApiError> {
-        self.check_known(site)?;
-        let permits = self.inner.presence.lock().reports.get(site).map(|(_, report)| report.permits.clone());
+        check_known(&self.context, site)?;
+        let permits = self.context.presence.read().reports.get(site).map(|(_, report)| report.permits.clone());
         Ok(Predecessor { site: site.to_owned(), permits })
     }
 
@@ -74,91 +74,83 @@ impl Cloud {
     /// # Errors
     /// When the ends cannot be stored.
     pub async fn end_alerts_if_away(&self, site: &str) -> Result<(), ApiError> {
-        if self.inner.presence.lock().is_heard_within(site, HEARD_WITHIN, self.inner.env.now()) {
+        if self.context.presence.read().is_heard_within(site, HEARD_WITHIN, self.context.env.now()) {
             return Ok(());
         }
-        self.end_alerts(site, None, REPLACEMENT).await.map(drop)
+        end_alerts(&self.context, site, None, REPLACEMENT).await.map(drop)
     }
+}
 
-    /// Ends one alert of a site in the cloud, or all. Returns how many have fired.
-    pub(crate) async fn end_alerts(&self, site: &str, only: Option<&str>, by: &str) -> Result<usize, ApiError> {
-        let end = End { at: self.inner.env.wall(), by: by.to_owned() };
-        let firing = self.firing(site).into_iter().filter(|alert| only.is_none_or(|only| only == alert));
-        let rows = Vec::from_iter(firing.map(|alert| Row::End { site: site.to_owned(), alert, end: end.clone() }));
-        self.keep(&rows).await.map(|()| rows.len())
-    }
+/// Ends one alert of a site in the cloud, or all. Returns how many have fired.
+pub(crate) async fn end_alerts(cloud: &Context, site: &str, only: Option<&str>, by: &str) -> Result<usize, ApiError> {
+    let end = End { at: cloud.env.wall(), by: by.to_owned() };
+    let firing = firing(cloud, site).into_iter().filter(|alert| only.is_none_or(|only| only == alert));
+    let rows = Vec::from_iter(firing.map(|alert| Row::End { site: site.to_owned(), alert, end: end.clone() }));
+    wishes::keep(cloud, &rows).await.map(|()| rows.len())
+}
 
-    /// The ids of a site's alerts that fire.
-    pub(crate) fn firing(&self, site: &str) -> Vec<String> {
-        let table = self.inner.facts.0.lock();
-        let book = self.inner.plane.site.rows.wishes();
-        let is_ended = |id: &String| book.ends(site).is_some_and(|ends| ends.contains_key(id));
-        let alerts = table.sites.get(site).into_iter().flat_map(|known| known.alerts.values());
-        let firing = alerts.filter(|alert| alert.state == AlertState::Firing && !is_ended(&alert.id));
-        firing.map(|alert| alert.id.clone()).collect()
-    }
+/// The ids of a site's alerts that fire.
+pub(crate) fn firing(cloud: &Context, site: &str) -> Vec<String> {
+    let table = cloud.facts.read();
+    let book = cloud.plane.site.rows.wishes();
+    let is_ended = |id: &String| book.ends(site).is_some_and(|ends| ends.contains_key(id));
+    let alerts = table.sites.get(site).into_iter().flat_map(|known| known.alerts.values());
+    let firing = alerts.filter(|alert| alert.state == AlertState::Firing && !is_ended(&alert.id));
+    firing.map(|alert| alert.id.clone()).collect()
+}
 
-    /// A site that is trusted again by hand is no longer removed.
-    pub(crate) fn is_removed(&self, site: &str) -> bool {
-        self.inner.settings.tenants.assignment(site).is_removed && !self.inner.links.trusts(site)
-    }
+/// Gives each site the rollouts of its present tenant, and a removed one none.
+pub(crate) async fn follow_tenants(cloud: &Context) -> Result<(), ApiError> {
+    let tenant_of = |site: &str| if cloud.is_removed(site) { String::new() } else { cloud.settings.site(site).tenant };
+    cloud.control.assign(&tenant_of).await
+}
 
-    /// Gives each site the rollouts of its present tenant, and a removed one none.
-    pub(crate) fn follow_tenants(&self) {
-        let tenant_of =
-            |site: &str| if self.is_removed(site) { String::new() } else { self.inner.settings.site(site).tenant };
-        self.inner.control.assign(tenant_of);
-    }
-
-    /// For queries, while archived events move from or to this tenant.
-    pub fn warning_of_move(&self, tenant: &str) -> Option<Warning> {
-        let misplaced = self.inner.archive(Class::Raw)?.misplaced();
-        misplaced.tenants.contains(tenant).then(|| {
-            let message = if misplaced.is_certain {
-                self.why_moving()
-            } else {
-                "archived events may be of another tenant: the cloud is still checking the files of an earlier version"
-            };
-            Warning::new(self.peers().me().name, Missing::Events, message.to_owned())
-        })
-    }
-
-    /// The same for responses that have no warnings.
-    pub(crate) fn check_not_moving(&self, tenant: &str) -> Result<(), ApiError> {
-        match self.inner.archive(Class::Raw).map(|archive| archive.misplaced()) {
-            Some(misplaced) if misplaced.is_certain && misplaced.tenants.contains(tenant) => {
-                Err(ApiError::Busy(self.why_moving().to_owned()))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Nodes that disagree would move the same events back and forth.
-    pub(crate) fn may_move(&self) -> bool {
-        self.inner.progress.is_alone()
-            || *self.inner.agreed_tenants.lock() == Some(self.inner.settings.tenants.digest())
-    }
-
-    fn why_moving(&self) -> &'static str {
-        if self.may_move() {
-            "the archived events of a site are being moved to its new tenant; until then, the earlier one has them"
+/// For queries, while archived events move from or to this tenant.
+pub(crate) fn warning_of_move(cloud: &Context, tenant: &str) -> Option<Warning> {
+    let misplaced = cloud.archive(Class::Raw)?.misplaced();
+    misplaced.tenants.contains(tenant).then(|| {
+        let message = if misplaced.is_certain {
+            why_moving(cloud)
         } else {
-            "the archived events of a site move to its new tenant when all nodes of the cloud agree on `cloud.sites` and \
-             are upgraded; until then, the earlier one has them"
-        }
-    }
+            "archived events may be of another tenant: the cloud is still checking the files of an earlier version"
+        };
+        Warning::new(cloud.peers().me().name, Missing::Events, message.to_owned())
+    })
+}
 
-    fn check_known(&self, site: &str) -> Result<(), ApiError> {
-        let inner = &self.inner;
-        let is_known = inner.links.trusts(site)
-            || inner.settings.tenants.knows(site)
-            || inner.presence.lock().reports.contains_key(site)
-            || inner.known_sites()?.contains(site);
-        if is_known {
-            return Ok(());
+/// The same for responses that have no warnings.
+pub(crate) fn check_not_moving(cloud: &Context, tenant: &str) -> Result<(), ApiError> {
+    match cloud.archive(Class::Raw).map(|archive| archive.misplaced()) {
+        Some(misplaced) if misplaced.is_certain && misplaced.tenants.contains(tenant) => {
+            Err(ApiError::Busy(why_moving(cloud).to_owned()))
         }
-        Err(ApiError::NotFound(format!(
-            "the cloud has no site `{site}`: `millpond site list` shows its sites, and `millpond site invite` admits one"
-        )))
+        _ => Ok(()),
     }
+}
+
+/// Nodes that disagree would move the same events back and forth.
+pub(crate) fn may_move(cloud: &Context) -> bool {
+    cloud.plane.progress.is_alone() || cloud.council.read().agreed_tenants == Some(cloud.settings.tenants.digest())
+}
+
+fn why_moving(cloud: &Context) -> &'static str {
+    if may_move(cloud) {
+        "the archived events of a site are being moved to its new tenant; until then, the earlier one has them"
+    } else {
+        "the archived events of a site move to its new tenant when all nodes of the cloud agree on `cloud.sites` and \
+         are upgraded; until then, the earlier one has them"
+    }
+}
+
+fn check_known(cloud: &Context, site: &str) -> Result<(), ApiError> {
+    let is_known = cloud.links.trusts(site)
+        || cloud.settings.tenants.knows(site)
+        || cloud.presence.read().reports.contains_key(site)
+        || cloud.known_sites()?.contains(site);
+    if is_known {
+        return Ok(());
+    }
+    Err(ApiError::NotFound(format!(
+        "the cloud has no site `{site}`: `millpond site list` shows its sites, and `millpond site invite` admits one"
+    )))
 }

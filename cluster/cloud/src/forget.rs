@@ -12,8 +12,10 @@ use millpond_query::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Cloud,
+    Cloud, corrections,
+    devices::has_events,
     peers::{FETCH, FORGET},
+    shifts,
 };
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -41,8 +43,9 @@ pub(crate) async fn forget(cloud: &Cloud, scope: &Scope, device: &str) -> Result
         None => Ok(()),
     };
     // Forgetting empties the replicas, from which an absent peer has yet to copy the events of other devices.
-    of_all(cloud.peers().ask(FETCH, &()).await?)?;
-    let mut forget = Forget { device: device.to_owned(), tenant: cloud.tenant_in(scope), site: scope.site.clone() };
+    of_all(cloud.context.peers().ask(FETCH, &()).await?)?;
+    let mut forget =
+        Forget { device: device.to_owned(), tenant: cloud.context.tenant_in(scope), site: scope.site.clone() };
     match &forget.site {
         Some(site) if !cloud.knows(site)? => {
             return Err(ApiError::NotFound(format!("there are no records of a site `{site}` here")));
@@ -56,8 +59,8 @@ pub(crate) async fn forget(cloud: &Cloud, scope: &Scope, device: &str) -> Result
         }
         _ => {}
     }
-    let names = cloud.stored_names(&forget).await?;
-    if cloud.inner.plane.site.level() < Level::TOMBSTONES_OF_SITES {
+    let names = corrections::stored_names(&cloud.context, &forget).await?;
+    if cloud.context.plane.site.level() < Level::TOMBSTONES_OF_SITES {
         for name in &names {
             if let Some(other) =
                 sites_with(cloud, &forget.tenant, name).await?.iter().find(|site| !forget.holds_at(site))
@@ -73,31 +76,31 @@ pub(crate) async fn forget(cloud: &Cloud, scope: &Scope, device: &str) -> Result
     for name in &names {
         let of_name = Forget { device: name.clone(), ..forget.clone() };
         rows_in_files_to_be_swept += forget_here(cloud, &of_name).await?;
-        of_all(cloud.peers().ask(FORGET, &of_name).await?)?;
+        of_all(cloud.context.peers().ask(FORGET, &of_name).await?)?;
     }
-    cloud.erase_shifts(&forget, &names).await?;
-    cloud.erase_corrections(&forget, &names).await?;
+    shifts::erase(&cloud.context, &forget, &names).await?;
+    corrections::erase(&cloud.context, &forget, &names).await?;
     let Forget { device, tenant, site } = forget;
     Ok(Forgotten { device, tenant, site, rows_in_files_to_be_swept })
 }
 
 /// Returns the number of rows in files that the next sweep deletes.
 pub(crate) async fn forget_here(cloud: &Cloud, forget: &Forget) -> Result<u64, ApiError> {
-    let remains = cloud.opened_archive()?.forget(cloud, forget).await.map_err(ApiError::Failed)?;
+    let remains = cloud.opened_archive()?.forget(forget.clone()).await.map_err(ApiError::Failed)?;
     Ok(remains.iter().map(|remains| remains.rows).sum())
 }
 
 /// The sites that have or had a device, or at least two of them. So a repeated request cannot hit the remaining namesake.
 async fn sites_with(cloud: &Cloud, tenant: &str, device: &str) -> Result<Vec<String>, ApiError> {
     let mut sites = BTreeSet::from_iter(cloud.sites_of(device));
-    sites.retain(|site| cloud.is_of(Some(tenant), site));
-    let commit = cloud.inner.border()?.map(|(_, commit)| commit).unwrap_or_default();
+    sites.retain(|site| cloud.context.is_of(Some(tenant), site));
+    let commit = cloud.context.border()?.map(|(_, commit)| commit).unwrap_or_default();
     let tombstones = commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant && *stone.device == *device);
     sites.extend(tombstones.filter_map(|stone| stone.site.as_deref().map(str::to_owned)));
-    for site in cloud.inner.known_sites()? {
+    for site in cloud.context.known_sites()? {
         for view in [View::as_sent(), View::default()] {
-            let is_open = sites.len() < 2 && !sites.contains(&site) && cloud.is_of(Some(tenant), &site);
-            if is_open && cloud.has_events(tenant, Some(&site), device, Timestamp::MIN, view).await? {
+            let is_open = sites.len() < 2 && !sites.contains(&site) && cloud.context.is_of(Some(tenant), &site);
+            if is_open && has_events(&cloud.context, tenant, Some(&site), device, Timestamp::MIN, view).await? {
                 sites.insert(site.clone());
             }
         }

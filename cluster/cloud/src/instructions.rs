@@ -1,6 +1,7 @@
 //! Queues the [instructions](millpond_api::instructions) for sites, hands them out, and stores their outcomes.
 
-use bytes::Bytes;
+use std::{collections::BTreeMap, sync::Arc};
+
 use millpond_api::{
     commands::{Command, CommandApi, CommandStatus, NewCommand, Status},
     instructions::{Action, Instructed, Instruction, InstructionApi, Poll, Polled, UNKNOWN_ALERT, Wanted, queue},
@@ -13,14 +14,16 @@ use millpond_core::{
     time::Span,
 };
 use millpond_macros::boxed_async;
-use millpond_proto::{commands::OPEN_MAX, sites::Answer, twins::delta, uplink::wishes::Row};
+use millpond_proto::{commands::OPEN_MAX, twins::delta, uplink::wishes::Row};
 use millpond_query::{ApiError, Json};
 use serde_json::json;
+use tokio::sync::Notify;
 
 use crate::{
-    Cloud,
+    Cloud, Context, fleet,
     peers::{AWAIT, NewInstruction},
-    wishes::is_wish,
+    presence::Presence,
+    wishes::{self, is_wish},
 };
 
 /// How long instructions without a deadline of their own wait for their site.
@@ -34,11 +37,26 @@ const REPORT_BYTES_MAX: usize = 8192;
 /// With the hash, a second id has at most 60 bytes. A site would replace a longer one by a hash.
 const SECOND_ID_CHARS_KEPT: usize = 43;
 
+#[derive(Default)]
+pub(crate) struct Desk {
+    /// By site: wakes the polls that wait for instructions.
+    polls: BTreeMap<String, Arc<Notify>>,
+    /// The stamp of the last wish that was made at this node.
+    last_stamp: i64,
+}
+
+impl Desk {
+    pub fn stamp(&mut self, now_ms: i64) -> i64 {
+        self.last_stamp = now_ms.max(self.last_stamp.saturating_add(1));
+        self.last_stamp
+    }
+}
+
 #[boxed_async]
 impl InstructionApi for Cloud {
     fn sites_of(&self, device: &str) -> Vec<String> {
         let mut sites: Vec<String> = {
-            let table = self.inner.facts.0.lock();
+            let table = self.context.facts.read();
             table
                 .sites
                 .iter()
@@ -46,7 +64,7 @@ impl InstructionApi for Cloud {
                 .map(|(site, _)| site.clone())
                 .collect()
         };
-        sites.retain(|site| !self.is_removed(site));
+        sites.retain(|site| !self.context.is_removed(site));
         sites
     }
 
@@ -56,17 +74,17 @@ impl InstructionApi for Cloud {
             Action::Acknowledge { alert, resolves: true, .. } => Some(alert.clone()),
             _ => None,
         };
-        if let Some(alert) = resolved.as_ref().filter(|_| !self.inner.links.trusts(site)) {
-            self.end_alerts(site, Some(alert), &by).await?;
+        if let Some(alert) = resolved.as_ref().filter(|_| !self.context.links.trusts(site)) {
+            fleet::end_alerts(&self.context, site, Some(alert), &by).await?;
             let status = CommandStatus { id: String::new(), status: Status::Delivered { answer: json!({}) } };
             return Ok(Instructed { site: site.to_owned(), status });
         }
-        if self.is_removed(site) {
+        if self.context.is_removed(site) {
             return Err(ApiError::Invalid(format!(
                 "the site {site} was removed; `millpond site replace {site}` prints a ticket that brings it back"
             )));
         }
-        let (permit, report) = (instruction.action.permit(), self.inner.presence.lock().reports.get(site).cloned());
+        let (permit, report) = (instruction.action.permit(), self.context.presence.read().reports.get(site).cloned());
         let unknown =
             || ApiError::Invalid(format!("the site {site} has never connected, or its version takes no instructions"));
         let mut permits = report.ok_or_else(unknown)?.1.permits;
@@ -83,29 +101,29 @@ impl InstructionApi for Cloud {
             Action::Diagnose(_) => (None, permit.to_owned(), Some(DIAGNOSTICS_WAIT_S)),
             _ => (None, permit.to_owned(), Some(WAIT_S)),
         };
-        let wish = self.wish_of(site, &mut instruction)?;
+        let wish = wishes::wish_of(&self.context, site, &mut instruction).await?;
         let new = NewCommand { id: id.clone(), name, body: json!(instruction), deadline_s };
         let status = match (&instruction.action, id) {
-            (Action::Command { device, .. }, Some(id)) => self.queue_command(site, device, &id, new).await?,
-            _ => self.inner.mesh.send_command(&queue(site), new).await?,
+            (Action::Command { device, .. }, Some(id)) => queue_command(self, site, device, &id, new).await?,
+            _ => self.context.mesh.send_command(&queue(site), new).await?,
         };
         // If the node fails here, the site brings the wish back once it has carried out the instruction.
         if let Some(wish) = wish {
-            self.keep(&[wish]).await?;
+            wishes::keep(&self.context, &[wish]).await?;
         }
-        self.wake(site);
-        let is_silent = self.inner.presence.lock().is_silent(site, self.inner.env.now()) == Some(true);
+        wake(&self.context, site);
+        let is_silent = self.context.presence.read().is_silent(site, self.context.env.now()) == Some(true);
         if let Some(alert) = resolved.filter(|_| is_silent) {
-            self.end_alerts(site, Some(&alert), &by).await?;
+            fleet::end_alerts(&self.context, site, Some(&alert), &by).await?;
         }
         // The others get its row when they are back.
-        let _ = self.peers().ask(AWAIT, &NewInstruction { site: site.to_owned(), id: status.id.clone() }).await;
+        let _ = self.context.peers().ask(AWAIT, &NewInstruction { site: site.to_owned(), id: status.id.clone() }).await;
         Ok(Instructed { site: site.to_owned(), status })
     }
 
     async fn command_status_at(&self, site: &str, device: &str, id: &str) -> Result<Option<CommandStatus>, ApiError> {
         for id in [&second_id(device, id), id] {
-            let stored = self.inner.mesh.stored_command(&queue(site), id).await?;
+            let stored = self.context.mesh.stored_command(&queue(site), id).await?;
             if let Some(stored) = stored.filter(|stored| is_command_for(device, &stored.body)) {
                 return Ok(Some(CommandStatus { id: stored.id, status: stored.status }));
             }
@@ -114,17 +132,15 @@ impl InstructionApi for Cloud {
     }
 
     async fn waiting(&self, site: &str) -> Result<Vec<(Command, Action)>, ApiError> {
-        let read = |entry: Command| action_of(&entry).map(|action| (entry, action));
-        Ok(self.inner.mesh.commands(&queue(site), OPEN_MAX).await?.commands.into_iter().filter_map(read).collect())
+        waiting(&self.context, site).await
     }
 
     fn twin(&self, site: &str, device: &str) -> Twin {
-        let desired = Json::from(self.wishes(site, device).desired());
+        let desired = Json::from(wishes::of_device(&self.context, site, device).desired());
         let known = self
-            .inner
+            .context
             .facts
-            .0
-            .lock()
+            .read()
             .sites
             .get(site)
             .and_then(|known| known.devices.get(device).cloned())
@@ -142,127 +158,131 @@ impl InstructionApi for Cloud {
     }
 
     fn wanted(&self, site: &str, device: &str) -> Wanted {
-        let wishes = self.wishes(site, device);
+        let wishes = wishes::of_device(&self.context, site, device);
         Wanted { desired: wishes.desired(), registry: wishes.registry() }
     }
 
     async fn withdraw(&self, site: &str, device: &str, by: &str) -> Result<(), ApiError> {
-        let wishes = self.wishes(site, device).withdrawn(self.next_rank(site, device), by);
+        let known = wishes::of_device(&self.context, site, device);
+        let wishes = known.withdrawn(wishes::next_rank(&self.context, site, device).await?, by);
         if wishes.is_empty() {
             return Ok(());
         }
-        self.keep(&[Row::Wishes { site: site.to_owned(), device: device.to_owned(), wishes }]).await
+        wishes::keep(&self.context, &[Row::Wishes { site: site.to_owned(), device: device.to_owned(), wishes }]).await
     }
 }
 
-impl Cloud {
-    /// All devices of a site share one queue. If the command of another one has the id there, this one gets a second id.
-    async fn queue_command(
-        &self,
-        site: &str,
-        device: &str,
-        id: &str,
-        new: NewCommand,
-    ) -> Result<CommandStatus, ApiError> {
-        let mesh = &self.inner.mesh;
-        let queue = queue(site);
-        let second = NewCommand { id: Some(second_id(device, id)), ..new.clone() };
-        if let Some(known) = self.command_status_at(site, device, id).await? {
-            return mesh.send_command(&queue, NewCommand { id: Some(known.id), ..new }).await;
-        }
-        // Only the queue can tell which of two concurrent requests has got the id.
-        let sent = mesh.send_command(&queue, new).await;
-        match mesh.stored_command(&queue, id).await? {
-            Some(stored) if !is_command_for(device, &stored.body) => mesh.send_command(&queue, second).await,
-            _ => sent,
-        }
+/// All devices of a site share one queue. If the command of another one has the id there, this one gets a second id.
+async fn queue_command(
+    cloud: &Cloud,
+    site: &str,
+    device: &str,
+    id: &str,
+    new: NewCommand,
+) -> Result<CommandStatus, ApiError> {
+    let mesh = &cloud.context.mesh;
+    let queue = queue(site);
+    let second = NewCommand { id: Some(second_id(device, id)), ..new.clone() };
+    if let Some(known) = cloud.command_status_at(site, device, id).await? {
+        return mesh.send_command(&queue, NewCommand { id: Some(known.id), ..new }).await;
     }
+    // Only the queue can tell which of two concurrent requests has got the id.
+    let sent = mesh.send_command(&queue, new).await;
+    match mesh.stored_command(&queue, id).await? {
+        Some(stored) if !is_command_for(device, &stored.body) => mesh.send_command(&queue, second).await,
+        _ => sent,
+    }
+}
 
-    /// Returns when the row of a peer's instruction has arrived, so that it outlasts the peer.
-    pub(crate) async fn await_instruction(&self, site: &str, id: &str) -> Result<(), ApiError> {
-        let env = &self.inner.env;
-        let arrival = async {
-            while self.inner.mesh.command_status(&queue(site), id).await.is_err() {
-                env.sleep(Span::from_millis(5)).await;
-            }
-        };
-        let arrived = env.timeout(millpond_api::calls::TIMEOUT, arrival).await;
-        self.wake(site);
-        arrived.map_err(|_| ApiError::Unavailable)
-    }
+pub(crate) async fn waiting(cloud: &Context, site: &str) -> Result<Vec<(Command, Action)>, ApiError> {
+    let read = |entry: Command| action_of(&entry).map(|action| (entry, action));
+    Ok(cloud.mesh.commands(&queue(site), OPEN_MAX).await?.commands.into_iter().filter_map(read).collect())
+}
 
-    fn wake(&self, site: &str) {
-        self.inner.polls.lock().get(site).inspect(|polls| polls.notify_waiters());
-    }
+/// Returns when the row of a peer's instruction has arrived, so that it outlasts the peer.
+pub(crate) async fn await_instruction(cloud: &Context, site: &str, id: &str) -> Result<(), ApiError> {
+    let env = &cloud.env;
+    let arrival = async {
+        while cloud.mesh.command_status(&queue(site), id).await.is_err() {
+            env.sleep(Span::from_millis(5)).await;
+        }
+    };
+    let arrived = env.timeout(millpond_api::calls::TIMEOUT, arrival).await;
+    wake(cloud, site);
+    arrived.map_err(|_| ApiError::Unavailable)
+}
 
-    /// The site does not have the alert that this instruction has resolved.
-    async fn end_unknown_alert(&self, site: &str, id: &str) -> Result<(), ApiError> {
-        let stored = self.inner.mesh.stored_command(&queue(site), id).await?;
-        if let Some(Ok(Instruction { author, action: Action::Acknowledge { alert, resolves: true, .. }, .. })) =
-            stored.map(|stored| serde_json::from_value(stored.body))
-        {
-            self.end_alerts(site, Some(&alert), &author.login).await?;
-        }
-        Ok(())
-    }
+fn wake(cloud: &Context, site: &str) {
+    cloud.desk.read().polls.get(site).inspect(|polls| polls.notify_waiters());
+}
 
-    pub(crate) async fn answer_poll(&self, site: &str, from: Origin, body: Bytes) -> Answer {
-        let Ok(poll) = record::decode(&body) else { return Answer::Unknown };
-        match self.inner.stop.run_until_cancelled(self.poll(site, from, poll)).await {
-            Some(Ok(polled)) => Answer::Instructions(record::encode(&polled).into()),
-            _ => Answer::Busy { retry_ms: 1000 },
-        }
+/// The site does not have the alert that this instruction has resolved.
+async fn end_unknown_alert(cloud: &Context, site: &str, id: &str) -> Result<(), ApiError> {
+    let stored = cloud.mesh.stored_command(&queue(site), id).await?;
+    if let Some(Ok(Instruction { author, action: Action::Acknowledge { alert, resolves: true, .. }, .. })) =
+        stored.map(|stored| serde_json::from_value(stored.body))
+    {
+        fleet::end_alerts(cloud, site, Some(&alert), &author.login).await?;
     }
+    Ok(())
+}
 
-    async fn poll(
-        &self,
-        site: &str,
-        from: Origin,
-        Poll { report, outcomes, running, wishes }: Poll,
-    ) -> Result<Polled, ApiError> {
-        let (env, queue, has_news) = (&self.inner.env, queue(site), report.is_some() || !outcomes.is_empty());
-        for (id, outcome) in outcomes.into_iter().take(OPEN_MAX) {
-            if outcome[UNKNOWN_ALERT] == true {
-                self.end_unknown_alert(site, &id).await?;
-            }
-            match self.inner.mesh.answer_command(&queue, &id, outcome).await {
-                Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => {}
-                Err(error) => return Err(error),
-            }
+pub(crate) async fn poll(
+    cloud: &Context,
+    site: &str,
+    from: Origin,
+    Poll { report, outcomes, running, wishes }: Poll,
+) -> Result<Polled, ApiError> {
+    let env = &cloud.env;
+    let queue = queue(site);
+    let has_news = report.is_some() || !outcomes.is_empty();
+    for (id, outcome) in outcomes.into_iter().take(OPEN_MAX) {
+        if outcome[UNKNOWN_ALERT] == true {
+            end_unknown_alert(cloud, site, &id).await?;
         }
-        let (polls, mut report) = (self.inner.polls.lock().entry(site.to_owned()).or_default().clone(), report);
-        self.inner.presence.lock().apply_to_speak(site, from, env.now());
-        for _ in 0..HOLD.0 {
-            if !self.inner.presence.lock().speaks(site, from) {
-                return Ok(Polled::StandBy);
-            }
-            if let Some(report) = report.take().filter(|report| record::encode(report).len() <= REPORT_BYTES_MAX) {
-                self.inner.presence.lock().report(site, report, env.wall().as_millis());
-            }
-            let woken = polls.notified();
-            let mut waiting = self.inner.mesh.commands(&queue, OPEN_MAX).await?.commands;
-            if planted::is(Bug::NewestInstructionFirst) {
-                waiting.reverse();
-            }
-            let now_ms = env.time().latest.as_millis();
-            let digest = self.inner.plane.site.rows.wishes().digest(site);
-            let differs = !wishes.is_empty() && !wishes.contains(&digest) && !planted::is(Bug::WishesNotCompared);
-            let must_compare = differs && !waiting.iter().filter_map(action_of).any(|action| is_wish(&action));
-            let due = waiting
-                .into_iter()
-                .filter(|entry| entry.deadline > now_ms && !running.contains(&entry.id))
-                .take(AT_ONCE);
-            let due = Vec::from_iter(due.map(|entry| (entry.id, (entry.deadline - now_ms) as f64 / 1e3, entry.body)));
-            if must_compare && due.is_empty() {
-                return Ok(Polled::Wishes(digest));
-            }
-            if has_news || !due.is_empty() {
-                return Ok(Polled::Instructions(due));
-            }
-            let _ = env.timeout(HOLD.1, woken).await;
+        match cloud.mesh.answer_command(&queue, &id, outcome).await {
+            Ok(_) | Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => {}
+            Err(error) => return Err(error),
         }
-        Ok(Polled::Instructions(Vec::new()))
     }
+    let name = site.to_owned();
+    let polls = cloud.desk.ask(|desk| desk.polls.entry(name).or_default().clone()).await?;
+    let name = site.to_owned();
+    let report = report.filter(|report| record::encode(report).len() <= REPORT_BYTES_MAX);
+    let now = env.now();
+    let wall_ms = env.wall().as_millis();
+    let take_turn = move |presence: &mut Presence| {
+        presence.apply_to_speak(&name, from, now);
+        if let Some(report) = report.filter(|_| presence.speaks(&name, from)) {
+            presence.report(&name, report, wall_ms);
+        }
+    };
+    cloud.presence.ask(take_turn).await?;
+    for _ in 0..HOLD.0 {
+        if !cloud.presence.read().speaks(site, from) {
+            return Ok(Polled::StandBy);
+        }
+        let woken = polls.notified();
+        let mut waiting = cloud.mesh.commands(&queue, OPEN_MAX).await?.commands;
+        if planted::is(Bug::NewestInstructionFirst) {
+            waiting.reverse();
+        }
+        let now_ms = env.time().latest.as_millis();
+        let digest = cloud.plane.site.rows.wishes().digest(site);
+        let differs = !wishes.is_empty() && !wishes.contains(&digest) && !planted::is(Bug::WishesNotCompared);
+        let must_compare = differs && !waiting.iter().filter_map(action_of).any(|action| is_wish(&action));
+        let due =
+            waiting.into_iter().filter(|entry| entry.deadline > now_ms && !running.contains(&entry.id)).take(AT_ONCE);
+        let due = Vec::from_iter(due.map(|entry| (entry.id, (entry.deadline - now_ms) as f64 / 1e3, entry.body)));
+        if must_compare && due.is_empty() {
+            return Ok(Polled::Wishes(digest));
+        }
+        if has_news || !due.is_empty() {
+            return Ok(Polled::Instructions(due));
+        }
+        let _ = env.timeout(HOLD.1, woken).await;
+    }
+    Ok(Polled::Instructions(Vec::new()))
 }
 
 fn action_of(entry: &Command) -> Option<Action> {

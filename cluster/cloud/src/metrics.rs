@@ -1,9 +1,8 @@
 //! Metrics of the sites that deliver to the cloud.
 
+use millpond_cluster::intake::{Happened, JournalBalance};
 use millpond_env::catalog::Register;
 use prometheus::{IntCounterVec, IntGaugeVec};
-
-use crate::JournalBalance;
 
 /// The metrics, each with a label for the site.
 #[derive(Clone, Debug)]
@@ -66,8 +65,25 @@ impl Metrics {
         }
     }
 
+    pub fn note(&self, site: &str, happened: &Happened<'_>) {
+        match *happened {
+            Happened::Started => self.begin_at_zero(site),
+            Happened::Failed => self.restarts.with_label_values(&[site]).inc(),
+            Happened::Malformed => self.refused.with_label_values(&[site]).inc(),
+            Happened::Committed { records, events, is_repeated } => {
+                self.records.with_label_values(&[site]).inc_by(records);
+                self.events.with_label_values(&[site]).inc_by(events);
+                if is_repeated {
+                    self.twice.with_label_values(&[site]).inc();
+                }
+            }
+            Happened::Measured(lines) => self.show(site, lines),
+            Happened::Heard { .. } => {}
+        }
+    }
+
     /// Updates the gauges of a site from its ledger.
-    pub fn show(&self, site: &str, lines: &[JournalBalance]) {
+    fn show(&self, site: &str, lines: &[JournalBalance]) {
         let sum = |part: fn(&JournalBalance) -> u64| lines.iter().map(part).sum::<u64>() as i64;
         let site = [site];
         self.at_site.with_label_values(&site).set(sum(|line| line.line.at_site));

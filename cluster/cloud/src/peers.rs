@@ -3,31 +3,34 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
+use millpond_actors::supervision::{Inbox, Subject};
 use millpond_api::{
     alerts::AlertApi,
     built_in_alerts,
     calls::{Call, Handlers},
-    peers::{Answers, PeerApi},
+    peers::Answers,
 };
-use millpond_core::time::Span;
+use millpond_cluster::intake::SinksOfPeer;
+use millpond_core::{ids::Origin, time::Span};
 use millpond_env::{Encoding, Env, StateFile};
+use millpond_macros::boxed_async;
 use millpond_proto::uplink::buckets::Buckets;
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Cloud,
+    Cloud, Context,
     api::Ledgers,
-    copies::{self, Follower},
-    diagnostics,
+    diagnostics, fleet,
     forget::{Forget, forget_here},
-    presence::{self, Reports, SILENT_RULE},
+    instructions,
+    presence::{self, Presence, Reports, SILENT_RULE},
     rollouts::peers::{Has, Shared},
     saved::inherit,
-    sinks, site_windows,
+    sinks,
 };
 
 const CLOUD: &str = "question/cloud";
@@ -35,7 +38,7 @@ const CLOUD: &str = "question/cloud";
 const EVERY: [Span; 2] = [Span::from_secs(1), Span::from_secs(5)];
 
 /// By peer: the run of it that has responded last.
-pub(crate) type Cursors = BTreeMap<String, i64>;
+type Cursors = BTreeMap<String, i64>;
 
 const NEWS: Call<Known, News> = Call::json(CLOUD).variant("news");
 /// The rollouts have changed.
@@ -74,139 +77,169 @@ struct News {
     tables: bool,
 }
 
+/// What this node concludes from the responses of its peers.
+#[derive(Default)]
+pub(crate) struct Council {
+    cursors: Cursors,
+    /// The digest of the tenants, if all peers that respond have the same.
+    pub agreed_tenants: Option<u64>,
+    /// Whether this node leads the peers that respond.
+    pub leads: bool,
+}
+
+struct Vote {
+    peer: Origin,
+    run: i64,
+    tenants: Option<u64>,
+    can_lead: bool,
+}
+
+impl Council {
+    /// Returns whether the agreement on the tenants has changed.
+    fn count(&mut self, me: Origin, tenants: u64, votes: &[Vote]) -> bool {
+        self.cursors.extend(votes.iter().map(|vote| (vote.peer.to_string(), vote.run)));
+        self.leads = votes.iter().all(|vote| vote.peer > me || !vote.can_lead);
+        let agreed = votes.iter().all(|vote| vote.tenants == Some(tenants)).then_some(tenants);
+        std::mem::replace(&mut self.agreed_tenants, agreed) != agreed
+    }
+}
+
 pub(crate) fn reports_file(env: &Env) -> StateFile<Reports> {
     StateFile::new(env, "control/sites.json", Encoding::Json)
 }
 
 fn handlers() -> Handlers<Cloud> {
     Handlers::<Cloud>::default()
-        .on(NEWS, async |cloud, _, known| Ok(cloud.news(&known)))
-        .on(FETCH, async |cloud, _, ()| cloud.fetch().await.map(drop))
-        .on(AWAIT, async |cloud, _, new| cloud.await_instruction(&new.site, &new.id).await)
+        .on(NEWS, async |cloud, _, known| news(&cloud.context, known).await)
+        .on(FETCH, async |cloud, _, ()| fetch(&cloud).await)
+        .on(AWAIT, async |cloud, _, new| instructions::await_instruction(&cloud.context, &new.site, &new.id).await)
         .on(LEDGERS, async |cloud, _, site| Ok(cloud.ledgers_here(site.as_deref()).await))
         .on(FORGET, async |cloud, _, forget| forget_here(&cloud, &forget).await.map(drop))
-        .and(copies::handlers())
         .and(diagnostics::handlers())
-        .and(site_windows::handlers())
         .and(inherit::handlers())
 }
 
-impl Cloud {
-    pub(crate) fn join_peers(&self, alerts: Arc<dyn AlertApi>) {
-        self.peers().serve(handlers().with(self.clone()));
-        self.spawn(self.clone().watch(alerts));
+pub(crate) fn join(cloud: &Cloud, alerts: Arc<dyn AlertApi>) {
+    let context = &cloud.context;
+    context.peers().serve(handlers().with(cloud.clone()));
+    let saved_reports = context.presence.read().digest();
+    let saved_sinks = context.sinks.read().of_peers.clone();
+    let watch = Watch { cloud: cloud.clone(), alerts, raised: BTreeSet::new(), saved_reports, saved_sinks };
+    context.actors.start("peers", Inbox::default(), watch);
+}
+
+async fn news(cloud: &Context, known: Known) -> Result<News, ApiError> {
+    let is_new_run = known.cursors.get(&cloud.me.to_string()) != Some(&cloud.run);
+    let rollouts = cloud.control.share(known.rollouts, is_new_run).await?;
+    let presence = cloud.presence.read().share(known.reports, &known.report_buckets, cloud.env.now());
+    Ok(News { run: cloud.run, presence, rollouts, tenants: Some(cloud.settings.tenants.digest()), tables: true })
+}
+
+async fn ask_for_news(cloud: &Context) -> Result<Answers<News>, ApiError> {
+    let rollouts = cloud.control.has().await?;
+    let cursors = cloud.council.read().cursors.clone();
+    let reports = cloud.presence.read().digest();
+    let report_buckets = cloud.presence.read().buckets();
+    cloud.peers().ask(NEWS, &Known { cursors, reports, report_buckets, rollouts }).await
+}
+
+/// The names of the peers that cannot read the tables of the archive, and `with_silent` of those that do not respond.
+/// `None` when this node is stopping.
+pub(crate) async fn without_tables(cloud: &Cloud, with_silent: bool) -> Option<Vec<String>> {
+    cloud.intake.meet_peers().await;
+    let Answers { given, missing } = ask_for_news(&cloud.context).await.ok()?;
+    let outdated = given.into_iter().filter(|(_, news)| !news.tables).map(|(peer, _)| peer.name);
+    Some(outdated.chain(missing.into_iter().filter(|_| with_silent).map(|(peer, _)| peer.name)).collect())
+}
+
+/// Runs in the task of its caller, so that two nodes can wait for each other's news.
+pub(crate) async fn fetch(Cloud { context: cloud, intake }: &Cloud) -> Result<(), ApiError> {
+    let given = ask_for_news(cloud).await?.given;
+    let arrived = cloud.env.now();
+    let mut votes = Vec::new();
+    let mut of_presence = Vec::new();
+    let mut of_rollouts = Vec::new();
+    for (peer, News { run, presence, rollouts, tenants, .. }) in given {
+        votes.push(Vote { peer: peer.origin, run, tenants, can_lead: rollouts.can_lead });
+        of_presence.push((peer.origin, presence));
+        of_rollouts.push(rollouts);
     }
+    let peers = Vec::from_iter(votes.iter().map(|vote| vote.peer));
+    intake.follow(peers.clone());
 
-    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.inner.stop.clone();
-        self.inner.env.spawn(async move { _ = stop.run_until_cancelled(work).await });
+    let me = cloud.me;
+    let tenants = cloud.settings.tenants.digest();
+    if cloud.council.ask(move |council| council.count(me, tenants, &votes)).await? {
+        cloud.archives.iter().for_each(|archive| archive.look_for_moves());
     }
+    let merge = move |presence: &mut Presence| {
+        presence.peers = peers;
+        of_presence.into_iter().for_each(|(peer, theirs)| presence.merge(peer, theirs, arrived));
+    };
+    cloud.presence.ask(merge).await?;
+    let leads = cloud.council.read().leads;
+    cloud.control.merge(of_rollouts, leads).await
+}
 
-    pub(crate) fn peers(&self) -> &(dyn PeerApi + 'static) {
-        &*self.inner.mesh
-    }
-
-    fn news(&self, known: &Known) -> News {
-        let inner = &self.inner;
-        let is_new_run = known.cursors.get(&inner.me.to_string()) != Some(&inner.run);
-        let presence = inner.presence.lock().share(known.reports, &known.report_buckets, inner.env.now());
-        let rollouts = inner.control.share(&known.rollouts, is_new_run);
-        News { run: inner.run, presence, rollouts, tenants: Some(inner.settings.tenants.digest()), tables: true }
-    }
-
-    async fn ask_for_news(&self) -> Result<Answers<News>, ApiError> {
-        let inner = &self.inner;
-        let cursors = inner.cursors.lock().clone();
-        let reports = inner.presence.lock().digest();
-        let report_buckets = inner.presence.lock().buckets();
-        self.peers().ask(NEWS, &Known { cursors, reports, report_buckets, rollouts: inner.control.has() }).await
-    }
-
-    /// The names of the peers that cannot read the tables of the archive, and `with_silent` of those that do not respond.
-    /// `None` when this node is stopping.
-    pub(crate) async fn peers_without_tables(&self, with_silent: bool) -> Option<Vec<String>> {
-        self.inner.meet_peers().await;
-        let Answers { given, missing } = self.ask_for_news().await.ok()?;
-        let outdated = given.into_iter().filter(|(_, news)| !news.tables).map(|(peer, _)| peer.name);
-        Some(outdated.chain(missing.into_iter().filter(|_| with_silent).map(|(peer, _)| peer.name)).collect())
-    }
-
-    /// Returns whether this node leads those that respond.
-    pub(crate) async fn fetch(&self) -> Result<bool, ApiError> {
-        let inner = &self.inner;
-        let given = self.ask_for_news().await?.given;
-        let tenants = Some(inner.settings.tenants.digest());
-        let agreed = tenants.filter(|_| given.iter().all(|(_, news)| news.tenants == tenants));
-        if std::mem::replace(&mut *inner.agreed_tenants.lock(), agreed) != agreed {
-            inner.archives.iter().for_each(|archive| archive.look_for_moves());
-        }
-        let leads = given.iter().all(|(peer, news)| peer.origin > inner.me || !news.rollouts.can_lead);
-        inner.leads.store(leads, Ordering::Relaxed);
-        inner.presence.lock().peers = given.iter().map(|(peer, _)| peer.origin).collect();
-        let mut all = Vec::new();
-        for (peer, News { run, presence, rollouts, .. }) in given {
-            inner.cursors.lock().insert(peer.origin.to_string(), run);
-            inner.presence.lock().merge(peer.origin, presence, inner.env.now());
-            all.push(rollouts);
-        }
-        inner.control.merge(all, leads).await;
-        Ok(leads)
-    }
-
-    async fn watch(self, alerts: Arc<dyn AlertApi>) {
-        let (inner, mut raised) = (&self.inner, BTreeSet::new());
-        let mut saved = inner.presence.lock().digest();
-        let (mut followed, mut saved_sinks) = (BTreeSet::new(), inner.sinks.lock().of_peers.clone());
-        while let Ok(leads) = self.fetch().await {
-            for peer in inner.presence.lock().peers.iter().copied().filter(|peer| followed.insert(*peer)) {
-                self.spawn(Follower { cloud: self.clone(), peer }.run());
-            }
-            let of_peers = inner.sinks.lock().of_peers.clone();
-            if of_peers != saved_sinks && sinks::file(&inner.env).save(of_peers.clone()).await.is_ok() {
-                saved_sinks = of_peers;
-            }
-
-            let digest = inner.presence.lock().digest();
-            if digest != saved {
-                let reports = inner.presence.lock().reports.clone();
-                match reports_file(&inner.env).save(reports).await {
-                    Ok(()) => saved = digest,
-                    Err(error) => tracing::warn!(%error, "the reports of the sites could not be saved"),
-                }
-            }
-            self.follow_tenants();
-            inner.diagnostics.lock().forget_old(inner.env.now());
-            let _ = self.tell_of_silence(leads, &mut raised, &*alerts).await;
-            inner.env.sleep(EVERY[usize::from(inner.progress.is_alone())]).await;
-        }
-    }
-
+/// The actor that fetches regularly, saves what has changed, and raises the alerts for silent sites.
+struct Watch {
+    cloud: Cloud,
+    alerts: Arc<dyn AlertApi>,
     /// An alert is raised once for each silence, so that a person can resolve it.
-    async fn tell_of_silence(
-        &self,
-        leads: bool,
-        raised: &mut BTreeSet<String>,
-        alerts: &dyn AlertApi,
-    ) -> Result<(), ApiError> {
-        let now = self.inner.env.now();
-        let is_silent = |site: &str| {
-            let known = self.inner.presence.lock().is_silent(site, now);
-            known.map(|is_silent| is_silent && self.inner.links.trusts(site))
-        };
-        raised.retain(|site| is_silent(site) != Some(false));
-        for site in self.inner.control.sites() {
-            if leads && is_silent(&site) == Some(true) && !raised.contains(&site) {
-                built_in_alerts::raise(
-                    alerts,
-                    SILENT_RULE,
-                    &site,
-                    &format!("the cloud no longer hears the site {site}"),
-                )
-                .await?;
-                raised.insert(site);
+    raised: BTreeSet<String>,
+    /// The digest of those on disk.
+    saved_reports: i64,
+    saved_sinks: SinksOfPeer,
+}
+
+#[boxed_async]
+impl Subject for Watch {
+    async fn tick(&mut self) -> Option<Span> {
+        let cloud = self.cloud.context.clone();
+        if fetch(&self.cloud).await.is_ok() {
+            self.save(&cloud).await;
+            let now = cloud.env.now();
+            cloud.diagnostics.tell(move |received| received.forget_old(now));
+            // The next round tries these again.
+            let _ = fleet::follow_tenants(&cloud).await;
+            let _ = self.tell_of_silence(&cloud).await;
+        }
+        Some(EVERY[usize::from(cloud.plane.progress.is_alone())])
+    }
+}
+
+impl Watch {
+    async fn save(&mut self, cloud: &Context) {
+        let of_peers = cloud.sinks.read().of_peers.clone();
+        if of_peers != self.saved_sinks && sinks::file(&cloud.env).save(of_peers.clone()).await.is_ok() {
+            self.saved_sinks = of_peers;
+        }
+        let digest = cloud.presence.read().digest();
+        if digest != self.saved_reports {
+            let reports = cloud.presence.read().reports.clone();
+            match reports_file(&cloud.env).save(reports).await {
+                Ok(()) => self.saved_reports = digest,
+                Err(error) => tracing::warn!(%error, "the reports of the sites could not be saved"),
             }
         }
-        built_in_alerts::end(alerts, SILENT_RULE, &|site| is_silent(site) == Some(false)).await
+    }
+
+    async fn tell_of_silence(&mut self, cloud: &Context) -> Result<(), ApiError> {
+        let now = cloud.env.now();
+        let leads = cloud.council.read().leads;
+        let is_silent = |site: &str| {
+            let known = cloud.presence.read().is_silent(site, now);
+            known.map(|is_silent| is_silent && cloud.links.trusts(site))
+        };
+        self.raised.retain(|site| is_silent(site) != Some(false));
+        for site in cloud.control.sites() {
+            if leads && is_silent(&site) == Some(true) && !self.raised.contains(&site) {
+                let message = format!("the cloud no longer hears the site {site}");
+                built_in_alerts::raise(&*self.alerts, SILENT_RULE, &site, &message).await?;
+                self.raised.insert(site);
+            }
+        }
+        built_in_alerts::end(&*self.alerts, SILENT_RULE, &|site| is_silent(site) == Some(false)).await
     }
 }
 
@@ -217,6 +250,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_lowest_node_that_can_leads_and_tenants_need_all_votes() {
+        let [low, me, high] = [1, 2, 3].map(|byte| Origin([byte; 16]));
+        let vote = |peer, tenants, can_lead| Vote { peer, run: 1, tenants, can_lead };
+        let mut council = Council::default();
+        assert!(council.count(me, 7, &[vote(low, Some(7), false), vote(high, Some(7), true)]));
+        assert_eq!((council.leads, council.agreed_tenants), (true, Some(7)));
+        assert!(council.count(me, 7, &[vote(low, None, true)]));
+        assert_eq!((council.leads, council.agreed_tenants), (false, None));
+        assert!(!council.count(me, 7, &[vote(low, Some(8), true)]));
+    }
+
+    #[test]
     fn every_call_has_its_released_bytes() {
         let mut golden = Golden::new(include_str!("../../../tests/golden/calls/cloud.tsv"));
         golden.check(NEWS);
@@ -224,11 +269,7 @@ mod tests {
         golden.check(AWAIT);
         golden.check(LEDGERS);
         golden.check(FORGET);
-        golden.check(copies::CHANGES);
-        golden.check(copies::TIMELINE);
-        golden.check(copies::READ);
         golden.check(diagnostics::DIAGNOSTICS);
-        golden.check(site_windows::WINDOWS);
         golden.check(inherit::STATE);
         assert_eq!(golden.problems(&handlers().names()), [""; 0]);
     }

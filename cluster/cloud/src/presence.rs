@@ -55,9 +55,12 @@ impl Presence {
         }
     }
 
-    pub fn hear(&mut self, site: &str, node: Origin, now: Mono) {
+    /// Only a node that is delivering says how far its journals are.
+    pub fn hear(&mut self, site: &str, node: Origin, is_delivering: bool, now: Mono) {
         self.heard.insert(site.to_owned(), (now, None));
-        self.heard_nodes.insert(node, now);
+        if is_delivering {
+            self.heard_nodes.insert(node, now);
+        }
         self.speakers.get_mut(site).filter(|(speaker, _)| *speaker == node).into_iter().for_each(|(_, at)| *at = now);
     }
 

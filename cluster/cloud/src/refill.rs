@@ -1,7 +1,8 @@
 //! Gives a site back the records that it has lost, from their replica and from the archive.
 
 use millpond_cluster::{
-    sites::read_back,
+    intake::Intake,
+    link::read_back,
     transport::{Replies, ReplyFrames},
 };
 use millpond_core::{
@@ -21,13 +22,14 @@ use millpond_proto::{
 };
 use millpond_store::Reader;
 
-use crate::{Inner, account_of, archive::source_of};
+use crate::{Context, account_of, archive::source_of};
 
 const HOUR: Span = Span::from_secs(3600);
 
 /// The response to one request.
 pub(crate) struct Refill<'a> {
-    pub cloud: &'a Inner,
+    pub cloud: &'a Context,
+    pub intake: &'a Intake,
     pub site: &'a str,
     /// What is left to send.
     pub wanted: RunKey,
@@ -60,13 +62,13 @@ impl Refill<'_> {
     async fn next(&mut self, bytes: usize) -> Result<Answer, String> {
         let RunKey { journal_id, track, first, last } = self.wanted;
         let place = (self.site.to_owned(), journal_id);
-        let row = self.cloud.board.lock().rows.get(&place).map(|row| (row.reader.clone(), row.holding.covered.clone()));
+        let row = self.intake.board().rows().get(&place).map(|row| (row.reader.clone(), row.holding.covered.clone()));
         let (reader, covered) = row.ok_or("the replica is not open")?;
         let look = move || {
             let reader = reader.snapshot().map_err(|error| error.to_string())?;
             Ok::<_, String>((account_of(&reader)?, reader.floors().map_err(|error| error.to_string())?, reader))
         };
-        let (account, floors, reader) = self.cloud.unblock(look).await.ok_or("the node is stopping")??;
+        let (account, floors, reader) = self.cloud.threads.unblock(look).await.ok_or("the node is stopping")??;
         let is_filtered =
             account.head.is_filtered[track as usize] || self.cloud.settings.kept_out(self.site).contains(&self.class());
         let filtered = if is_filtered { last } else { account.filtered[track as usize].min(last) };
@@ -107,14 +109,14 @@ impl Refill<'_> {
 
     async fn read_replica(&self, reader: Reader, last: Seq, bytes: usize) -> Result<Run, String> {
         let wanted = RunKey { last, ..self.wanted };
-        let now_ms = self.cloud.ages.stamp_ms();
-        let read = self.cloud.unblock(move || read_back(&reader, wanted, bytes, now_ms)).await;
+        let now_ms = self.cloud.plane.ages.stamp_ms();
+        let read = self.cloud.threads.unblock(move || read_back(&reader, wanted, bytes, now_ms)).await;
         read.ok_or("the node is stopping")?.map_err(|error| error.to_string())
     }
 
     async fn read_archive(&mut self, reader: Reader, last: Seq, bytes: usize) -> Result<Answer, String> {
         let RunKey { journal_id, track, first, .. } = self.wanted;
-        let now = self.cloud.ages.calendar();
+        let now = self.cloud.plane.ages.calendar();
         let since = now.saturating_sub(Span(self.max_age_ms.saturating_mul(1_000_000)));
         let mut archived = match self.archived.take().filter(|archived| archived.last >= first) {
             Some(archived) => archived,

@@ -22,7 +22,7 @@ use millpond_query::{
 use millpond_store::ReadError;
 use serde::de::DeserializeOwned;
 
-use crate::{Inner, archive::source_of, saved::Head};
+use crate::{Context, archive::source_of, saved::Head};
 
 /// A response repeats so many warnings of sites.
 const REPORTED_MAX: usize = 20;
@@ -64,164 +64,161 @@ impl Places {
     }
 }
 
-impl Inner {
-    /// Takes snapshots of the replicas. The archive has what they lack from then on.
-    pub(crate) async fn places(
-        self: &Arc<Self>,
-        class: Class,
-        tenant: &str,
-        site: Option<&str>,
-    ) -> Result<Arc<Places>, ApiError> {
-        let mut places =
-            Places { class, tenant: tenant.into(), site: site.map(str::to_owned), journals: BTreeMap::new() };
-        let cloud = self.clone();
-        let read = self.unblock(move || {
-            for site in cloud.replicas.sites() {
-                if !cloud.has_site(&places, &site) {
-                    continue;
-                }
-                for journal_id in cloud.replicas.journals_of(&site) {
-                    let Some(reader) = cloud.replicas.reader(&site, journal_id) else { continue };
-                    let reader = reader.snapshot()?;
-                    let Head { left_out, deleted_until, .. } = Head::current(&reader)?;
-                    let Seq(floor) = reader.floors()?[class as usize];
-                    let held = *reader.stats()?.class(class);
-                    let stored = held.first_seq.0.max(floor + 1)..=held.last_seq.0;
-                    let replica =
-                        Replica { origin: journal_id.origin, incarnation: journal_id.incarnation, reader, left_out };
-                    places
-                        .journals
-                        .insert(source_of(&site, journal_id), Journal { replica, deleted_until, floor, stored });
-                }
-            }
-            Ok::<_, ReadError>(Arc::new(places))
-        });
-        read.await.ok_or(ApiError::Unavailable)?.map_err(unreadable)
-    }
-
-    fn has_site(&self, places: &Places, site: &str) -> bool {
-        places.site.as_deref().is_none_or(|only| only == site) && self.settings.tenants.belongs_to(site, &places.tenant)
-    }
-
-    /// Reads the archived results up to `last` that the replicas lack, the newest files first.
-    pub(crate) async fn read_archived<T: DeserializeOwned + Send>(
-        &self,
-        places: &Places,
-        key: Option<&str>,
-        last: Timestamp,
-        take: Take<'_, T>,
-    ) -> Result<(), ApiError> {
-        let Some(archive) = self.archive(places.class) else { return Ok(()) };
-        let floors = Vec::from_iter(places.journals.iter().map(|(source, journal)| (source, journal.floor)));
-        let commit = archive.commit_for(&floors).await?;
-        let is_needed = |source: &Source, first: u64, last: u64| match places.journals.get(source) {
-            Some(Journal { stored, .. }) => !stored.contains(&first) || !stored.contains(&last),
-            None => self.has_site(places, &source.site),
-        };
-        let has_needed =
-            |spans: &Arc<[SpanOf]>| spans.iter().any(|span| is_needed(&span.source, span.first, span.last));
-        // The results of a site that has moved may still be in the table of another tenant.
-        let mut periods = commit.periods(Some(&*places.tenant).filter(|_| archive.misplaced().periods.is_empty()));
-        periods.sort_by_key(|period| Reverse(period.times()));
-        let mut first = take(Vec::new())?;
-        for period in periods {
-            let has_site = places.site.as_deref().is_none_or(|site| period.may_have_site(site));
-            if period.times().1 < first.0 || period.times().0 > last.0 || !has_site {
+/// Takes snapshots of the replicas. The archive has what they lack from then on.
+pub(crate) async fn snapshots(
+    cloud: &Arc<Context>,
+    class: Class,
+    tenant: &str,
+    site: Option<&str>,
+) -> Result<Arc<Places>, ApiError> {
+    let mut places = Places { class, tenant: tenant.into(), site: site.map(str::to_owned), journals: BTreeMap::new() };
+    let context = cloud.clone();
+    let read = cloud.threads.unblock(move || {
+        let cloud = &*context;
+        for site in cloud.replicas.sites() {
+            if !has_site(cloud, &places, &site) {
                 continue;
             }
-            let mut files = archive.lake().files(&period).await?;
-            files.retain(|file| file.spans.as_ref().is_none_or(has_needed));
-            files.sort_by_key(|file| Reverse(file.max_time));
-            for file in files {
-                let end = Some(last.saturating_add(Span(1)));
-                let filter = Filter { device: key.map(str::to_owned), start: Some(first), end, ..Filter::default() };
-                let read = read_file(archive.lake(), &file, filter, &is_needed, take).await;
-                first = read.inspect_err(|_| archive.look_for_damage())?;
+            for journal_id in cloud.replicas.journals_of(&site) {
+                let Some(reader) = cloud.replicas.reader(&site, journal_id) else { continue };
+                let reader = reader.snapshot()?;
+                let Head { left_out, deleted_until, .. } = Head::current(&reader)?;
+                let Seq(floor) = reader.floors()?[class as usize];
+                let held = *reader.stats()?.class(class);
+                let stored = held.first_seq.0.max(floor + 1)..=held.last_seq.0;
+                let replica =
+                    Replica { origin: journal_id.origin, incarnation: journal_id.incarnation, reader, left_out };
+                places.journals.insert(source_of(&site, journal_id), Journal { replica, deleted_until, floor, stored });
             }
         }
-        Ok(())
-    }
+        Ok::<_, ReadError>(Arc::new(places))
+    });
+    read.await.ok_or(ApiError::Unavailable)?.map_err(unreadable)
+}
 
-    /// Waits for a read of the archive. What the replicas have is an answer too, so a failure becomes a warning.
-    pub(crate) async fn warning_unless(
-        &self,
-        class: Class,
-        read: impl Future<Output = Result<(), ApiError>>,
-    ) -> Result<Warnings, ApiError> {
-        let why = match self.env.timeout(TIMEOUT, read).await {
-            Ok(Ok(())) => return Ok(Warnings::default()),
-            Ok(Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_)))) => return Err(refusal),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("the archive was not read within {TIMEOUT}; select a shorter time"),
-        };
-        Ok(Warnings::from_iter([warning(class, format!("older {} may be missing: {why}", noun(class)))]))
-    }
+fn has_site(cloud: &Context, places: &Places, site: &str) -> bool {
+    places.site.as_deref().is_none_or(|only| only == site) && cloud.settings.tenants.belongs_to(site, &places.tenant)
+}
 
-    /// What the archive has lost between two times, and what sites report about that time.
-    pub(crate) fn losses(&self, class: Class, tenant: &str, site: Option<&str>, times: [Timestamp; 2]) -> Vec<Warning> {
-        let texts = self.archive(class).map(|archive| archive.lacks(tenant, site, times, false)).unwrap_or_default();
-        let mut reported = match class {
-            Class::Raw => self.presence.lock().warnings(Missing::Events, times),
-            Class::Pane => self.presence.lock().warnings(Missing::Panes, times),
-            Class::Alert | Class::State => Vec::new(),
-        };
-        reported.retain(|(of, _)| site.is_none_or(|site| site == of) && self.settings.site(of).tenant == tenant);
-        let reported = reported.into_iter().take(REPORTED_MAX).map(|(_, warning)| warning);
-        texts.into_iter().map(|text| warning(class, text)).chain(reported).collect()
+/// Reads the archived results up to `last` that the replicas lack, the newest files first.
+pub(crate) async fn read_archived<T: DeserializeOwned + Send>(
+    cloud: &Context,
+    places: &Places,
+    key: Option<&str>,
+    last: Timestamp,
+    take: Take<'_, T>,
+) -> Result<(), ApiError> {
+    let Some(archive) = cloud.archive(places.class) else { return Ok(()) };
+    let floors = Vec::from_iter(places.journals.iter().map(|(source, journal)| (source.clone(), journal.floor)));
+    let commit = archive.commit_for(floors).await?;
+    let is_needed = |source: &Source, first: u64, last: u64| match places.journals.get(source) {
+        Some(Journal { stored, .. }) => !stored.contains(&first) || !stored.contains(&last),
+        None => has_site(cloud, places, &source.site),
+    };
+    let has_needed = |spans: &Arc<[SpanOf]>| spans.iter().any(|span| is_needed(&span.source, span.first, span.last));
+    // The results of a site that has moved may still be in the table of another tenant.
+    let mut periods = commit.periods(Some(&*places.tenant).filter(|_| archive.misplaced().periods.is_empty()));
+    periods.sort_by_key(|period| Reverse(period.times()));
+    let mut first = take(Vec::new())?;
+    for period in periods {
+        let has_site = places.site.as_deref().is_none_or(|site| period.may_have_site(site));
+        if period.times().1 < first.0 || period.times().0 > last.0 || !has_site {
+            continue;
+        }
+        let mut files = archive.lake().files(&period).await?;
+        files.retain(|file| file.spans.as_ref().is_none_or(has_needed));
+        files.sort_by_key(|file| Reverse(file.max_time));
+        for file in files {
+            let end = Some(last.saturating_add(Span(1)));
+            let filter = Filter { device: key.map(str::to_owned), start: Some(first), end, ..Filter::default() };
+            let read = read_file(archive.lake(), &file, filter, &is_needed, take).await;
+            first = read.inspect_err(|_| archive.look_for_damage())?;
+        }
     }
+    Ok(())
+}
 
-    pub(crate) async fn panes_of_site(self: &Arc<Self>, site: &str, asked: PaneQuery) -> Result<Json, ApiError> {
-        let places = self.places(Class::Pane, &self.settings.site(site).tenant, Some(site)).await?;
-        let replicas = places.replicas();
-        let windows = self.replicas.windows(site);
-        let question = asked.clone();
-        let shares = self.unblock(move || answer::shares(&replicas, &windows, &question)).await;
-        let mut shares = shares.ok_or(ApiError::Unavailable)??;
-        let mut first = asked.start.unwrap_or(Timestamp::MIN);
-        let last = asked.end.unwrap_or(Timestamp::MAX);
-        let mut take = |panes: Vec<Archived<Pane>>| {
-            for Archived { source, record, result } in panes.into_iter().filter(|of| asked.selects(&of.result)) {
-                shares.take((source.origin, source.incarnation), record, result);
-            }
-            first = first.max(shares.keep_newest(asked.limit));
+/// Waits for a read of the archive. What the replicas have is an answer too, so a failure becomes a warning.
+pub(crate) async fn warning_unless(
+    cloud: &Context,
+    class: Class,
+    read: impl Future<Output = Result<(), ApiError>>,
+) -> Result<Warnings, ApiError> {
+    let why = match cloud.env.timeout(TIMEOUT, read).await {
+        Ok(Ok(())) => return Ok(Warnings::default()),
+        Ok(Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_)))) => return Err(refusal),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("the archive was not read within {TIMEOUT}; select a shorter time"),
+    };
+    Ok(Warnings::from_iter([warning(class, format!("older {} may be missing: {why}", noun(class)))]))
+}
+
+/// What the archive has lost between two times, and what sites report about that time.
+pub(crate) fn losses(
+    cloud: &Context,
+    class: Class,
+    tenant: &str,
+    site: Option<&str>,
+    times: [Timestamp; 2],
+) -> Vec<Warning> {
+    let texts = cloud.archive(class).map(|archive| archive.lacks(tenant, site, times, false)).unwrap_or_default();
+    let mut reported = match class {
+        Class::Raw => cloud.presence.read().warnings(Missing::Events, times),
+        Class::Pane => cloud.presence.read().warnings(Missing::Panes, times),
+        Class::Alert | Class::State => Vec::new(),
+    };
+    reported.retain(|(of, _)| site.is_none_or(|site| site == of) && cloud.settings.site(of).tenant == tenant);
+    let reported = reported.into_iter().take(REPORTED_MAX).map(|(_, warning)| warning);
+    texts.into_iter().map(|text| warning(class, text)).chain(reported).collect()
+}
+
+pub(crate) async fn panes_of_site(cloud: &Arc<Context>, site: &str, asked: PaneQuery) -> Result<Json, ApiError> {
+    let places = snapshots(cloud, Class::Pane, &cloud.settings.site(site).tenant, Some(site)).await?;
+    let replicas = places.replicas();
+    let windows = cloud.replicas.windows(site);
+    let question = asked.clone();
+    let shares = cloud.threads.unblock(move || answer::shares(&replicas, &windows, &question)).await;
+    let mut shares = shares.ok_or(ApiError::Unavailable)??;
+    let mut first = asked.start.unwrap_or(Timestamp::MIN);
+    let last = asked.end.unwrap_or(Timestamp::MAX);
+    let mut take = |panes: Vec<Archived<Pane>>| {
+        for Archived { source, record, result } in panes.into_iter().filter(|of| asked.selects(&of.result)) {
+            shares.take((source.origin, source.incarnation), record, result);
+        }
+        first = first.max(shares.keep_newest(asked.limit));
+        Ok(first)
+    };
+    let read = read_archived(cloud, &places, asked.key.as_deref(), last, &mut take);
+    let mut warnings = warning_unless(cloud, Class::Pane, read).await?;
+    warnings.add(losses(cloud, Class::Pane, &places.tenant, Some(site), [first, last.saturating_add(Span(1))]));
+    Ok(answer::listed_panes(&shares, asked, warnings))
+}
+
+pub(crate) async fn alerts_of_site(cloud: &Arc<Context>, site: &str, asked: AlertQuery) -> Result<Json, ApiError> {
+    let places = snapshots(cloud, Class::Alert, &cloud.settings.site(site).tenant, Some(site)).await?;
+    let mut known = cloud.facts.read().sites.get(site).map(|known| known.alerts.clone()).unwrap_or_default();
+    let mut warnings = Warnings::default();
+    // The saved state has all that have not ended.
+    if asked.state.as_deref().is_none_or(|state| state == "resolved") {
+        let is_wanted = asked.filter();
+        let mut first = Timestamp::MIN;
+        let mut take = |alerts: Vec<Archived<Alert>>| {
+            let is_of_rule = |alert: &Alert| asked.rule.as_ref().is_none_or(|rule| **rule == *alert.rule);
+            alerts.into_iter().map(|of| of.result).filter(is_of_rule).for_each(|alert| _ = alert.join_into(&mut known));
+            let mut times =
+                Vec::from_iter(known.values().filter(|alert| is_wanted("", alert)).map(|alert| alert.since));
+            times.sort_unstable_by_key(|time| Reverse(*time));
+            first = times.get(asked.limit.saturating_sub(1)).copied().unwrap_or(first);
+            known.retain(|_, alert| alert.since >= first);
             Ok(first)
         };
-        let read = self.read_archived(&places, asked.key.as_deref(), last, &mut take);
-        let mut warnings = self.warning_unless(Class::Pane, read).await?;
-        warnings.add(self.losses(Class::Pane, &places.tenant, Some(site), [first, last.saturating_add(Span(1))]));
-        Ok(answer::listed_panes(&shares, asked, warnings))
+        warnings =
+            warning_unless(cloud, Class::Alert, read_archived(cloud, &places, None, Timestamp::MAX, &mut take)).await?;
+        warnings.add(losses(cloud, Class::Alert, &places.tenant, Some(site), [first, Timestamp::MAX]));
     }
-
-    pub(crate) async fn alerts_of_site(self: &Arc<Self>, site: &str, asked: AlertQuery) -> Result<Json, ApiError> {
-        let places = self.places(Class::Alert, &self.settings.site(site).tenant, Some(site)).await?;
-        let mut known = self.facts.0.lock().sites.get(site).map(|known| known.alerts.clone()).unwrap_or_default();
-        let mut warnings = Warnings::default();
-        // The saved state has all that have not ended.
-        if asked.state.as_deref().is_none_or(|state| state == "resolved") {
-            let is_wanted = asked.filter();
-            let mut first = Timestamp::MIN;
-            let mut take = |alerts: Vec<Archived<Alert>>| {
-                let is_of_rule = |alert: &Alert| asked.rule.as_ref().is_none_or(|rule| **rule == *alert.rule);
-                alerts
-                    .into_iter()
-                    .map(|of| of.result)
-                    .filter(is_of_rule)
-                    .for_each(|alert| _ = alert.join_into(&mut known));
-                let mut times =
-                    Vec::from_iter(known.values().filter(|alert| is_wanted("", alert)).map(|alert| alert.since));
-                times.sort_unstable_by_key(|time| Reverse(*time));
-                first = times.get(asked.limit.saturating_sub(1)).copied().unwrap_or(first);
-                known.retain(|_, alert| alert.since >= first);
-                Ok(first)
-            };
-            warnings =
-                self.warning_unless(Class::Alert, self.read_archived(&places, None, Timestamp::MAX, &mut take)).await?;
-            warnings.add(self.losses(Class::Alert, &places.tenant, Some(site), [first, Timestamp::MAX]));
-        }
-        let ends = self.plane.site.rows.wishes().ends(site).cloned().unwrap_or_default();
-        let alerts = self.unblock(move || answer::alerts(&places.replicas(), &known, &ends, &asked)).await;
-        Ok(answer::listed_alerts(&alerts.ok_or(ApiError::Unavailable)??, warnings))
-    }
+    let ends = cloud.plane.site.rows.wishes().ends(site).cloned().unwrap_or_default();
+    let alerts = cloud.threads.unblock(move || answer::alerts(&places.replicas(), &known, &ends, &asked)).await;
+    Ok(answer::listed_alerts(&alerts.ok_or(ApiError::Unavailable)??, warnings))
 }
 
 pub(crate) fn warning(class: Class, message: String) -> Warning {

@@ -21,9 +21,11 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use millpond_actors::supervision::{Inbox, Mailbox, Published, Subject, View};
 use millpond_api::cloud::AppliedDefinitions;
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
+use millpond_macros::boxed_async;
 use millpond_proto::{
     shared::sealing::Keyring,
     uplink::{
@@ -31,11 +33,10 @@ use millpond_proto::{
         rollout::{Effect, Rollouts},
     },
 };
-use parking_lot::Mutex;
+use millpond_query::ApiError;
 use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
 
-use crate::{Settings, metrics::Metrics};
+use crate::{Settings, context::Actors, metrics::Metrics};
 
 const ROLLOUTS: &str = "control/rollouts.json";
 const TICK: Span = Span::from_secs(1);
@@ -43,14 +44,14 @@ const RETRY: Span = Span::from_secs(1);
 /// Each write has all sites, so with more of them it collects more changes.
 const PAUSE_PER_SITE: Span = Span(500_000);
 
+/// The address of the actor that owns the rollouts, and what it publishes.
 pub(super) struct Control {
     env: Env,
     keys: Keyring,
     settings: Settings,
     metrics: Metrics,
-    state: Mutex<State>,
-    wake: Notify,
-    ended: CancellationToken,
+    keeper: Mailbox<Keeper>,
+    state: View<State>,
     /// The state was damaged at the start (invariant 2).
     is_damaged: bool,
 }
@@ -64,75 +65,36 @@ struct State {
     changed: u64,
     /// The number of the last change that is on disk.
     kept: u64,
+}
+
+/// The actor that changes the rollouts. It never waits for the disk.
+struct Keeper {
+    env: Env,
+    state: Published<State>,
+    writer: Mailbox<Writer>,
     /// Tasks to wake when `kept` increases.
     listeners: Vec<Weak<Notify>>,
     /// What peers compare, with the number of the change after which it was computed.
     marks: Option<(u64, peers::Marks)>,
 }
 
-impl Control {
-    /// Continues with the state on disk.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub async fn start(env: Env, keys: Keyring, settings: Settings, metrics: Metrics) -> io::Result<Arc<Control>> {
-        let (mut rollouts, is_damaged) = match rollouts_file(&env).load_intact().await {
-            Err(StateFileError::Damaged(_)) => (Rollouts::default(), true),
-            loaded => (loaded.map_err(io::Error::other)?.unwrap_or_default(), false),
-        };
-        let heads = heads::load_all(&env, &keys).await?;
-        rollouts.wake(env.wall().as_millis());
-        for site in settings.tenants.of_file() {
-            rollouts.site(&site, &settings.site(&site).tenant);
-            metrics.begin_at_zero(&site);
-        }
-        let control = Arc::new(Control {
-            env,
-            keys,
-            settings,
-            metrics,
-            state: Mutex::new(State {
-                on_disk: rollouts.clone(),
-                rollouts,
-                heads,
-                changed: 0,
-                kept: 0,
-                listeners: Vec::new(),
-                marks: None,
-            }),
-            wake: Notify::new(),
-            ended: CancellationToken::new(),
-            is_damaged,
-        });
-        control.measure();
-        if !is_damaged {
-            control.env.spawn(control.clone().until_ended(Control::keep));
-        }
-        control.env.spawn(control.clone().until_ended(Control::pass));
-        Ok(control)
-    }
+/// The actor that writes each change to disk.
+struct Writer {
+    env: Env,
+    metrics: Metrics,
+    keeper: Mailbox<Keeper>,
+    state: View<State>,
+}
 
-    pub fn stop(&self) {
-        self.ended.cancel();
-    }
-
-    async fn until_ended<F: Future<Output = ()>>(self: Arc<Control>, task: impl FnOnce(Arc<Control>) -> F) {
-        let ended = self.ended.clone();
-        tokio::select! {
-            biased;
-            () = ended.cancelled() => {}
-            () = task(self) => {}
-        }
-    }
-
+impl Keeper {
     /// Applies a change to the rollouts and carries out its effects. Also returns the number of the change.
-    fn change<T>(&self, change: impl FnOnce(&mut Rollouts, i64, &mut Vec<Effect>) -> T) -> (T, u64) {
-        let (now_ms, mut effects) = (self.env.wall().as_millis(), Vec::new());
-        let mut state = self.state.lock();
-        let outcome = change(&mut state.rollouts, now_ms, &mut effects);
+    fn change<T>(&mut self, change: impl FnOnce(&mut Rollouts, i64, &mut Vec<Effect>) -> T) -> (T, u64) {
+        let mut effects = Vec::new();
+        let mut state = self.state.change();
+        let outcome = change(&mut state.rollouts, self.env.wall().as_millis(), &mut effects);
         if effects.contains(&Effect::Keep) {
             state.changed += 1;
-            self.wake.notify_one();
+            self.writer.wake();
         }
         for effect in effects {
             if let Effect::Tell { number, words } = effect {
@@ -142,61 +104,124 @@ impl Control {
         (outcome, state.changed)
     }
 
-    /// Writes each change to disk.
-    async fn keep(self: Arc<Control>) {
-        loop {
-            let (changed, unkept) = {
-                let state = self.state.lock();
-                (state.changed, (state.changed > state.kept).then(|| state.rollouts.clone()))
-            };
-            if let Some(rollouts) = unkept {
-                if let Err(error) = rollouts_file(&self.env).save(rollouts.clone()).await {
-                    tracing::error!(%error, "the rollouts could not be saved; retrying before sites get them");
-                    self.env.sleep(RETRY).await;
-                } else {
-                    let pause = Span(PAUSE_PER_SITE.0 * rollouts.sites().count() as i64);
-                    self.state.lock().on_disk = rollouts;
-                    self.told_kept(changed);
-                    self.measure();
-                    self.env.sleep(pause).await;
-                }
-                continue;
-            }
-            self.wake.notified().await;
+    fn note_kept(&mut self, change: u64, rollouts: Rollouts) {
+        let mut state = self.state.change();
+        state.on_disk = rollouts;
+        state.kept = change;
+        self.listeners.retain(|listener| listener.upgrade().inspect(|listener| listener.notify_one()).is_some());
+    }
+}
+
+#[boxed_async]
+impl Subject for Keeper {
+    async fn tick(&mut self) -> Option<Span> {
+        self.change(|rollouts, now_ms, out| rollouts.tick(now_ms, out));
+        Some(TICK)
+    }
+}
+
+#[boxed_async]
+impl Subject for Writer {
+    /// Further changes must not end its pauses, so it sleeps itself.
+    async fn tick(&mut self) -> Option<Span> {
+        let (changed, rollouts) = {
+            let state = self.state.read();
+            (state.changed > state.kept).then(|| (state.changed, state.rollouts.clone()))?
+        };
+        let mut pause = Span(PAUSE_PER_SITE.0 * rollouts.sites().count() as i64);
+        if let Err(error) = rollouts_file(&self.env).save(rollouts.clone()).await {
+            tracing::error!(%error, "the rollouts could not be saved; retrying before sites get them");
+            pause = RETRY;
+        } else if self.keeper.ask(move |keeper| keeper.note_kept(changed, rollouts)).await.is_ok() {
+            measure(&self.metrics, &self.state.read().rollouts);
         }
+        self.env.sleep(pause).await;
+        Some(Span::ZERO)
+    }
+}
+
+impl Control {
+    /// Continues with the state on disk.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub async fn start(
+        env: &Env,
+        keys: Keyring,
+        settings: Settings,
+        metrics: Metrics,
+        actors: &Actors,
+    ) -> io::Result<Control> {
+        let (mut rollouts, is_damaged) = match rollouts_file(env).load_intact().await {
+            Err(StateFileError::Damaged(_)) => (Rollouts::default(), true),
+            loaded => (loaded.map_err(io::Error::other)?.unwrap_or_default(), false),
+        };
+        let heads = heads::load_all(env, &keys).await?;
+        rollouts.wake(env.wall().as_millis());
+        for site in settings.tenants.of_file() {
+            rollouts.site(&site, &settings.site(&site).tenant);
+            metrics.begin_at_zero(&site);
+        }
+        measure(&metrics, &rollouts);
+        let published = Published::new(State { on_disk: rollouts.clone(), rollouts, heads, changed: 0, kept: 0 });
+        let state = published.view();
+        let of_keeper = Inbox::default();
+        let of_writer = Inbox::default();
+        let keeper = of_keeper.mailbox();
+        let writer = of_writer.mailbox();
+        actors.start(
+            "rollouts",
+            of_keeper,
+            Keeper { env: env.clone(), state: published, writer, listeners: Vec::new(), marks: None },
+        );
+        if !is_damaged {
+            let writer =
+                Writer { env: env.clone(), metrics: metrics.clone(), keeper: keeper.clone(), state: state.clone() };
+            actors.start("file of rollouts", of_writer, writer);
+        }
+        Ok(Control { env: env.clone(), keys, settings, metrics, keeper, state, is_damaged })
     }
 
-    async fn pass(self: Arc<Control>) {
-        loop {
-            self.env.sleep(TICK).await;
-            self.change(|rollouts, now_ms, out| rollouts.tick(now_ms, out));
-        }
+    /// Returns the outcome of the change when it is on disk.
+    async fn change<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Rollouts, i64, &mut Vec<Effect>) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let (outcome, number) = self.keeper.ask(|keeper| keeper.change(change)).await?;
+        self.is_kept(number).await;
+        Ok(outcome)
+    }
+
+    /// Does not wait for the change.
+    fn note(&self, change: impl FnOnce(&mut Rollouts, i64, &mut Vec<Effect>) + Send + 'static) {
+        self.keeper.tell(|keeper| _ = keeper.change(change));
     }
 
     /// Waits until a change is on disk.
     async fn is_kept(&self, change: u64) {
+        if self.state.read().kept >= change {
+            return;
+        }
         let moved = self.listen();
-        while self.state.lock().kept < change {
+        while self.state.read().kept < change {
             moved.notified().await;
         }
     }
 
-    /// Returns a `Notify` that is woken when a change is on disk.
+    /// Returns a `Notify` that is woken when a change is on disk, and once when the actor has got it.
     fn listen(&self) -> Arc<Notify> {
         let listener = Arc::new(Notify::new());
-        self.state.lock().listeners.push(Arc::downgrade(&listener));
+        let new = listener.clone();
+        self.keeper.tell(move |keeper| {
+            keeper.listeners.push(Arc::downgrade(&new));
+            new.notify_one();
+        });
         listener
-    }
-
-    fn told_kept(&self, change: u64) {
-        let mut state = self.state.lock();
-        state.kept = change;
-        state.listeners.retain(|listener| listener.upgrade().inspect(|listener| listener.notify_one()).is_some());
     }
 
     /// The definitions for a node of a site. `None` if it was `told` them, or the change `since` is not on disk.
     fn order(&self, site: &str, node: &str, since: u64, told: Option<&Order>) -> Option<Order> {
-        let state = self.state.lock();
+        let state = self.state.read();
         if self.is_damaged || since > state.kept {
             return None;
         }
@@ -214,7 +239,7 @@ impl Control {
 
     /// The definition set of a site and its state, for the list of sites.
     pub fn applied(&self, site: &str) -> AppliedDefinitions {
-        let state = self.state.lock();
+        let state = self.state.read();
         let (number, head) = state.rollouts.wanted(site);
         let runs = state.rollouts.newest(site);
         AppliedDefinitions {
@@ -227,30 +252,33 @@ impl Control {
     }
 
     /// Gives each site its present tenant.
-    pub fn assign(&self, tenant_of: impl Fn(&str) -> String) {
-        self.change(|rollouts, _, out| {
-            let present = rollouts.sites().map(|(name, site)| (name, tenant_of(name), site));
-            let moved = present.filter(|(_, tenant, site)| *tenant != site.tenant);
-            for (site, tenant) in Vec::from_iter(moved.map(|(name, tenant, _)| (name.to_owned(), tenant))) {
-                rollouts.site(&site, &tenant);
-                out.push(Effect::Keep);
-            }
-        });
+    pub async fn assign(&self, tenant_of: &(dyn Fn(&str) -> String + Sync)) -> Result<(), ApiError> {
+        let mut moved = Vec::new();
+        for (name, site) in self.state.read().rollouts.sites() {
+            moved.extend(Some(tenant_of(name)).filter(|new| *new != site.tenant).map(|new| (name.to_owned(), new)));
+        }
+        if moved.is_empty() {
+            return Ok(());
+        }
+        let assign = move |rollouts: &mut Rollouts, _, out: &mut Vec<Effect>| {
+            moved.iter().for_each(|(site, tenant)| _ = rollouts.site(site, tenant));
+            out.push(Effect::Keep);
+        };
+        self.keeper.ask(|keeper| _ = keeper.change(assign)).await
     }
 
     /// Sites that have requested their definitions.
     pub fn sites(&self) -> Vec<String> {
-        let state = self.state.lock();
+        let state = self.state.read();
         state.rollouts.sites().filter(|(_, site)| !site.nodes.is_empty()).map(|(name, _)| name.to_owned()).collect()
     }
+}
 
-    fn measure(&self) {
-        let state = self.state.lock();
-        for (site, _) in state.rollouts.sites() {
-            let is = state_of(&state.rollouts, site);
-            for one in STATES {
-                self.metrics.head.with_label_values(&[site, one]).set(i64::from(one == is));
-            }
+fn measure(metrics: &Metrics, rollouts: &Rollouts) {
+    for (site, _) in rollouts.sites() {
+        let is = state_of(rollouts, site);
+        for one in STATES {
+            metrics.head.with_label_values(&[site, one]).set(i64::from(one == is));
         }
     }
 }

@@ -6,42 +6,32 @@ use std::{
 };
 
 use millpond_actors::journal::feed::{CloudFeeds, Cursors, Feed, Forwarded, Ready};
+use millpond_cluster::intake::{Row, SinkKey, SinkProgress, SinksOfPeer};
 use millpond_core::{ids::Seq, record::Class};
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_macros::boxed_async;
 use millpond_proto::replication::JournalId;
-use serde::{Deserialize, Serialize};
 
-use crate::{Cloud, Inner, board::Row};
-
-/// By the name of a sink and the variant of its duty, which a sink that only this node has lacks.
-type Key = (String, Option<u64>);
-pub(crate) type Shared = BTreeMap<Key, Progress>;
-
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Progress {
-    saved: Cursors,
-    forwarded: Forwarded,
-}
+use crate::Cloud;
 
 #[derive(Default)]
 pub(crate) struct Sinks {
     /// The sinks of this node, and what each has reported since the start.
-    own: Shared,
-    pub of_peers: Shared,
+    own: SinksOfPeer,
+    pub of_peers: SinksOfPeer,
     /// Counts the changes.
     version: u64,
 }
 
-pub(crate) fn file(env: &Env) -> StateFile<Shared> {
+pub(crate) fn file(env: &Env) -> StateFile<SinksOfPeer> {
     StateFile::new(env, "control/sinks", Encoding::MessagePack)
 }
 
 /// Returns whether `known` has changed.
-fn raise(known: &mut Shared, more: Shared) -> bool {
+fn raise(known: &mut SinksOfPeer, more: SinksOfPeer) -> bool {
     let mut has_changed = false;
     let mut raise = |seq: &mut Seq, to: Seq| (has_changed, *seq) = (has_changed || to > *seq, to.max(*seq));
-    for (key, Progress { saved, forwarded }) in more.into_iter().filter(|((_, variant), _)| variant.is_some()) {
+    for (key, SinkProgress { saved, forwarded }) in more.into_iter().filter(|((_, variant), _)| variant.is_some()) {
         let known = known.entry(key).or_default();
         for (journal, ends) in saved {
             known.saved.entry(journal).or_default().iter_mut().zip(ends).for_each(|(seq, to)| raise(seq, to));
@@ -53,8 +43,8 @@ fn raise(known: &mut Shared, more: Shared) -> bool {
 
 impl Sinks {
     /// Nothing, if the peer has this version.
-    pub fn share(&self, version: &mut u64) -> Shared {
-        let mut all = Shared::new();
+    pub fn share(&self, version: &mut u64) -> SinksOfPeer {
+        let mut all = SinksOfPeer::new();
         if std::mem::replace(version, self.version) != self.version {
             all.clone_from(&self.of_peers);
             raise(&mut all, self.own.clone());
@@ -62,55 +52,57 @@ impl Sinks {
         all
     }
 
-    pub fn merge(&mut self, shared: Shared) {
+    pub fn merge(&mut self, shared: SinksOfPeer) {
         self.version += u64::from(raise(&mut self.of_peers, shared));
     }
-}
 
-impl Inner {
-    /// No sink waits for the events of a journal up to this record.
-    pub fn forwarded(&self, JournalId { origin, incarnation }: JournalId) -> Seq {
-        let sinks = self.sinks.lock();
+    /// None of these sinks waits for the events of a journal up to this record.
+    pub fn forwarded(&self, names: &[String], JournalId { origin, incarnation }: JournalId) -> Seq {
         let of_sink = |name: &str| {
-            let (key, own) = sinks.own.iter().find(|(key, _)| key.0 == name)?;
-            sinks
-                .of_peers
-                .get(key)
-                .into_iter()
-                .chain([own])
-                .filter_map(|of| of.forwarded.get(&(origin, incarnation)))
-                .max()
-                .copied()
+            let (key, own) = self.own.iter().find(|(key, _)| key.0 == name)?;
+            let known = self.of_peers.get(key).into_iter().chain([own]);
+            known.filter_map(|of| of.forwarded.get(&(origin, incarnation))).max().copied()
         };
-        self.settings.sinks.iter().map(|sink| of_sink(sink).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
+        names.iter().map(|sink| of_sink(sink).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
+    }
+
+    fn note_forwarded(&mut self, key: SinkKey, through: Forwarded) {
+        let known = &mut self.own.entry(key).or_default().forwarded;
+        self.version += u64::from(std::mem::replace(known, through) != *known);
+    }
+
+    fn note_saved(&mut self, key: SinkKey, cursors: Cursors) {
+        self.own.entry(key).or_default().saved = cursors;
+        self.version += 1;
     }
 }
 
 impl CloudFeeds for Cloud {
     fn feed(&self, sink: &str, variant: Option<u64>) -> Arc<dyn Feed> {
         let key = (sink.to_owned(), variant);
-        self.inner.sinks.lock().own.entry(key.clone()).or_default();
-        Arc::new(SinkFeed { cloud: self.inner.clone(), key })
+        let own = key.clone();
+        self.context.sinks.tell(|sinks| _ = sinks.own.entry(own).or_default());
+        Arc::new(SinkFeed { cloud: self.clone(), key })
     }
 }
 
 struct SinkFeed {
-    cloud: Arc<Inner>,
-    key: Key,
+    cloud: Cloud,
+    key: SinkKey,
 }
 
 #[boxed_async]
 impl Feed for SinkFeed {
     async fn journals(&self) -> Vec<Ready> {
-        let cloud = &self.cloud;
+        let Cloud { context: cloud, intake } = &self.cloud;
         if self.key.1.is_some() {
-            cloud.meet_peers().await;
+            intake.meet_peers().await;
         }
-        let done = cloud.sinks.lock().of_peers.get(&self.key).map(|of| of.saved.clone()).unwrap_or_default();
+        let done = cloud.sinks.read().of_peers.get(&self.key).map(|of| of.saved.clone()).unwrap_or_default();
         let commit = cloud.archive(Class::Raw).map(|archive| archive.lake().newest()).unwrap_or_default();
         let with_tombstones = BTreeSet::from_iter(commit.forgotten.iter().filter_map(|stone| stone.site.as_deref()));
         let (mut forgotten, mut journals) = (BTreeMap::new(), Vec::new());
-        for ((site, journal_id), Row { reader, ready, .. }) in &cloud.board.lock().rows {
+        for ((site, journal_id), Row { reader, ready, .. }) in intake.board().rows() {
             let (JournalId { origin, incarnation }, [results, raw]) = (*journal_id, *ready);
             // Sites without tombstones of their own share those of their tenant.
             let of_tenant =
@@ -124,14 +116,13 @@ impl Feed for SinkFeed {
     }
 
     fn forwarded(&self, _: &str, through: Forwarded) {
-        let Sinks { own, version, .. } = &mut *self.cloud.sinks.lock();
-        let known = &mut own.entry(self.key.clone()).or_default().forwarded;
-        *version += u64::from(std::mem::replace(known, through) != *known);
+        let key = self.key.clone();
+        self.cloud.context.sinks.tell(|sinks| sinks.note_forwarded(key, through));
     }
 
     fn saved(&self, cursors: &Cursors) {
-        let mut sinks = self.cloud.sinks.lock();
-        sinks.own.entry(self.key.clone()).or_default().saved.clone_from(cursors);
-        sinks.version += 1;
+        let key = self.key.clone();
+        let cursors = cursors.clone();
+        self.cloud.context.sinks.tell(|sinks| sinks.note_saved(key, cursors));
     }
 }

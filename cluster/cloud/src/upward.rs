@@ -6,9 +6,9 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::{Arc, atomic::Ordering},
 };
 
+use millpond_actors::supervision::Subject;
 use millpond_api::alerts::{OF_SITE, is_passed_on};
 use millpond_core::{
     alert::{Alert, AlertState},
@@ -17,88 +17,113 @@ use millpond_core::{
     record::{self, Class, RecordKind},
     time::Span,
 };
+use millpond_macros::boxed_async;
 use millpond_store::{Append, Reader};
 use tokio::sync::mpsc;
 
-use crate::Inner;
+use crate::{Cloud, Context, facts::Table};
 
 const LOOK_EVERY: Span = Span::from_secs(1);
 
 /// By their ids in the cloud above.
 type Passed = BTreeMap<String, Alert>;
 
-impl Inner {
-    /// Runs until the node stops.
-    pub(crate) async fn pass_on_alerts(self: Arc<Self>) {
-        self.meet_peers().await;
-        loop {
-            if self.is_due_to_pass_on() {
-                self.pass_on_while_leading().await;
-                self.facts.0.lock().follower = None;
-            }
-            self.env.sleep(LOOK_EVERY).await;
+pub(crate) struct Upward {
+    cloud: Cloud,
+    /// While this node leads, and the journal takes the alerts.
+    leading: Option<Leading>,
+}
+
+struct Leading {
+    passed: Passed,
+    changes: mpsc::UnboundedReceiver<(String, Alert)>,
+    /// The alerts of lost boxes whose ends were noticed.
+    ended: BTreeSet<String>,
+}
+
+impl Upward {
+    pub fn new(cloud: Cloud) -> Upward {
+        Upward { cloud, leading: None }
+    }
+}
+
+#[boxed_async]
+impl Subject for Upward {
+    async fn tick(&mut self) -> Option<Span> {
+        let cloud = &self.cloud.context;
+        let leading = self.leading.take();
+        if !(cloud.council.read().leads && cloud.links.has_uplink()) {
+            return Some(LOOK_EVERY);
         }
-    }
-
-    fn is_due_to_pass_on(&self) -> bool {
-        self.leads.load(Ordering::Relaxed) && self.links.has_uplink()
-    }
-
-    /// Also returns when the journal refuses them.
-    async fn pass_on_while_leading(&self) {
-        let replicas = self.plane.site.replicas().unwrap_or_default().into_iter().map(|replica| replica.reader);
-        let journals = Vec::from_iter(replicas.chain([self.plane.reader.clone()]));
-        let Some(mut passed) = self.unblock(move || passed_in(&journals)).await else { return };
-        let mut changes = self.follow_alerts(&passed);
-        let mut ended = BTreeSet::new();
-        while self.is_due_to_pass_on() {
-            let mut changed = Vec::new();
-            let _ = self.env.timeout(LOOK_EVERY, changes.recv_many(&mut changed, usize::MAX)).await;
-            changed.extend(self.newly_ended(&mut ended));
-            let mut due = Vec::new();
-            for (site, alert) in changed {
-                let alert = Alert { id: id_above(&site, &alert), ..alert };
-                if !self.settings.site(&site).bound.contains(&Class::Alert) && is_news(&mut passed, &alert) {
-                    due.push(alert);
-                }
+        self.leading = match leading {
+            Some(mut leading) => leading.pass_on(cloud).await.then_some(leading),
+            None => {
+                self.cloud.intake.meet_peers().await;
+                Leading::begin(cloud).await
             }
-            let records = Append::split(&due, |alerts| {
-                Append::of_times(RecordKind::Alerts, alerts.iter().map(|alert| alert.since), record::encode(&alerts))
-            });
-            if !records.is_empty() && !self.plane.writer.write(Class::Alert, records, Vec::new()).await {
-                return tracing::warn!("alerts for the cloud above could not be stored; retrying");
-            }
-        }
+        };
+        Some(if self.leading.is_some() { Span::ZERO } else { LOOK_EVERY })
     }
+}
 
-    /// The present alerts, and then their changes. Old ones that have ended are left out, unless the cloud above has got
-    /// them: retention may have deleted them from the journals.
-    fn follow_alerts(&self, passed: &Passed) -> mpsc::UnboundedReceiver<(String, Alert)> {
-        let recent = self.env.wall().saturating_sub(Span::from_secs(7 * 86_400));
+impl Leading {
+    /// Follows the present alerts, and then their changes. Old ones that have ended are left out, unless the cloud above has
+    /// got them: retention may have deleted them from the journals.
+    async fn begin(cloud: &Context) -> Option<Leading> {
+        let replicas = cloud.plane.site.replicas().unwrap_or_default().into_iter().map(|replica| replica.reader);
+        let journals = Vec::from_iter(replicas.chain([cloud.plane.reader.clone()]));
+        let passed = cloud.threads.unblock(move || passed_in(&journals)).await?;
+        let recent = cloud.env.wall().saturating_sub(Span::from_secs(7 * 86_400));
         let (follower, changes) = mpsc::unbounded_channel();
-        let mut table = self.facts.0.lock();
-        for (site, known) in &table.sites {
-            for alert in known.alerts.values() {
-                if alert.state != AlertState::Resolved
-                    || alert.changed >= recent
-                    || passed.contains_key(&id_above(site, alert))
-                {
-                    let _ = follower.send((site.clone(), alert.clone()));
+        let follow = move |table: &mut Table| {
+            for (site, known) in &table.sites {
+                for alert in known.alerts.values() {
+                    if alert.state != AlertState::Resolved
+                        || alert.changed >= recent
+                        || passed.contains_key(&id_above(site, alert))
+                    {
+                        let _ = follower.send((site.clone(), alert.clone()));
+                    }
                 }
             }
-        }
-        table.follower = Some(follower);
-        changes
+            table.follower = Some(follower);
+            passed
+        };
+        Some(Leading { passed: cloud.facts.ask(follow).await.ok()?, changes, ended: BTreeSet::new() })
     }
 
-    /// The alerts of lost boxes that this cloud has ended, and that are not among the `known` ones.
-    fn newly_ended(&self, known: &mut BTreeSet<String>) -> Vec<(String, Alert)> {
-        let table = self.facts.0.lock();
-        let book = self.plane.site.rows.wishes();
+    /// Waits a moment for changes. Returns whether the journal has taken them.
+    async fn pass_on(&mut self, cloud: &Context) -> bool {
+        let mut changed = Vec::new();
+        if let Ok(0) = cloud.env.timeout(LOOK_EVERY, self.changes.recv_many(&mut changed, usize::MAX)).await {
+            return false;
+        }
+        changed.extend(self.newly_ended(cloud));
+        let mut due = Vec::new();
+        for (site, alert) in changed {
+            let alert = Alert { id: id_above(&site, &alert), ..alert };
+            if !cloud.settings.site(&site).bound.contains(&Class::Alert) && is_news(&mut self.passed, &alert) {
+                due.push(alert);
+            }
+        }
+        let records = Append::split(&due, |alerts| {
+            Append::of_times(RecordKind::Alerts, alerts.iter().map(|alert| alert.since), record::encode(&alerts))
+        });
+        let is_taken = records.is_empty() || cloud.plane.writer.write(Class::Alert, records, Vec::new()).await;
+        if !is_taken {
+            tracing::warn!("alerts for the cloud above could not be stored; retrying");
+        }
+        is_taken
+    }
+
+    /// The alerts of lost boxes that this cloud has ended since the last time.
+    fn newly_ended(&mut self, cloud: &Context) -> Vec<(String, Alert)> {
+        let table = cloud.facts.read();
+        let book = cloud.plane.site.rows.wishes();
         let mut ended = Vec::new();
         for (site, of_site) in &table.sites {
             for (id, end) in book.ends(site).into_iter().flatten() {
-                if let Some(alert) = of_site.alerts.get(id).filter(|alert| known.insert(id_above(site, alert))) {
+                if let Some(alert) = of_site.alerts.get(id).filter(|alert| self.ended.insert(id_above(site, alert))) {
                     ended.push((site.clone(), end.of(alert)));
                 }
             }

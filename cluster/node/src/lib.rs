@@ -121,6 +121,7 @@ struct Parts {
     broker: Option<Arc<Broker>>,
     trail: Option<Trail>,
     cloud: Option<Cloud>,
+    intake: Option<millpond_cluster::intake::Intake>,
     mesh: Option<MeshHandle>,
     firmware: Option<DropGuard>,
     /// Ends the tasks of the configuration and of the services.
@@ -359,7 +360,8 @@ impl Parts {
             self.cloud = Some(cloud);
         }
         let cloud = self.cloud.clone();
-        let site = mesh.open_to_sites(cloud.clone().map(|cloud| Arc::new(cloud) as _));
+        let (site, intake) = mesh.open_to_sites(cloud.as_ref().map(Cloud::of_link)).await?;
+        self.intake = Some(intake.clone());
         let parts = millpond_firmware::Parts { publisher: broker.clone(), mesh };
         let started = millpond_firmware::start(plane, parts).await;
         let (firmware, guard) = started.map_err(|error| OpenError::Other(error.to_string()))?;
@@ -431,6 +433,7 @@ impl Parts {
         let status = Arc::new(Status {
             plane: plane.clone(),
             cloud: self.cloud.clone(),
+            intake: intake.clone(),
             backups: backups.clone(),
             floor: floor.clone(),
             unheard,
@@ -483,7 +486,7 @@ impl Parts {
             firmware,
         });
 
-        mesh.start_uplinks(services.clone());
+        mesh.start_links(services.clone(), intake);
         let (listeners, addresses) = OpenListeners::open(plane, &config, &services, &broker, &auth, renewal).await?;
         if let Some(examination) = &status.examination {
             examination.http.get_or_init(|| addresses.http);
@@ -529,6 +532,8 @@ impl Parts {
         }
         if let Some(cloud) = self.cloud {
             cloud.stop().await;
+        } else if let Some(intake) = self.intake {
+            intake.stop().await;
         }
         tracing::debug!("leaving the site");
         if let Some(mesh) = self.mesh {
@@ -545,9 +550,8 @@ async fn open_replicas(
 ) -> Result<Arc<SiteReplicas>, MeshError> {
     let sealing = (!is_cloud).then(|| plane.sealing.clone());
     let env = plane.env.clone();
-    let ages = plane.ages.clone();
     let retention = config.site.retention_of_other_sites(&config.retention);
-    let opened = plane.env.unblock(move || SiteReplicas::open(env, ages, retention, sealing)).await;
+    let opened = plane.env.unblock(move || SiteReplicas::open(env, retention, sealing)).await;
     opened.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into())).map(Arc::new).map_err(MeshError::Replicas)
 }
 

@@ -61,6 +61,7 @@ pub struct Examination {
 pub struct Status {
     pub plane: DataPlaneHandle,
     pub cloud: Option<millpond_cloud::Cloud>,
+    pub intake: millpond_cluster::intake::Intake,
     pub backups: Arc<Backups>,
     pub trail: Trail,
     pub floor: Arc<crate::plant::Floor>,
@@ -118,6 +119,7 @@ impl StatusApi for Status {
         let losses = losses::reasons(&self.plane.env.losses.lock());
         health
             .degraded_by(Topic::Archive, self.cloud.iter().flat_map(millpond_cloud::Cloud::problems))
+            .degraded_by(Topic::Site, if self.cloud.is_some() { Vec::new() } else { self.intake.problems() })
             .degraded_by(Topic::Backup, self.backups.problem())
             .degraded_by(Topic::Audit, self.trail.problem())
             .degraded_by(Topic::Configuration, entries)

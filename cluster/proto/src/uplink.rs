@@ -1,7 +1,8 @@
-//! What a site delivers to the cloud.
+//! The journals that a site delivers, and what else passes between a site and its cloud.
 //!
 //! A node of a site connects to a node of the cloud, over a connection between sites ([`sites`](crate::sites)), and
-//! opens streams on it. The cloud never connects to a site. The first frame of each stream is a
+//! opens streams on it. The cloud never connects to a site. Another site gets the same deliveries when it
+//! [invites](crate::sites::invitation) them, and counts as a cloud here. The first frame of each stream is a
 //! [`Question`](crate::sites::Question):
 //!
 //! - *Ledger*: requests which records the cloud has on disk, and which node is delivering the others. The requesting
@@ -28,7 +29,6 @@ pub mod buckets;
 pub mod budget;
 pub mod causal_order;
 pub mod cloud_definitions;
-pub mod corrections;
 pub mod feed;
 pub mod holdback;
 pub mod intake;
@@ -38,7 +38,6 @@ pub mod pace;
 pub mod progress;
 pub mod reports;
 pub mod rollout;
-pub mod shifts;
 pub mod takeover;
 #[cfg(test)]
 mod tests;
@@ -130,7 +129,7 @@ pub struct Head {
     pub head: Seq,
     /// Events up to here are final: none of them will be excluded any more.
     pub settled: Seq,
-    /// The node's wall clock, in ms since 1970.
+    /// The node's wall clock, in ms since 1970. Another site gets 0, so that an idle journal causes no commits there.
     pub wall_ms: i64,
     /// By track, whether the sharing policy omits or changes events or panes. The site cannot get these back.
     #[serde(default, skip_serializing_if = "is_none_of")]

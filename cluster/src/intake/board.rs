@@ -1,23 +1,28 @@
-//! What this node has on disk of each journal, for those who look at all sites often: sinks and peers.
+//! What this node has on disk of each journal, for those who look at all sites often: sinks, totals and peers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_core::ids::Seq;
+use millpond_core::{
+    ids::{Incarnation, Seq},
+    record::Track,
+};
 use millpond_proto::{replication::JournalId, uplink::intake::Holding};
 use millpond_store::Reader;
 
 /// A journal with its site.
-pub(crate) type Place = (String, JournalId);
+pub type Place = (String, JournalId);
 
 #[derive(Default)]
-pub(crate) struct Board {
-    pub rows: BTreeMap<Place, Row>,
+pub struct Board {
+    rows: BTreeMap<Place, Row>,
+    /// The journals for whose numbers a peer or the archive has other records.
+    pub(super) conflicts: BTreeSet<Place>,
     /// Each row under the number of its last change.
     changes: BTreeMap<u64, Place>,
     last: u64,
 }
 
-pub(crate) struct Row {
+pub struct Row {
     pub reader: Reader,
     pub holding: Holding,
     /// By track, the last record that sinks can forward.
@@ -26,7 +31,31 @@ pub(crate) struct Row {
 }
 
 impl Board {
-    pub fn put(&mut self, place: Place, reader: Reader, holding: Holding, ready: [Seq; 2]) {
+    pub fn rows(&self) -> &BTreeMap<Place, Row> {
+        &self.rows
+    }
+
+    pub fn of_site<'a>(&'a self, site: &'a str) -> impl Iterator<Item = (JournalId, &'a Row)> {
+        let lowest = JournalId { origin: Default::default(), incarnation: Incarnation(0) };
+        let rows = self.rows.range((site.to_owned(), lowest)..).take_while(move |((of, _), _)| of == site);
+        rows.map(|((_, journal_id), row)| (*journal_id, row))
+    }
+
+    pub(super) fn set_applied(&mut self, place: &Place, applied: Seq) {
+        if let Some(row) = self.rows.get_mut(place) {
+            row.ready[Track::Results as usize] = applied;
+        }
+    }
+
+    pub(super) fn note_conflict(&mut self, place: Place, is_in_conflict: bool) {
+        if is_in_conflict {
+            self.conflicts.insert(place);
+        } else {
+            self.conflicts.remove(&place);
+        }
+    }
+
+    pub(super) fn put(&mut self, place: Place, reader: Reader, holding: Holding, ready: [Seq; 2]) {
         if let Some(row) = self.rows.get_mut(&place) {
             row.ready = ready;
             if row.holding == holding {
@@ -40,7 +69,7 @@ impl Board {
     }
 
     /// The rows that have changed after a number, in the order of their numbers.
-    pub fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Place, &Holding)> {
+    pub(super) fn after(&self, number: u64) -> impl Iterator<Item = (u64, &Place, &Holding)> {
         let later = self.changes.range(number.saturating_add(1)..);
         later.map(|(changed, place)| (*changed, place, &self.rows[place].holding))
     }

@@ -1,9 +1,8 @@
-//! Reads the results of a site, and passes them to the consumers in [causal order](millpond_proto::uplink::causal_order).
+//! Reads the results of a site, and passes them to the receiver in [causal order](millpond_proto::uplink::causal_order).
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use millpond_cluster::mesh::check_record;
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
@@ -19,7 +18,8 @@ use millpond_store::{ReadError, Reader, RecordRef};
 use ractor::ActorRef;
 use tokio::sync::{Notify, oneshot};
 
-use crate::{Inner, site::SiteMsg};
+use super::{Shared, site::SiteMsg};
+use crate::mesh::check_record;
 
 /// Maximum number of bytes of records that are applied together.
 const BYTES_MAX: usize = 1 << 20;
@@ -37,12 +37,12 @@ pub(super) struct Due {
     pub applied: BTreeMap<JournalId, Seq>,
 }
 
-/// The last result of each journal that the consumers have got. It outlives the site's actor, whose account is as old
+/// The last result of each journal that the receiver has got. It outlives the site's actor, whose account is as old
 /// as its last commit after a restart.
 pub(super) type Published = Arc<tokio::sync::Mutex<BTreeMap<JournalId, Seq>>>;
 
 pub(super) async fn apply(
-    cloud: Arc<Inner>,
+    shared: Arc<Shared>,
     site: String,
     actor: ActorRef<SiteMsg>,
     wake: Arc<Notify>,
@@ -57,7 +57,7 @@ pub(super) async fn apply(
         let (mut progress, waits) = (false, !journals.is_empty());
         for (journal_id, reader, first, through) in journals {
             let known = applied.clone();
-            let read = cloud.unblock(move || read(&reader, first, through, &known)).await;
+            let read = shared.threads.unblock(move || read(&reader, first, through, &known)).await;
             let (mut records, done) = match read {
                 Some(Ok(read)) => read,
                 Some(Err(error)) => {
@@ -73,9 +73,8 @@ pub(super) async fn apply(
             let last = published.entry(journal_id).or_insert(Seq(0));
             records.retain(|record| record.seq > *last || planted::is(Bug::PublishAgainAfterRestart));
             *last = done.through.max(*last);
-            for consumer in &cloud.consumers {
-                consumer.apply(&site, journal_id, &records).await;
-            }
+            let applying = shared.receiver.apply(&site, journal_id, &records);
+            let Some(()) = shared.stop.run_until_cancelled(applying).await else { return };
             drop(published);
             progress = true;
             applied.insert(journal_id, done.through);
@@ -87,7 +86,7 @@ pub(super) async fn apply(
             tokio::select! {
                 biased;
                 () = wake.notified() => {}
-                () = cloud.env.sleep(if waits { LOOK_EVERY } else { IDLE }) => {}
+                () = shared.env.sleep(if waits { LOOK_EVERY } else { IDLE }) => {}
             }
         }
     }

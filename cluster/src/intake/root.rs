@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::oneshot;
 
-use crate::{
-    Inner,
+use super::{
+    Happened, Shared,
     causal_order::Published,
     site::{Site, SiteMsg},
 };
@@ -20,7 +20,7 @@ pub(super) enum RootMsg {
 pub(super) struct Root;
 
 pub(super) struct State {
-    cloud: Arc<Inner>,
+    shared: Arc<Shared>,
     sites: BTreeMap<String, ActorRef<SiteMsg>>,
     published: BTreeMap<String, Published>,
 }
@@ -29,10 +29,10 @@ pub(super) struct State {
 impl Actor for Root {
     type Msg = RootMsg;
     type State = State;
-    type Arguments = Arc<Inner>;
+    type Arguments = Arc<Shared>;
 
-    async fn pre_start(&self, _: ActorRef<RootMsg>, cloud: Arc<Inner>) -> Result<State, ActorProcessingErr> {
-        Ok(State { cloud, sites: BTreeMap::new(), published: BTreeMap::new() })
+    async fn pre_start(&self, _: ActorRef<RootMsg>, shared: Arc<Shared>) -> Result<State, ActorProcessingErr> {
+        Ok(State { shared, sites: BTreeMap::new(), published: BTreeMap::new() })
     }
 
     async fn handle(&self, me: ActorRef<RootMsg>, msg: RootMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
@@ -41,9 +41,9 @@ impl Actor for Root {
             let _ = reply.send(Some(known.clone()));
             return Ok(());
         }
-        state.cloud.metrics.begin_at_zero(&site);
+        state.shared.receiver.note(&site, Happened::Started);
         let published = state.published.entry(site.clone()).or_default().clone();
-        let arguments = (state.cloud.clone(), site.clone(), published);
+        let arguments = (state.shared.clone(), site.clone(), published);
         let actor = match Actor::spawn_linked(None, Site, arguments, me.get_cell()).await {
             Ok((actor, _)) => Some(actor),
             Err(error) => {
@@ -72,7 +72,7 @@ impl Actor for Root {
         let site = state.sites.iter().find(|(_, actor)| actor.get_id() == gone).map(|(site, _)| site.clone());
         if let Some(site) = site {
             tracing::error!(site, why, "the actor of a site has failed; restarting it from disk");
-            state.cloud.metrics.restarts.with_label_values(&[&site]).inc();
+            state.shared.receiver.note(&site, Happened::Failed);
             state.sites.remove(&site);
             let (reply, _) = oneshot::channel();
             let _ = me.cast(RootMsg::Site { site, reply });

@@ -6,7 +6,6 @@ mod timelines;
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use millpond_cluster::mesh::replicas;
 use millpond_core::{
     epoch::Timeline,
     ids::{Origin, Seq},
@@ -26,27 +25,27 @@ use millpond_proto::{
         causal_order::Applied,
         intake::{Holding, Intake, Next, Waiting},
     },
-    wire::Record,
+    wire::{Record, Run},
 };
-
 use millpond_store::{
     ClassUsage, CommitError, Reader, ReplicaCommit, ReplicaCommitted, ReplicaRun, ReplicaStore, Retention, RowKind,
     Rows, TIMELINE, Usage,
 };
+use prometheus::IntCounter;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
 pub(super) use self::timelines::Telling;
-use crate::{
-    Inner, JournalBalance,
-    archive::{Archivable, Resent, source_of},
+use super::{
+    Archivable, Happened, JournalBalance, Resent, Shared,
     causal_order::{self, Published},
-    site_windows, summaries,
+    summaries,
 };
+use crate::mesh::replicas;
 
 /// A row of the replica.
 pub const ACCOUNT: Rows<Account> = Rows::new(RowKind::CloudAccount);
-const OTHER_RECORDS: &str = "the cloud has other records under these numbers";
+const OTHER_RECORDS: &str = "the receiver has other records under these numbers";
 const MEASURE_EVERY: Span = Span::from_secs(1);
 const REOPEN_AFTER: Span = Span::from_secs(1);
 
@@ -54,11 +53,13 @@ const REOPEN_AFTER: Span = Span::from_secs(1);
 const GATHERING: Span = Span::from_millis(10);
 
 pub(super) enum SiteMsg {
-    /// What the cloud has of the site.
+    /// What this node has of the site.
     Ledger(oneshot::Sender<Vec<Brought>>),
     Timelines(Box<Telling>),
     Begin(Begin),
     Arrived(Box<Arrived>),
+    /// A run from a node of an earlier version, with the name of its journal's node.
+    Fetched(String, Box<Run>, Sender),
     /// A stream has closed.
     End(u64),
     Opened(JournalId, Box<Result<Opened, String>>),
@@ -70,16 +71,13 @@ pub(super) enum SiteMsg {
     Applied(JournalId, Applied),
     Lines(oneshot::Sender<Vec<JournalBalance>>),
     ToArchive(Track, oneshot::Sender<Vec<Archivable>>),
-    /// The archive has all events of a journal up to this record.
     Archived(JournalId, Seq),
-    /// The archive needs these records again, and the replica has deleted them.
     Wanted(JournalId, Class, RangeSet),
     /// Runs that a peer has.
     Copied(JournalId, Box<Holding>, Vec<Sent>, Sender),
     /// The other lanes have had the time to deliver too.
     Gathered(JournalId),
-    /// Deletes a device from the summaries, and all archived events from the replicas. Events for which a sink waits are
-    /// deleted later. The sender gets the failures, and is dropped when that is done.
+    /// The sender gets the failures, and is dropped when that is done.
     Purge(String, mpsc::UnboundedSender<String>),
 }
 
@@ -106,6 +104,8 @@ pub(super) struct Sender {
     /// Released when the delivery is on disk and this is dropped.
     pub credit: Option<OwnedSemaphorePermit>,
     pub receipts: mpsc::UnboundedSender<Receipt>,
+    /// Counts the new records of a site that was invited.
+    pub taken: Option<IntCounter>,
 }
 
 /// A replica, with the account and usage that its file contains.
@@ -126,7 +126,7 @@ pub(super) struct Committed {
 pub(super) struct Site;
 
 pub(super) struct State {
-    cloud: Arc<Inner>,
+    shared: Arc<Shared>,
     site: String,
     me: ActorRef<SiteMsg>,
     journals: BTreeMap<JournalId, Entry>,
@@ -160,37 +160,47 @@ struct Entry {
 impl Actor for Site {
     type Msg = SiteMsg;
     type State = State;
-    type Arguments = (Arc<Inner>, String, Published);
+    type Arguments = (Arc<Shared>, String, Published);
 
     async fn pre_start(
         &self,
         me: ActorRef<SiteMsg>,
-        (cloud, site, published): (Arc<Inner>, String, Published),
+        (shared, site, published): (Arc<Shared>, String, Published),
     ) -> Result<State, ActorProcessingErr> {
-        let known = cloud.replicas.journals_of(&site);
+        let known = shared.replicas.journals_of(&site);
         let apply = Arc::new(Notify::new());
-        cloud.env.spawn(causal_order::apply(cloud.clone(), site.clone(), me.clone(), apply.clone(), published));
-        let (journals, streams) = (BTreeMap::new(), BTreeMap::new());
-        let (kept_out, measured_at) = (cloud.settings.kept_out(&site), cloud.env.now());
-        let mut state = State { cloud, site, me, journals, streams, next_stream: 1, apply, kept_out, measured_at };
+        shared.env.spawn(causal_order::apply(shared.clone(), site.clone(), me.clone(), apply.clone(), published));
+        let mut state = State {
+            journals: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            next_stream: 1,
+            kept_out: shared.receiver.kept_out(&site),
+            measured_at: shared.env.now(),
+            shared,
+            site,
+            me,
+            apply,
+        };
         // A ledger without them would make the site send everything again.
         for journal_id in known {
-            state.journals.insert(journal_id, Entry::new(journal_id, state.cloud.env.now()));
-            let (replicas, site) = (state.cloud.replicas.clone(), state.site.clone());
-            let opened = state.cloud.unblock(move || replicas.copy(&site, journal_id).and_then(read_account)).await;
+            state.journals.insert(journal_id, Entry::new(journal_id, state.shared.env.now()));
+            let (replicas, site) = (state.shared.replicas.clone(), state.site.clone());
+            let opened =
+                state.shared.threads.unblock(move || replicas.copy(&site, journal_id).and_then(read_account)).await;
             state.opened(journal_id, opened.ok_or("the node is stopping")?);
         }
         Ok(state)
     }
 
     async fn handle(&self, _: ActorRef<SiteMsg>, msg: SiteMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
-        state.cloud.env.schedule_point().await;
-        state.cloud.env.trace.panic_point("cloud_site");
+        state.shared.env.schedule_point().await;
+        state.shared.env.trace.panic_point("cloud_site");
         match msg {
             SiteMsg::Ledger(reply) => drop(reply.send(state.brought())),
             SiteMsg::Timelines(telling) => state.told(*telling),
             SiteMsg::Begin(begin) => state.begin(begin),
             SiteMsg::Arrived(arrived) => state.arrived(*arrived),
+            SiteMsg::Fetched(name, run, sender) => state.fetched(name, *run, sender),
             SiteMsg::End(stream) => state.end(stream),
             SiteMsg::Opened(journal_id, opened) => state.opened(journal_id, *opened),
             SiteMsg::Committed(journal_id, result) => state.committed(journal_id, *result),
@@ -225,12 +235,12 @@ impl State {
             return;
         }
 
-        let (replicas, site, me) = (self.cloud.replicas.clone(), self.site.clone(), self.me.clone());
-        self.cloud.write(journal_id, move || {
+        let (replicas, site, me) = (self.shared.replicas.clone(), self.site.clone(), self.me.clone());
+        self.shared.threads.write(journal_id, move || {
             let opened = replicas.copy(&site, journal_id).and_then(read_account);
             let _ = me.cast(SiteMsg::Opened(journal_id, Box::new(opened)));
         });
-        self.journals.insert(journal_id, Entry::new(journal_id, self.cloud.env.now()));
+        self.journals.insert(journal_id, Entry::new(journal_id, self.shared.env.now()));
     }
 
     fn opened(&mut self, journal_id: JournalId, opened: Result<Opened, String>) {
@@ -238,9 +248,9 @@ impl State {
             Ok(Opened { open, account, covered, usage }) => {
                 let Some(entry) = self.journals.get_mut(&journal_id) else { return };
                 if let Some(stored) = open.reader.timeline() {
-                    // The cloud has announced the journal to a site while its file could not be opened.
+                    // This node has announced the journal to a site while its file could not be opened.
                     if entry.timeline.as_ref().is_some_and(|told| !told.is_blank()) {
-                        let told = std::mem::replace(entry, Entry::new(journal_id, self.cloud.env.now()));
+                        let told = std::mem::replace(entry, Entry::new(journal_id, self.shared.env.now()));
                         told.intake.abandon().for_each(|sender| sender.refuse(OTHER_RECORDS));
                         self.streams.retain(|_, (of, _)| *of != journal_id);
                         entry.must_reconnect = true;
@@ -269,10 +279,10 @@ impl State {
     }
 
     fn brought(&self) -> Vec<Brought> {
-        let pause_ms = self.cloud.pause_ms();
+        let pause_ms = self.shared.pause_ms();
         let brought = |entry: &Entry| {
             let tip = entry.timeline.as_ref().and_then(|timeline| timeline.epoch_of(Seq::END));
-            let mut brought = Brought { pause_ms, tip, ..entry.intake.brought(self.cloud.env.now()) };
+            let mut brought = Brought { pause_ms, tip, ..entry.intake.brought(self.shared.env.now()) };
             for (class, wanted) in Class::ALL.into_iter().zip(&entry.wanted).filter(|(_, wanted)| !wanted.is_empty()) {
                 let held = brought.held(class.track()).without(wanted);
                 brought.ranges[class.track() as usize] =
@@ -291,13 +301,12 @@ impl State {
 
     fn begin(&mut self, begin: Begin) {
         let Begin { journal_id, lane, from, name, windows, reply } = begin;
-        if !self.journals.contains_key(&journal_id) && self.journals.len() >= JOURNALS_MAX {
-            let why = format!("the cloud already has {JOURNALS_MAX} journals of this site, which is the maximum");
+        if let Some(why) = self.why_too_many(journal_id) {
             let _ = reply.send(Err(Receipt::Refused { why }));
             return;
         }
         self.open(journal_id);
-        let now = self.cloud.env.now();
+        let now = self.shared.env.now();
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         if let Err(taken) = entry.intake.begin(now, from, name) {
             return drop(reply.send(Err(taken)));
@@ -306,16 +315,34 @@ impl State {
         self.next_stream += 1;
         self.streams.insert(stream, (journal_id, from));
         if lane == Lane::Results && from == journal_id.origin {
-            self.cloud.env.spawn(site_windows::announced(self.cloud.clone(), self.site.clone(), windows));
+            self.shared.windows.announce(&self.site, windows);
         }
         let _ = reply.send(Ok(stream));
         self.measure();
     }
 
+    fn why_too_many(&self, journal_id: JournalId) -> Option<String> {
+        let is_too_many = !self.journals.contains_key(&journal_id) && self.journals.len() >= JOURNALS_MAX;
+        is_too_many
+            .then(|| format!("the receiver already has {JOURNALS_MAX} journals of this site, which is the maximum"))
+    }
+
+    fn fetched(&mut self, name: String, run: Run, sender: Sender) {
+        let journal_id = JournalId { origin: run.origin, incarnation: run.incarnation };
+        if let Some(why) = self.why_too_many(journal_id) {
+            return sender.refuse(&why);
+        }
+        self.open(journal_id);
+        self.journals.entry(journal_id).and_modify(|entry| entry.intake.rename(name));
+        let lane = if run.track == Track::Raw { Lane::Backlog } else { Lane::Results };
+        let sent = Sent { run, passed: Vec::new(), traces: Vec::new(), summary: None, is_partial: false };
+        self.arrived(Arrived { journal_id, lane, delivery: Delivery::Sent(sent), sender });
+    }
+
     fn end(&mut self, stream: u64) {
         let Some((journal_id, from)) = self.streams.remove(&stream) else { return };
         if let Some(entry) = self.journals.get_mut(&journal_id) {
-            entry.intake.end(self.cloud.env.now(), from);
+            entry.intake.end(self.shared.env.now(), from);
         }
         self.measure();
     }
@@ -329,11 +356,11 @@ impl State {
         }
         let Some(entry) = self.journals.get_mut(&journal_id) else { return sender.refuse("the replica is not open") };
         if !entry.intake.accepts(lane, &delivery) {
-            self.cloud.metrics.refused.with_label_values(&[&self.site]).inc();
+            self.shared.receiver.note(&self.site, Happened::Malformed);
             return sender.refuse("the run is malformed or belongs to another lane");
         }
         if std::mem::take(&mut entry.must_reconnect) {
-            return sender.refuse("the cloud needs earlier records again");
+            return sender.refuse("the receiver needs earlier records again");
         }
         if let Delivery::Sent(Sent { run, .. }) = &delivery
             && entry.wanted.iter().any(|wanted| !wanted.is_empty())
@@ -342,13 +369,15 @@ impl State {
             for class in Class::ALL.into_iter().filter(|class| class.track() == run.track) {
                 let numbers =
                     entry.wanted[class as usize].intersection(&[(run.first.0, run.last.0)].into_iter().collect());
-                let Some(archive) = self.cloud.archive(class).filter(|_| !numbers.is_empty()) else { continue };
+                if numbers.is_empty() {
+                    continue;
+                }
                 let is_wanted = |record: &&Record| {
                     record.kind.class() == class && numbers.contains(record.seq.0) && !self.kept_out.contains(&class)
                 };
                 let records = run.records.iter().filter(is_wanted).cloned().collect();
                 let _credit = credit.get_or_insert_with(|| Arc::new(sender.credit.take())).clone();
-                archive.take_resent(&self.site, journal_id, Resent { numbers, records, _credit });
+                self.shared.receiver.take_resent(&self.site, journal_id, class, Resent { numbers, records, _credit });
             }
         }
         if planted::is(Bug::ReceiptBeforeCommit)
@@ -357,11 +386,11 @@ impl State {
             let _ = sender.receipts.send(Receipt::Stored(sent.stored()));
         }
         entry.intake.push(delivery, &self.kept_out, sender);
-        if self.cloud.pause_ms().is_none() || lane == Lane::Backlog {
+        if self.shared.pause_ms().is_none() || lane == Lane::Backlog {
             self.work(journal_id);
         } else if !std::mem::replace(&mut entry.is_gathering, true) {
-            let (env, me) = (self.cloud.env.clone(), self.me.clone());
-            self.cloud.env.spawn(async move {
+            let (env, me) = (self.shared.env.clone(), self.me.clone());
+            self.shared.env.spawn(async move {
                 env.sleep(GATHERING).await;
                 let _ = me.cast(SiteMsg::Gathered(journal_id));
             });
@@ -377,7 +406,7 @@ impl State {
             self.journals.get_mut(&journal_id).filter(|entry| runs.iter().all(|sent| entry.intake.accepts_run(sent)));
         let Some(entry) = entry else { return sender.refuse("the run is malformed") };
         entry.theirs = Some(theirs.clone());
-        entry.intake.push_copy(self.cloud.me, theirs, runs, sender);
+        entry.intake.push_copy(self.shared.me, theirs, runs, sender);
         self.work(journal_id);
     }
 
@@ -389,17 +418,18 @@ impl State {
         if let Some(theirs) = theirs {
             intake.compare(theirs, stored(usage));
         }
-        let mut holding = intake.holding(self.cloud.me, stored(usage));
+        let mut holding = intake.holding(self.shared.me, stored(usage));
         let ends = ends_of(&holding.covered);
         holding.timeline =
             open.reader.timeline().map(|timeline| Told::new(&Timeline { ends, ..timeline }, Extent::Recent));
         let ready = [intake.account().applied, intake.forwardable()];
-        self.cloud.board.lock().put((self.site.clone(), journal_id), open.reader.clone(), holding, ready);
+        self.shared.board.lock().put((self.site.clone(), journal_id), open.reader.clone(), holding, ready);
     }
 
     /// Commits the waiting deliveries, unless a commit for this journal is running.
     fn work(&mut self, journal_id: JournalId) {
-        let (env, ages) = (&self.cloud.env, &self.cloud.ages);
+        let env = &self.shared.env;
+        let ages = &self.shared.plane.ages;
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         let Some(open) = &entry.open else { return };
         entry.timeline.iter().for_each(|timeline| entry.intake.begin_after(timeline.after));
@@ -410,21 +440,26 @@ impl State {
         };
         let mut puts = vec![ACCOUNT.put(b"", entry.intake.account())];
         puts.extend(summaries.iter().flat_map(millpond_store::summaries::insert));
-        let expired_ms = retains.then(|| ages.calendar().saturating_sub(self.cloud.settings.cold).as_millis());
         let mut commit = ReplicaCommit {
             runs: runs.into_iter().map(replicas::replica_run).collect(),
             puts,
-            retain: retains.then(|| ages.spare(self.cloud.retention)),
-            keep_from: Some([entry.intake.archived().next(); 4]),
             now_ms: ages.stamp_ms(),
             ..ReplicaCommit::default()
         };
+        let mut expired_ms = None;
+        if let Some(ageing) = self.shared.receiver.ageing() {
+            commit.retain = retains.then(|| ages.spare(ageing.archived));
+            commit.keep_from = Some([entry.intake.archived().next(); 4]);
+            expired_ms = retains.then(|| ages.calendar().saturating_sub(ageing.summaries).as_millis());
+        } else {
+            commit.retain = Some(ages.spare(self.shared.replicas.retention()));
+        }
         if let Some(timeline) = entry.timeline.as_ref().filter(|timeline| !open.has_stored(timeline)) {
             commit.puts.push(TIMELINE.put(b"", timeline));
             commit.runs.extend(ReplicaRun::before(timeline));
         }
         let (replica, me) = (open.replica.clone(), self.me.clone());
-        self.cloud.write(journal_id, move || {
+        self.shared.threads.write(journal_id, move || {
             let mut replica = replica.lock();
             // Queries report summaries that cannot be read.
             commit
@@ -452,12 +487,15 @@ impl State {
                 let has_more_results = covered[results] != *entry.intake.covered()[results];
                 let waiting = entry.intake.committed(covered);
                 let events = |usage: &Usage| usage.class(Class::Raw).events;
-                let site = [&*self.site];
-                self.cloud.metrics.records.with_label_values(&site).inc_by(committed.records);
-                let more = events(&usage).saturating_sub(events(&entry.usage));
-                self.cloud.metrics.events.with_label_values(&site).inc_by(more);
-                if committed.covered.is_empty() && waiting.iter().any(|(stored, _)| stored.is_some()) {
-                    self.cloud.metrics.twice.with_label_values(&site).inc();
+                let mut deliverers = waiting.iter().filter(|(stored, _)| stored.is_some()).map(|(_, sender)| sender);
+                let happened = Happened::Committed {
+                    records: committed.records,
+                    events: events(&usage).saturating_sub(events(&entry.usage)),
+                    is_repeated: committed.covered.is_empty() && deliverers.clone().next().is_some(),
+                };
+                self.shared.receiver.note(&self.site, happened);
+                if let Some(taken) = deliverers.find_map(|sender| sender.taken.as_ref()) {
+                    taken.inc_by(committed.records);
                 }
                 entry.usage = usage;
                 self.post(journal_id);
@@ -474,10 +512,10 @@ impl State {
                 if matches!(error, CommitError::Corrupt { .. }) {
                     return self.replace(journal_id, why);
                 }
-                let env = self.cloud.env.clone();
+                let env = self.shared.env.clone();
                 let me = self.me.clone();
                 if !std::mem::replace(&mut entry.awaits_reopening, true) {
-                    self.cloud.env.spawn(async move {
+                    self.shared.env.spawn(async move {
                         env.sleep(REOPEN_AFTER).await;
                         let _ = me.cast(SiteMsg::Reopen(journal_id));
                     });
@@ -485,7 +523,7 @@ impl State {
             }
         }
         // There may be thousands of commits per second.
-        if self.cloud.env.now().since(self.measured_at) >= MEASURE_EVERY {
+        if self.shared.env.now().since(self.measured_at) >= MEASURE_EVERY {
             self.measure();
         }
     }
@@ -495,9 +533,9 @@ impl State {
         let Some(entry) = self.journals.remove(&journal_id) else { return };
         entry.intake.abandon().for_each(|sender| sender.refuse(&why));
         self.streams.retain(|_, (of, _)| *of != journal_id);
-        let replicas = self.cloud.replicas.clone();
+        let replicas = self.shared.replicas.clone();
         let site = self.site.clone();
-        self.cloud.write(journal_id, move || replicas.set_aside(&site, journal_id, &why));
+        self.shared.threads.write(journal_id, move || replicas.set_aside(&site, journal_id, &why));
         self.open(journal_id);
         self.journals.entry(journal_id).and_modify(|new| {
             new.must_reconnect = true;
@@ -516,7 +554,7 @@ impl State {
     }
 
     fn to_archive(&self, track: Track) -> Vec<Archivable> {
-        let now = self.cloud.env.now();
+        let now = self.shared.env.now();
         self.readers()
             .map(|(journal_id, intake, reader)| Archivable {
                 journal_id,
@@ -547,7 +585,7 @@ impl State {
         for (&journal_id, entry) in &self.journals {
             let Some(open) = &entry.open else { continue };
             let (replica, device, failures) = (open.replica.clone(), device.to_owned(), failures.clone());
-            self.cloud.write(journal_id, move || {
+            self.shared.threads.write(journal_id, move || {
                 let mut replica = replica.lock();
                 if let Err(why) = summaries::forget(&mut replica, &device) {
                     let _ = failures.send(why);
@@ -559,14 +597,15 @@ impl State {
     /// Deletes the archived events that may be of a forgotten device, except those for which a sink waits.
     fn purge_events(&mut self, journal_id: JournalId) {
         let Some(Entry { open: Some(open), intake, .. }) = self.journals.get_mut(&journal_id) else { return };
-        let Some(through) = intake.next_purge(self.cloud.forwarded(journal_id)) else { return };
+        let Some(through) = intake.next_purge(self.shared.receiver.forwarded(journal_id)) else { return };
         let mut retention = Retention::default();
         // Deletes every record, whatever its timestamp.
         retention.rules[Class::Raw as usize].max_age_ms = i64::MIN + 1;
-        let (retain, keep_from, now_ms) = (Some(retention), Some([through.next(); 4]), self.cloud.ages.stamp_ms());
+        let (retain, keep_from, now_ms) =
+            (Some(retention), Some([through.next(); 4]), self.shared.plane.ages.stamp_ms());
         let commit = ReplicaCommit { retain, keep_from, now_ms, ..ReplicaCommit::default() };
         let replica = open.replica.clone();
-        self.cloud.write(journal_id, move || {
+        self.shared.threads.write(journal_id, move || {
             if let Err(error) = replica.lock().commit(&commit) {
                 tracing::warn!(%error, "archived events could not be deleted from a replica");
             }
@@ -585,9 +624,7 @@ impl State {
     fn applied(&mut self, journal_id: JournalId, applied: Applied) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
         entry.intake.applied(&applied);
-        if let Some(row) = self.cloud.board.lock().rows.get_mut(&(self.site.clone(), journal_id)) {
-            row.ready[Track::Results as usize] = entry.intake.account().applied;
-        }
+        self.shared.board.lock().set_applied(&(self.site.clone(), journal_id), entry.intake.account().applied);
         // Otherwise the account is saved with the next commit.
         if !applied.dropped.is_empty() {
             self.work(journal_id);
@@ -600,8 +637,7 @@ impl State {
             let (account, by) = (entry.intake.account().clone(), entry.intake.delivered_by());
             let mut line = account.line(entry.intake.covered(), delivered);
             for class in Class::ALL {
-                let Some(archive) = self.cloud.archive(class) else { continue };
-                let missing = archive.lake().newest().missing(&source_of(&self.site, *journal_id)).count();
+                let missing = self.shared.receiver.lost(&self.site, *journal_id, class);
                 // Records of the other classes have some of these numbers.
                 let most = had(entry.usage.class(class)) + account.inherited;
                 line.lose(entry.wanted[class as usize].count().min(most), missing.min(most));
@@ -613,8 +649,8 @@ impl State {
     }
 
     fn measure(&mut self) {
-        self.measured_at = self.cloud.env.now();
-        self.cloud.metrics.show(&self.site, &self.lines());
+        self.measured_at = self.shared.env.now();
+        self.shared.receiver.note(&self.site, Happened::Measured(&self.lines()));
     }
 }
 

@@ -4,25 +4,28 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millpond_cluster::{
-    delivery_spans::DeliverySpans,
-    transport::{Replies, ReplyFrames},
+use millpond_core::{
+    ids::{Origin, Seq},
+    level::Level,
+    time::Span,
 };
-use millpond_core::{ids::Origin, time::Span};
 use millpond_proto::{
     lineage::PROBES_MAX,
     replication::JournalId,
-    replication::RunKey,
-    sites::{Answer, Question},
-    uplink::{Delivery, Receipt, Sent},
+    sites::{Answer, Question, policy::class_of},
+    uplink::{Delivery, Lane, Receipt, Sent},
     wire,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use super::{
+    Happened, Intake,
+    site::{Arrived, Begin, Sender, SiteMsg, Telling},
+};
 use crate::{
-    Cloud,
-    refill::Refill,
-    site::{Arrived, Begin, Sender, SiteMsg},
+    delivery_spans::DeliverySpans,
+    link::{BUSY, Caller, respond},
+    transport::{Replies, ReplyFrames},
 };
 
 /// Maximum number of bytes of one stream that wait for the disk.
@@ -30,124 +33,115 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 /// Delay after which a refused sender should retry.
 const RETRY: Span = Span::from_millis(200);
 
-pub(super) async fn answer(
-    cloud: &Cloud,
-    site: &str,
-    from: Origin,
-    question: Question,
-    more: ReplyFrames,
-    mut replies: Replies,
-) {
-    let Some(actor) = cloud.site(site).await else { return };
-    if matches!(question, Question::Ledger { .. }) {
-        cloud.inner.meet_peers().await;
-    }
-    match question {
-        // The site would send again what this node is about to copy, so it stays at the peer.
-        Question::Ledger { .. }
-            if cloud.inner.is_behind() && cloud.inner.presence.lock().is_at_peer(site, cloud.inner.env.now()) =>
-        {
-            respond(replies, &Answer::Busy { retry_ms: 1000 }).await
-        }
-        Question::Ledger { .. } => {
-            let (reply, answer) = oneshot::channel();
-            if actor.cast(SiteMsg::Ledger(reply)).is_err() {
+impl Intake {
+    /// Handles a request about journals.
+    pub(crate) async fn serve(&self, caller: &Caller, question: Question, more: ReplyFrames, replies: Replies) {
+        let site = &caller.site;
+        let answer = match question {
+            Question::Deliver { origin, incarnation, lane, name, windows } => {
+                let journal_id = JournalId { origin, incarnation };
+                let begin = |reply| SiteMsg::Begin(Begin { journal_id, lane, from: caller.node, name, windows, reply });
+                self.take_lane(caller, journal_id, lane, begin, more, replies).await;
                 return;
             }
-            let Ok(mut brought) = answer.await else { return };
-            if let Some(first) = brought.first_mut() {
-                first.clock = Some(cloud.inner.env.time().reading());
+            Question::Ledger { .. } => self.tell_ledger(caller).await,
+            Question::Stamps { origin, incarnation, at } => {
+                self.stamps(site, JournalId { origin, incarnation }, at).await
             }
-            respond(replies, &Answer::Ledger(brought)).await;
-        }
-        Question::Deliver { origin, incarnation, lane, name, windows } => {
-            let journal_id = JournalId { origin, incarnation };
-            let (receipts, out) = mpsc::unbounded_channel();
-            let (reply, begun) = oneshot::channel();
-            let begin = Begin { journal_id, lane, from, name, windows, reply };
-            if actor.cast(SiteMsg::Begin(begin)).is_err() {
-                return;
-            }
-            let Ok(begun) = begun.await else { return };
-            let stream = match begun {
-                Ok(stream) => stream,
-                Err(receipt) => {
-                    if replies.send(wire::encode(&receipt)).await.is_ok() {
-                        cloud.inner.env.sleep(RETRY).await;
-                        replies.finish();
-                    }
-                    return;
-                }
-            };
-            let spans = DeliverySpans::new(cloud.inner.tracer.clone(), site, lane);
-            let read = read(cloud, site, more, |delivery, credit| {
-                if let Delivery::Sent(sent) = &delivery {
-                    spans.receive(sent);
-                }
-                let arrived =
-                    Arrived { journal_id, lane, delivery, sender: Sender { credit, receipts: receipts.clone() } };
-                actor.cast(SiteMsg::Arrived(Box::new(arrived))).is_ok()
-            });
-            tokio::select! {
-                biased;
-                () = confirm(out, replies, &spans) => {}
-                () = read => {}
-            }
-            let _ = actor.cast(SiteMsg::End(stream));
-        }
-        Question::Stamps { origin, incarnation, at } => {
-            let reader = cloud.inner.replicas.reader(site, JournalId { origin, incarnation });
-            let found = cloud.inner.unblock(move || match reader {
-                Some(reader) => crate::saved::stamps(&reader, &at).ok(),
-                None => Some(vec![None; at.len().min(PROBES_MAX)]),
-            });
-            let found = found.await.flatten();
-            if found.is_none() {
-                let _ = actor.cast(SiteMsg::Reopen(JournalId { origin, incarnation }));
-            }
-            let answer = found.map_or(Answer::Busy { retry_ms: 1000 }, Answer::Stamps);
-            respond(replies, &answer).await;
-        }
-        Question::Timelines => {
-            let answer = cloud.inner.exchange_timelines(site, &actor, from, more).await;
-            respond(replies, &answer.unwrap_or(Answer::Busy { retry_ms: 1000 })).await;
-        }
-        Question::Refill { journal_id, track, first, last, max_age_ms } => {
-            let wanted = RunKey { journal_id, track, first, last };
-            Refill { cloud: &cloud.inner, site, wanted, max_age_ms, archived: None }.serve(more, replies).await;
-        }
-        // A site with news does not wait for the end of its poll.
-        Question::Instructions(poll) => tokio::select! {
-            biased;
-            answer = cloud.answer_poll(site, from, poll) => respond(replies, &answer).await,
-            () = replies.abandoned() => {}
-        },
-        Question::Corrections(request) => respond(replies, &cloud.take_corrections(site, &request).await).await,
-        Question::Shifts(request) => respond(replies, &cloud.take_shifts(site, &request).await).await,
-        Question::Wishes(request) => respond(replies, &cloud.compare_wishes(site, &request).await).await,
-        Question::Diagnostics(piece) => respond(replies, &cloud.take_diagnostics(site, &piece).await).await,
-        Question::Obey { .. } => cloud.inner.control.clone().tell(site, from, more, replies).await,
-        Question::Offers { .. }
-        | Question::News { .. }
-        | Question::Reverse
-        | Question::SharedCorrections(_)
-        | Question::SharedShifts(_)
-        | Question::Range { .. }
-        | Question::Firmware(_)
-        | Question::Audit(_) => respond(replies, &Answer::Unknown).await,
+            Question::Timelines => self.exchange_timelines(site, caller.node, more).await,
+            _ => Some(Answer::Unknown),
+        };
+        respond(replies, &answer.unwrap_or(BUSY)).await;
     }
-}
 
-/// Sends the only response of a stream.
-async fn respond(mut replies: Replies, answer: &Answer) {
-    if replies.send(wire::encode(answer)).await.is_ok() {
-        replies.finish();
+    async fn tell_ledger(&self, Caller { site, node, .. }: &Caller) -> Option<Answer> {
+        if !self.receiver().is_ready_for(self, site).await {
+            return None;
+        }
+        let mut ledger = self.ledger(site).await?;
+        let is_delivering = ledger.iter().any(|brought| brought.by == Some(*node));
+        self.receiver().note(site, Happened::Heard { node: *node, is_delivering });
+        if let Some(first) = ledger.first_mut() {
+            first.clock = Some(self.shared.env.time().reading());
+        }
+        Some(Answer::Ledger(ledger))
+    }
+
+    async fn stamps(&self, site: &str, journal_id: JournalId, at: Vec<Seq>) -> Option<Answer> {
+        let reader = self.shared.replicas.reader(site, journal_id);
+        let receiver = self.shared.receiver.clone();
+        let found = self.shared.threads.unblock(move || match reader {
+            Some(reader) => receiver.stamps(&reader, &at).ok(),
+            None => Some(vec![None; at.len().min(PROBES_MAX)]),
+        });
+        let found = found.await.flatten();
+        if found.is_none() {
+            self.tell(site, SiteMsg::Reopen(journal_id)).await;
+        }
+        found.map(Answer::Stamps)
+    }
+
+    async fn exchange_timelines(&self, site: &str, from: Origin, mut frames: ReplyFrames) -> Option<Answer> {
+        if self.shared.plane.site.level() < Level::EPOCHS {
+            return Some(Answer::Unknown);
+        }
+        let offer = wire::decode(&frames.next().await.ok()??).ok()?;
+        let archived = self.receiver().archived_timelines(self, site).await;
+        let archived = archived
+            .inspect_err(|why| tracing::warn!(site, why, "the archive could not be read; the site retries"))
+            .ok()?;
+        let telling = |reply| SiteMsg::Timelines(Box::new(Telling { from, offer, archived, reply }));
+        self.ask(site, telling).await.map(Answer::Timelines)
+    }
+
+    async fn take_lane(
+        &self,
+        caller: &Caller,
+        journal_id: JournalId,
+        lane: Lane,
+        begin: impl FnOnce(oneshot::Sender<Result<u64, Receipt>>) -> SiteMsg,
+        more: ReplyFrames,
+        mut replies: Replies,
+    ) -> Option<()> {
+        let site = &caller.site;
+        let actor = self.site(site).await?;
+        let (reply, begun) = oneshot::channel();
+        actor.cast(begin(reply)).ok()?;
+        let stream = match begun.await.ok()? {
+            Ok(stream) => stream,
+            Err(receipt) => {
+                replies.send(wire::encode(&receipt)).await.ok()?;
+                self.shared.env.sleep(RETRY).await;
+                replies.finish();
+                return None;
+            }
+        };
+        self.receiver().note(site, Happened::Heard { node: caller.node, is_delivering: true });
+        let (receipts, out) = mpsc::unbounded_channel();
+        let spans = DeliverySpans::new(self.shared.plane.tracer.clone(), site, lane);
+        let read = read(self, site, more, |mut delivery, credit| {
+            if let Delivery::Sent(sent) = &mut delivery {
+                spans.receive(sent);
+                if let Some(invited) = &caller.invited {
+                    sent.run.records.retain(|record| invited.classes.contains(&class_of(record.kind)));
+                }
+            }
+            let taken = caller.invited.as_ref().map(|invited| invited.taken.clone());
+            let sender = Sender { credit, receipts: receipts.clone(), taken };
+            actor.cast(SiteMsg::Arrived(Box::new(Arrived { journal_id, lane, delivery, sender }))).is_ok()
+        });
+        tokio::select! {
+            biased;
+            () = confirm(out, replies, &spans) => {}
+            () = read => {}
+        }
+        actor.cast(SiteMsg::End(stream)).ok()
     }
 }
 
 /// Passes deliveries to `take` until the stream ends or contains something malformed.
 async fn read(
-    cloud: &Cloud,
+    intake: &Intake,
     site: &str,
     mut frames: ReplyFrames,
     mut take: impl FnMut(Delivery, Option<tokio::sync::OwnedSemaphorePermit>) -> bool,
@@ -163,7 +157,7 @@ async fn read(
             Ok(delivery) => delivery,
             Err(error) => {
                 tracing::debug!(site, %error, "malformed delivery");
-                cloud.inner.metrics.refused.with_label_values(&[site]).inc();
+                intake.receiver().note(site, Happened::Malformed);
                 return;
             }
         };

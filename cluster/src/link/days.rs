@@ -1,51 +1,20 @@
-//! Reads stored shifts for another site or a cloud, and stores those that have arrived.
+//! Stores the shifts that another site has sent.
 
 use std::collections::BTreeMap;
 
 use millpond_actors::DataPlaneHandle;
 use millpond_core::{
-    plant::{
-        clock::Date,
-        ledger::{Packed, Row},
-    },
+    plant::ledger::{Packed, Row, Stamp},
     time::Timestamp,
 };
-use millpond_proto::uplink::shifts::BYTES_MAX;
 use millpond_query::{ApiError, budget::Meter};
 
 /// Days of machines, from one site and from all. Each takes about 200 bytes of memory.
 const OF_SITE_MAX: usize = 1_000_000;
 const OF_ALL_MAX: usize = 5_000_000;
 
-/// As many as fit into a message, without the erased ones.
-///
-/// # Errors
-/// When they cannot be read.
-pub async fn first_days(
-    plane: &DataPlaneHandle,
-    site: &str,
-    wanted: Vec<(String, Date)>,
-) -> Result<Vec<Packed>, ApiError> {
-    let mut days: Vec<Packed> = Vec::new();
-    let mut bytes = 0;
-    for (machine, date) in wanted {
-        let found = plane.days(site, &machine, date..=date, Meter::default()).await?;
-        for day in found.into_iter().filter(|day| !day.bytes.is_empty()) {
-            bytes += day.bytes.len();
-            days.push(day);
-        }
-        if bytes >= BYTES_MAX {
-            break;
-        }
-    }
-    Ok(days)
-}
-
 /// The days of a forgotten machine are stored as erased.
-///
-/// # Errors
-/// `Invalid` when they are malformed or too many.
-pub async fn store_days(
+pub(super) async fn store_days(
     plane: &DataPlaneHandle,
     site: &str,
     days: Vec<Packed>,
@@ -56,12 +25,26 @@ pub async fn store_days(
     }
     let mut rows = Vec::new();
     for packed in days {
+        if packed.stamp == Stamp::ERASED {
+            // Only a day that is here can be erased, so its name is valid.
+            let is_here = plane
+                .site
+                .rows
+                .ledger()
+                .stamps(site)
+                .get(&packed.machine)
+                .is_some_and(|days| days.contains_key(&packed.date));
+            if is_here {
+                rows.push(Row::Day(Packed::erased(site, &packed.machine, packed.date)));
+            }
+            continue;
+        }
         let day = packed.day().ok_or_else(|| ApiError::Invalid("it cannot read them".into()))?;
         let is_forgotten = |name: &str| forgotten_until(name).is_some_and(|until| day.start() <= until);
         rows.push(Row::Day(if is_forgotten(&packed.machine) || is_forgotten(&day.source) {
             Packed::erased(site, &packed.machine, packed.date)
         } else {
-            let stored = first_days(plane, site, vec![(packed.machine.clone(), packed.date)]).await?;
+            let stored = plane.days(site, &packed.machine, packed.date..=packed.date, Meter::default()).await?;
             let now = plane.env.wall();
             stored.iter().fold(Packed { site: site.to_owned(), ..packed }, |new, stored| new.replacing(stored, now))
         }));

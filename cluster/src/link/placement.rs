@@ -1,4 +1,4 @@
-//! Agrees with a cloud on the [journal in which it keeps each record](millpond_proto::timelines::cloud).
+//! Agrees with a receiver on the [journal in which it keeps each record](millpond_proto::timelines::cloud).
 
 use millpond_core::{
     epoch::Timeline,
@@ -18,7 +18,7 @@ use millpond_proto::{
     wire,
 };
 
-use super::TIMEOUT;
+use super::journals::TIMEOUT;
 use crate::{
     lineage::{self, Difference},
     mesh::{MeshMsg, OnOffer},
@@ -34,19 +34,23 @@ const RESTORED: &str = "this node was restored from an earlier state of its disk
 /// A connection that can deliver nothing stays open for so long, so that the report of the site reaches the cloud.
 const REPORTING: Span = Span::from_secs(3);
 
-pub(super) struct Placement<'a> {
+pub(crate) struct Placement<'a> {
     sites: &'a Inner,
-    cloud: &'a str,
+    receiver: &'a str,
     link: &'a SiteLink,
     /// `None` while the site or the cloud has no epochs.
     kept: Option<Vec<InCloud>>,
     asked_at: Option<Mono>,
     /// The cloud's journal for new records that was compared with this node's, and whether by epochs.
     compared: Option<(JournalId, bool)>,
+    /// The receiver has records of an earlier journal of this node, which wait for a format level with refills.
+    pub has_lost_records: bool,
+    /// The records of a branch wait for the receiver's next format level.
+    pub is_held_back: bool,
 }
 
 /// Records on this node that go to one journal of the cloud.
-pub(super) struct Placed {
+pub(crate) struct Placed {
     pub offer: OnOffer,
     pub part: Part,
 }
@@ -58,8 +62,17 @@ impl Placed {
 }
 
 impl<'a> Placement<'a> {
-    pub fn new(sites: &'a Inner, cloud: &'a str, link: &'a SiteLink) -> Placement<'a> {
-        Placement { sites, cloud, link, kept: None, asked_at: None, compared: None }
+    pub fn new(sites: &'a Inner, receiver: &'a str, link: &'a SiteLink) -> Placement<'a> {
+        Placement {
+            sites,
+            receiver,
+            link,
+            kept: None,
+            asked_at: None,
+            compared: None,
+            has_lost_records: false,
+            is_held_back: false,
+        }
     }
 
     pub fn kept(&self) -> Option<&[InCloud]> {
@@ -85,15 +98,13 @@ impl<'a> Placement<'a> {
             self.compared = Some((live, self.kept.is_some()));
             self.sites.own.node.progress.begin_sharing();
         }
-        let has_lost_records =
+        self.has_lost_records =
             self.kept.is_none() && brought.iter().any(|brought| self.is_lost_here(brought, on_offer));
-        self.sites.show_upward(self.cloud, |upward| upward.has_lost_records |= has_lost_records);
-        let is_held_back = self.kept.is_none() && on_offer.iter().any(OnOffer::is_branch);
-        self.sites.set_held_back(self.cloud, is_held_back.then_some(HeldBack::Branch));
+        self.is_held_back = self.kept.is_none() && on_offer.iter().any(OnOffer::is_branch);
+        self.sites.set_held_back(self.receiver, self.is_held_back.then_some(HeldBack::Branch));
         if let Some(brought) = brought.iter().find(|brought| brought.journal_id() == live) {
-            self.sites.show_upward(self.cloud, |upward| {
-                upward.confirmed = ends_of(brought).into_iter().fold(Seq(0), Seq::max)
-            });
+            let last = ends_of(brought).into_iter().fold(Seq(0), Seq::max);
+            self.sites.state.lock().confirmed.insert(self.receiver.to_owned(), last);
         }
         Ok(is_new)
     }
@@ -258,13 +269,14 @@ impl<'a> Placement<'a> {
                 // A clone may have taken the journal meanwhile.
                 self.exchange(None).await?;
                 if self.live() == Some(live) {
-                    let confirmed = self.sites.state.lock().upward.get(self.cloud).map(|upward| upward.confirmed);
+                    let confirmed =
+                        Some(self.sites.state.lock().confirmed.get(self.receiver).copied().unwrap_or_default());
                     lineage::declare_epoch(node, &self.sites.mesh, difference, confirmed).await;
                 }
             }
             // Peers that were restored too have its new records, so these must keep their numbers.
             Some(_) if node.site.view().has_peers => {
-                self.sites.set_held_back(self.cloud, Some(HeldBack::Parted { has_epochs }));
+                self.sites.set_held_back(self.receiver, Some(HeldBack::Parted { has_epochs }));
                 self.sites.env.sleep(REPORTING).await;
             }
             _ => {

@@ -15,14 +15,41 @@ use millpond_store::{ReadError, Reader};
 
 use crate::mesh::record_reader::{self, Source};
 
-/// Reads one delivery from `first` on, filtered by the sharing policy. Blocks.
+pub(super) enum Read {
+    Sent(Sent),
+    /// The events up to this number are deleted.
+    Deleted(Seq),
+}
+
+/// Reads one delivery for another site, which covers no deleted events and says nothing of what stays. Blocks.
+pub(super) fn next_stored(
+    reader: &Reader,
+    source: Source,
+    (first, mut last): (Seq, Seq),
+    bytes_max: usize,
+    mut filter: Filter,
+) -> Result<Read, ReadError> {
+    let reader = reader.snapshot()?;
+    if source.track == Track::Raw {
+        let deleted = reader.deleted_events()?.intersection(&RangeSet::from_iter([(first.0, last.0)]));
+        match deleted.iter().next() {
+            Some((from, through)) if from == first.0 => return Ok(Read::Deleted(Seq(through))),
+            Some((from, _)) => last = Seq(from - 1),
+            None => {}
+        }
+    }
+    let run = filter.run(record_reader::read_one(&reader, source, first, last, bytes_max)?);
+    Ok(Read::Sent(Sent { run, passed: Vec::new(), traces: Vec::new(), summary: None, is_partial: false }))
+}
+
+/// Reads one delivery for a cloud from `first` on, filtered by the sharing policy. Blocks.
 pub(super) fn next(
     reader: &Reader,
     source: Source,
     (first, last): (Seq, Seq),
     bytes_max: usize,
     mut filter: Filter,
-) -> Result<Sent, ReadError> {
+) -> Result<Read, ReadError> {
     let mut run = record_reader::read_one(reader, source, first, last, bytes_max)?;
     let mut summary = None;
     // The numbers before the first record belong to deleted events, or to the other track.
@@ -44,10 +71,10 @@ pub(super) fn next(
     let run = filter.run(run);
     let left: RangeSet = run.records.iter().map(|record| (record.seq.0, record.seq.0)).collect();
     let passed: RangeSet = before.iter().filter(|seq| !left.contains(seq.0)).map(|seq| (seq.0, seq.0)).collect();
-    Ok(Sent { run, passed: passed.iter().collect(), traces: Vec::new(), summary, is_partial: false })
+    Ok(Read::Sent(Sent { run, passed: passed.iter().collect(), traces: Vec::new(), summary, is_partial: false }))
 }
 
-/// The same from a cloud's replica, for another node of the cloud. Blocks.
+/// The same from a receiver's replica, for its peer. Blocks.
 ///
 /// # Errors
 /// When the replica cannot be read.

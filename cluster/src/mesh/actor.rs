@@ -243,7 +243,7 @@ impl Mesh {
             broker: broker.clone(),
             budgets: budgets.clone(),
             malformed: metrics.malformed.clone(),
-            intake: None,
+            receiving: None,
         };
         let mut mesh = Mesh {
             connections: Connections::default(),

@@ -30,10 +30,7 @@ use super::{
     links::Connections,
     peer_requests::ask_seen,
 };
-use crate::{
-    sites::{Intake, Sites},
-    transport::Link,
-};
+use crate::{sites::Sites, transport::Link};
 
 const AGAIN: Span = Span::from_millis(100);
 /// Timeout of the first node that is queried for what is known of devices.
@@ -79,8 +76,8 @@ pub struct MeshApi {
     pub(super) budgets: Arc<Budgets>,
     /// Counts what peers send that cannot be read.
     pub(super) malformed: IntCounter,
-    /// On a cloud node, in the value that [`MeshHandle::open_to_sites`](super::MeshHandle::open_to_sites) returns.
-    pub(super) intake: Option<Arc<dyn Intake>>,
+    /// Only in the value that [`MeshHandle::open_to_sites`](super::MeshHandle::open_to_sites) returns.
+    pub(super) receiving: Option<crate::link::Receiving>,
 }
 
 impl MeshApi {

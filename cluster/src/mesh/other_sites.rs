@@ -20,10 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Mesh, MeshApi, calls, outdated::no_newest_first, query_plan::TIMEOUT};
 use crate::{
-    sites::{
-        answer::{ALWAYS, NEWEST_FIRST, earlier_keeper},
-        duty_of,
-    },
+    link::host::duty_of,
+    sites::answer::{ALWAYS, NEWEST_FIRST, Stored, earlier_keeper},
     transport::Link,
 };
 
@@ -91,7 +89,7 @@ impl MeshApi {
         site: &str,
         query: &Query,
     ) -> Result<Option<Lacking<PartialResult>>, ApiError> {
-        if self.intake.is_some() && query.many.is_none() {
+        if self.node.site.is_cloud() && query.many.is_none() {
             return Ok(None);
         }
         let request = Search { site: site.to_owned(), query: query.clone(), login: query.meter.login() };
@@ -114,7 +112,7 @@ impl MeshApi {
             self.query_other_site(site, Question::Query { query: Query { purpose: None, ..asked.clone() } }).await?;
         asked.meter.add(millpond_query::budget::bytes_of(&found))?;
         let mut warnings = Warnings::in_json(&found);
-        if self.intake.is_none() {
+        if !self.node.site.is_cloud() {
             let message = format!(
                 "the events of {site} are not corrected, because the node that fetches them runs an earlier version"
             );
@@ -151,35 +149,42 @@ impl MeshApi {
     }
 
     async fn answer_here(&self, about: &AboutSite) -> Here<Json> {
-        self.sites.answer(self.intake.as_deref(), &about.site, about.question.clone()).await
+        self.receiving.as_ref()?.answer(&about.site, about.question.clone()).await
     }
 
     async fn search_here(&self, site: &str, query: Query) -> Here<Lacking<PartialResult>> {
-        let search = self.sites.read(site, Missing::Events, [query.start, query.end], move |copies, _, warnings| {
-            Ok((find(&Vec::from_iter(copies.iter().map(|copy| &copy.reader)), &query)?, warnings))
-        });
+        let search = self.receiving.as_ref()?.read(
+            site,
+            Missing::Events,
+            [query.start, query.end],
+            move |Stored { copies, warnings, .. }| {
+                Ok((find(&Vec::from_iter(copies.iter().map(|copy| &copy.reader)), &query)?, warnings))
+            },
+        );
         search.await
     }
 
     async fn devices_of_site_here(&self, site: &str) -> Here<Lacking<BTreeSet<String>>> {
-        let list = self.sites.read(site, Missing::Devices, ALWAYS, |copies, _, warnings| {
-            let mut names = BTreeSet::new();
-            for copy in copies {
-                names.extend(devices_in(&Journal::whole(copy.reader.clone()))?);
-            }
-            Ok((names, warnings))
-        });
+        let list =
+            self.receiving.as_ref()?.read(site, Missing::Devices, ALWAYS, |Stored { copies, warnings, .. }| {
+                let mut names = BTreeSet::new();
+                for copy in copies {
+                    names.extend(devices_in(&Journal::whole(copy.reader.clone()))?);
+                }
+                Ok((names, warnings))
+            });
         list.await
     }
 
     async fn metrics_of_site_here(&self, site: &str) -> Here<Lacking<MetricUnits>> {
-        let list = self.sites.read(site, Missing::Devices, ALWAYS, |copies, _, warnings| {
-            let mut units = MetricUnits::new();
-            for copy in copies {
-                join_units(&mut units, metric_units(&copy.reader)?);
-            }
-            Ok((units, warnings))
-        });
+        let list =
+            self.receiving.as_ref()?.read(site, Missing::Devices, ALWAYS, |Stored { copies, warnings, .. }| {
+                let mut units = MetricUnits::new();
+                for copy in copies {
+                    join_units(&mut units, metric_units(&copy.reader)?);
+                }
+                Ok((units, warnings))
+            });
         list.await
     }
 

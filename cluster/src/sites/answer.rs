@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::ControlFlow};
 
 use millpond_actors::{
     journal::{read::newest, replica::Replica, search::find},
-    panes::site_windows::{Shares, last_left_out},
+    panes::site_windows::{End as JournalEnd, Shares, last_left_out},
 };
 pub use millpond_api::other_sites::Question;
 use millpond_api::{
@@ -25,6 +25,7 @@ use millpond_core::{
 };
 use millpond_env::Mono;
 use millpond_proto::{
+    replication::JournalId,
     sites::contact::{Contact, Corrections, UNHEARD},
     uplink::wishes::End,
 };
@@ -36,6 +37,7 @@ use millpond_store::Reader;
 use serde_json::json;
 
 use super::SiteReplicas;
+use crate::link::Receiving;
 
 pub(crate) const ALWAYS: [Timestamp; 2] = [Timestamp::MIN, Timestamp::MAX];
 /// A response repeats so many.
@@ -44,24 +46,69 @@ const CAUTIONS_MAX: usize = 20;
 /// The field that confirms the order of values. Nodes of version 0.2 and earlier always return the oldest first.
 pub(crate) const NEWEST_FIRST: &str = "newest_first";
 
-/// Returns the result from these replicas, in the form that the same request to the own site has. `windows` are the
-/// other site's definitions.
-pub(super) fn answer(
-    copies: &[Replica],
-    windows: &[WindowSpec],
-    question: &Question,
-    mut warnings: Warnings,
-) -> Result<Json, ApiError> {
-    match question.clone() {
+/// What a node has of another site.
+pub(crate) struct Stored {
+    pub copies: Vec<Replica>,
+    windows: Vec<WindowSpec>,
+    /// `None` at a node that has not invited the site.
+    contact: Option<Contact>,
+    /// What the copies lack.
+    pub warnings: Warnings,
+}
+
+impl Receiving {
+    /// Runs a query on this node's replicas and, in a cloud, the archive. `None` if it has nothing of the site.
+    pub(crate) async fn answer(&self, site: &str, question: Question) -> Option<Result<Json, ApiError>> {
+        if let Some(cloud) = &self.cloud {
+            return cloud.answer(site, question).await;
+        }
+        let (missing, times) = subject_of(&question);
+        self.read(site, missing, times, move |stored| answer(stored, question)).await
+    }
+
+    /// Calls `read` off the executor, with what the replicas lack between two times. `None` if there are none.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        site: &str,
+        missing: Missing,
+        times: [Timestamp; 2],
+        read: impl FnOnce(Stored) -> Result<T, ApiError> + Send + 'static,
+    ) -> Option<Result<T, ApiError>> {
+        let sites = &self.sites;
+        let (copies, windows) = sites.replicas.copies(site).filter(|_| self.cloud.is_none())?;
+        let now = sites.env.now();
+        let contact = sites.state.lock().contacts.get(site).cloned();
+        let mut warnings = of_contact(site, contact.as_ref(), missing, now);
+        warnings.add(sites.state.lock().cautions.get(site).into_iter().flat_map(|all| cautioned(all, missing, times)));
+        warnings.add(self.intake.conflict_of(site).map(|message| Warning::new(String::new(), missing, message)));
+        let is_current = contact.as_ref().is_some_and(|contact| contact.lack(now).is_none());
+        let replicas = sites.replicas.clone();
+        let site = site.to_owned();
+        let done = sites.env.unblock(move || {
+            if missing == Missing::Events {
+                warnings.add(of_gaps(&replicas, &site, is_current)?.filter(|gap| gap.touches(times)));
+            }
+            read(Stored { copies, windows, contact, warnings })
+        });
+        Some(done.await.unwrap_or(Err(ApiError::Unavailable)))
+    }
+}
+
+/// Returns the result in the form that the same request to the own site has.
+fn answer(Stored { copies, windows, contact, mut warnings }: Stored, question: Question) -> Result<Json, ApiError> {
+    let copies = &copies;
+    match question {
         Question::Query { query } => {
             let readers: Vec<&Reader> = copies.iter().map(|copy| &copy.reader).collect();
             Ok(values(&query, find(&readers, &query)?, warnings))
         }
         Question::Panes { window, key, start, end, limit } => {
             let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
-            let shares = shares(copies, windows, &asked)?;
-            for ended in copies.iter().filter(|copy| has_ended(copy, copies)) {
-                warnings.add(shares.warning_of_end(ended, &asked)?);
+            let shares = shares(copies, &windows, &asked)?;
+            for copy in copies {
+                if let Some(cause) = end_of(copy, copies, contact.as_ref()) {
+                    warnings.add(shares.warning_of_end(copy, cause, &asked)?);
+                }
             }
             Ok(listed_panes(&shares, asked, warnings))
         }
@@ -72,15 +119,19 @@ pub(super) fn answer(
     }
 }
 
-/// Whether it is a branch, or its node has begun another store.
-fn has_ended(copy: &Replica, all: &[Replica]) -> bool {
-    let is_successor =
-        |other: &Replica| other.origin == copy.origin && other.incarnation.founding() > copy.incarnation.founding();
-    copy.incarnation.is_branch() || all.iter().any(is_successor)
+/// Why no node writes to a journal any more. After a restore, only the site knows which of a store's journals goes on.
+fn end_of(copy: &Replica, all: &[Replica], contact: Option<&Contact>) -> Option<JournalEnd> {
+    let Replica { origin, incarnation, .. } = *copy;
+    let of_node = || all.iter().filter(|other| other.origin == origin).map(|other| other.incarnation);
+    let has_parted = of_node().any(|other| other.founding() == incarnation.founding() && other.is_branch());
+    if has_parted && !contact.is_some_and(|contact| contact.is_live(JournalId { origin, incarnation })) {
+        return Some(JournalEnd::Restored);
+    }
+    of_node().any(|other| other.founding() > incarnation.founding()).then_some(JournalEnd::DiskLost)
 }
 
 /// What a question is about, and its times.
-pub(super) fn subject_of(question: &Question) -> (Missing, [Timestamp; 2]) {
+fn subject_of(question: &Question) -> (Missing, [Timestamp; 2]) {
     match question {
         Question::Query { query } => (Missing::Events, [query.start, query.end]),
         Question::Panes { start, end, .. } => {
@@ -91,20 +142,19 @@ pub(super) fn subject_of(question: &Question) -> (Missing, [Timestamp; 2]) {
 }
 
 /// The warnings from the cautions of the other site's nodes.
-pub(super) fn cautioned(all: &BTreeMap<String, Cautions>, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
+fn cautioned(all: &BTreeMap<String, Cautions>, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
     if !matches!(missing, Missing::Events | Missing::Panes) {
         return Vec::new();
     }
     all.iter().flat_map(|(node, of)| Warning::of_cautions(node, of, missing, times)).take(CAUTIONS_MAX).collect()
 }
 
-/// A node that does not fetch has no contact.
-pub(super) fn of_contact(site: &str, contact: Option<&Contact>, missing: Missing, now: Mono) -> Warnings {
+fn of_contact(site: &str, contact: Option<&Contact>, missing: Missing, now: Mono) -> Warnings {
     let mut messages = Vec::new();
     if let Some(why) = contact.map_or(Some(UNHEARD), |contact| contact.lack(now)) {
         messages.push(format!("the newest records of {site} may be missing: {why}"));
     }
-    match contact.filter(|_| missing == Missing::Events).map(|contact| contact.corrections) {
+    match contact.filter(|_| missing == Missing::Events).map(Contact::corrections) {
         Some(Corrections::Behind) => messages.push(format!("the newest corrections of {site} have not arrived yet")),
         Some(Corrections::NotShared) => {
             messages.push(format!("the events of {site} are not corrected, because it runs an earlier version"))
@@ -115,14 +165,11 @@ pub(super) fn of_contact(site: &str, contact: Option<&Contact>, missing: Missing
 }
 
 /// Names the time up to which the replicas lack events between those that they have. Blocks.
-pub(super) fn of_gaps(replicas: &SiteReplicas, site: &str) -> Result<Option<Warning>, ApiError> {
+fn of_gaps(replicas: &SiteReplicas, site: &str, is_current: bool) -> Result<Option<Warning>, ApiError> {
     let mut latest = None;
-    for (journal_id, open) in replicas.of(site) {
+    for open in replicas.of(site).into_values() {
         let held = open.replica.lock().held().track(Track::Raw).clone();
-        // A branch begins at its fork.
-        let after_gaps =
-            held.iter().skip(usize::from(journal_id.incarnation.is_branch())).filter(|(first, _)| *first > 1);
-        let Some((next, _)) = after_gaps.max() else { continue };
+        let Some((next, _)) = held.iter().filter(|(first, _)| *first > 1).max() else { continue };
         let mut before_ms = i64::MAX;
         let scanned = open.reader.scan(Class::Raw, Seq(next), |record| {
             before_ms = record.hlc.wall_ms();
@@ -134,8 +181,8 @@ pub(super) fn of_gaps(replicas: &SiteReplicas, site: &str) -> Result<Option<Warn
     Ok(latest.map(|ms| {
         let before = Some(ms).filter(|ms| *ms < i64::MAX);
         let when = before.map(|ms| format!(" before {}", Timestamp::from_millis(ms))).unwrap_or_default();
-        let message =
-            format!("events that {site} accepted{when} may be missing: it deleted some before they arrived here");
+        let why = if is_current { "it deleted some before they arrived here" } else { "some have not arrived here" };
+        let message = format!("events that {site} accepted{when} may be missing: {why}");
         Warning { before, ..Warning::new(String::new(), Missing::Events, message) }
     }))
 }

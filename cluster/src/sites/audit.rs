@@ -13,7 +13,6 @@ use std::{
     },
 };
 
-use bytes::Bytes;
 use millpond_actors::audit::{Run, StreamId, Trail};
 use millpond_api::{
     audit::{APPLY, AuditApi, AuditOutcome, AuditPage, AuditQuery, AuditRecord, Author, Begun, ROLLOUT, Recorded},
@@ -26,11 +25,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_macros::boxed_async;
-use millpond_proto::{
-    sites::{Answer, Question},
-    uplink::budget::Lane,
-    wire,
-};
+use millpond_proto::uplink::budget::Lane;
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},
@@ -44,12 +39,13 @@ use tokio_util::sync::CancellationToken;
 use super::Sites;
 use crate::{
     identity::Trusted,
+    link::{self, earlier},
     mesh::{calls, peer_requests::concurrently},
-    transport::{Link, Replies, SiteLink},
+    transport::{Link, SiteLink},
     uplink::bandwidth,
 };
 
-pub(crate) const AUDIT: Call<Message, Vec<i64>> = Call::json("audit");
+pub(crate) const AUDIT: Call<Message, Vec<i64>> = Call::json(earlier::calls::AUDIT);
 const TICK: Span = Span::from_millis(500);
 const RETRY_AFTER: Span = Span::from_secs(2);
 /// How long a change waits until a peer has its record.
@@ -57,7 +53,6 @@ const REPLICATE_TIMEOUT: Span = Span::from_secs(1);
 /// How long a query waits for the records of a peer.
 const COLLECT_TIMEOUT: Span = Span::from_secs(3);
 const PEER_TIMEOUT: Span = Span::from_secs(10);
-const CLOUD_TIMEOUT: Span = Span::from_secs(120);
 /// Limits of a request. With one more record it is still below the limit for requests between sites.
 const RUN_BYTES: usize = 64 << 10;
 const STREAMS_MAX: usize = 128;
@@ -115,17 +110,6 @@ enum Failure {
 impl Sites {
     pub(crate) fn audit(&self) -> Exchange {
         Exchange { sites: self.clone() }
-    }
-
-    /// Handles a request of a site that delivers to this cloud.
-    pub(super) fn respond_on_audit(&self, site: String, from: Origin, request: Bytes, mut replies: Replies) {
-        let exchange = self.audit();
-        let Some(message) = AUDIT.decode_request(&request) else { return };
-        self.0.env.spawn(async move {
-            let Some(positions) = exchange.respond(Some(&site), from, message).await else { return };
-            let _ = replies.send(wire::encode(&Answer::Audit(json!(positions).to_string().into()))).await;
-            replies.finish();
-        });
     }
 
     /// Records that a cloud has changed a definition of this site.
@@ -261,27 +245,18 @@ impl Exchange {
 
     async fn ask(&self, to: &To, message: &Message) -> Result<Vec<i64>, Failure> {
         let sites = &self.sites.0;
-        match to {
+        let response = match to {
             To::Peer(link) => {
                 let timeout = if matches!(message, Message::Collect) { COLLECT_TIMEOUT } else { PEER_TIMEOUT };
-                calls::ask(&sites.env, link, AUDIT.within(timeout), message).await.map_err(|error| match error {
-                    CallError::Unknown => Failure::Unsupported,
-                    _ => Failure::NoResponse,
-                })
+                calls::ask(&sites.env, link, AUDIT.within(timeout), message).await
             }
             To::Cloud(cloud, link) => {
-                let body = AUDIT.encode_request(message);
-                sites.afford(cloud, Lane::State, body.len()).await;
-                let question = wire::encode(&Question::Audit(body));
-                let answer =
-                    async { wire::decode(&link.upgrade()?.ask(question).await.ok()?.next().await.ok()??).ok() };
-                match sites.env.timeout(CLOUD_TIMEOUT, answer).await {
-                    Ok(Some(Answer::Audit(body))) => serde_json::from_slice(&body).map_err(|_| Failure::NoResponse),
-                    Ok(Some(Answer::Unknown)) => Err(Failure::Unsupported),
-                    _ => Err(Failure::NoResponse),
-                }
+                sites.afford(cloud, Lane::State, AUDIT.encode_request(message).len()).await;
+                let link = link.upgrade().ok_or(Failure::NoResponse)?;
+                link::call(&sites.env, &link, AUDIT.within(link::SLOW), message).await
             }
-        }
+        };
+        response.map_err(|error| if error == CallError::Unknown { Failure::Unsupported } else { Failure::NoResponse })
     }
 
     /// `site` is `None` for a peer.

@@ -1,4 +1,4 @@
-//! What a cloud node needs of its mesh: calls to one peer, and the trusted sites.
+//! What an intake and a cloud need of the mesh: calls to one peer, and the trusted sites.
 
 use millpond_api::calls::{Call, CallError};
 use millpond_core::ids::Origin;

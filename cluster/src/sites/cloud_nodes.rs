@@ -1,10 +1,9 @@
 //! Tells a site the addresses of this cloud's nodes. See [`millpond_proto::uplink::nodes`].
 
 use millpond_core::time::{Mono, Span};
-use millpond_proto::{sites::Answer, uplink::nodes::CloudNodes, wire};
+use millpond_proto::uplink::nodes::CloudNodes;
 
 use super::Sites;
-use crate::transport::Replies;
 
 /// Thousands of sites ask, so the mesh is asked only this often.
 const FRESH_FOR: Span = Span::from_secs(2);
@@ -18,7 +17,7 @@ pub(super) struct Cached {
 
 impl Sites {
     /// The members of this site, unless they have this digest.
-    pub(super) fn nodes_other_than(&self, known: u64) -> Option<CloudNodes> {
+    pub(crate) fn nodes_other_than(&self, known: u64) -> Option<CloudNodes> {
         let now = self.0.env.now();
         let mut cached = self.0.own_nodes.lock();
         if now >= cached.fresh_until {
@@ -32,13 +31,5 @@ impl Sites {
             });
         }
         cached.nodes.as_ref().filter(|(_, digest)| *digest != known).map(|(nodes, _)| nodes.clone())
-    }
-
-    pub(super) fn respond_with_nodes(&self, nodes: CloudNodes, mut replies: Replies) {
-        self.0.env.spawn(async move {
-            if replies.send(wire::encode(&Answer::Nodes(nodes))).await.is_ok() {
-                replies.finish();
-            }
-        });
     }
 }

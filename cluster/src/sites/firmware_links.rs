@@ -6,24 +6,19 @@ use bytes::Bytes;
 use millpond_api::calls::{Call, Codec};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_macros::boxed_async;
-use millpond_proto::{
-    sites::{Answer, Question},
-    uplink::budget::Lane,
-    wire,
-};
+use millpond_proto::uplink::budget::Lane;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::Sites;
 use crate::{
     identity::Trusted,
-    transport::{Link, Replies},
+    link::{self, earlier},
+    transport::Link,
     uplink::bandwidth,
 };
 
 pub(crate) const FIRMWARE: Call<Bytes, Bytes> =
-    Call::new("firmware", Codec::RAW, Codec::RAW).within(Span::from_secs(10)).bulk();
-
-const CLOUD_TIMEOUT: Span = Span::from_secs(120);
+    Call::new(earlier::calls::FIRMWARE, Codec::RAW, Codec::RAW).within(Span::from_secs(10)).bulk();
 
 #[boxed_async]
 pub trait Responder: Send + Sync {
@@ -103,22 +98,6 @@ impl FirmwareLinks {
         let (lane, bytes) = download.map_or((Lane::Pane, body.len()), |bytes| (Lane::Backlog, bytes));
         sites.afford(cloud, lane, bytes).await;
         let link = sites.state.lock().upward.get(&cloud.site)?.link.upgrade()?;
-        let frame = async { link.ask(wire::encode(&Question::Firmware(body))).await.ok()?.next().await.ok()? };
-        match wire::decode(&sites.env.timeout(CLOUD_TIMEOUT, frame).await.ok()??).ok()? {
-            Answer::Firmware(body) => Some(body),
-            _ => None,
-        }
-    }
-}
-
-impl Sites {
-    /// Handles a request of a site that delivers to this cloud.
-    pub(super) fn respond_on_firmware(&self, site: String, request: Bytes, mut replies: Replies) {
-        let sites = self.0.clone();
-        self.0.env.spawn(async move {
-            let Some(body) = sites.firmware.respond(Some(site), request).await else { return };
-            let _ = replies.send(wire::encode(&Answer::Firmware(body))).await;
-            replies.finish();
-        });
+        link::call(&sites.env, &link, FIRMWARE.within(link::SLOW), &body).await.ok()
     }
 }

@@ -1,30 +1,38 @@
-//! The connections to the nodes of a site whose records are fetched, whichever side has opened them.
+//! The connections to the nodes of a site that is invited to deliver, whichever side has opened them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{ids::Origin, time::Span};
+use millpond_core::{backoff::Backoff, ids::Origin, time::Span};
 use millpond_env::Env;
-use millpond_proto::{
-    sites::{
-        Answer, Question,
-        pull::{LOOK_EVERY, RETRY},
-    },
-    wire,
-};
+use millpond_proto::sites::Question;
 use parking_lot::Mutex;
 use rand::RngExt;
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Inner;
-use crate::{identity::Trusted, transport::SiteLink, uplink::choice};
+use crate::{
+    identity::Trusted,
+    link::{
+        self,
+        journals::{INVITED_JOURNALS_MAX, TIMEOUT},
+    },
+    transport::{ReplyFrames, SiteLink},
+    uplink::choice,
+};
 
-/// Timeout for the responses of a node, after which its connection is closed.
-pub(super) const TIMEOUT: Span = Span::from_secs(20);
+const LOOK_EVERY: Span = Span::from_secs(5);
+const RETRY: Backoff = Backoff { first: Span::from_secs(1), max: Span::from_secs(60) };
+/// The lanes of all journals of an invited node, and its requests.
+const STREAMS_MAX: u32 = 2 * INVITED_JOURNALS_MAX as u32 + 16;
 
 #[derive(Default)]
-pub(super) struct Links {
+pub(crate) struct Links {
     by_node: Mutex<BTreeMap<(Dialer, Origin), Arc<SiteLink>>>,
+    /// Those over which the other site may deliver.
+    invited: Mutex<Vec<Arc<SiteLink>>>,
+    /// End the deliveries to the nodes that have invited this one.
+    visits: Mutex<BTreeMap<Origin, DropGuard>>,
     /// For one waiter.
     pub changed: Notify,
     /// The same when the site may have other addresses.
@@ -32,14 +40,40 @@ pub(super) struct Links {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Dialer {
+enum Dialer {
     OtherSite,
     ThisNode,
 }
 
+/// The other site may deliver over a connection until this is dropped.
+pub(crate) struct Invited<'a> {
+    links: &'a Links,
+    link: Arc<SiteLink>,
+}
+
 impl Links {
+    /// A node that has dialed this one lets it send invitations.
+    pub fn add_reversed(&self, node: Origin, request: &ReplyFrames) {
+        self.add(Dialer::OtherSite, Arc::new(SiteLink::back_to(node, request)));
+    }
+
+    pub fn invite(&self, link: Arc<SiteLink>) -> Invited<'_> {
+        link.allow_streams(STREAMS_MAX);
+        self.invited.lock().push(link.clone());
+        Invited { links: self, link }
+    }
+
+    pub fn is_invited(&self, node: Origin, request: &ReplyFrames) -> bool {
+        self.invited.lock().iter().any(|link| link.peer == node && link.has_brought(request))
+    }
+
+    /// Cancels the earlier visit to a node.
+    pub fn replace_visit(&self, node: Origin, visit: CancellationToken) {
+        self.visits.lock().insert(node, visit.drop_guard());
+    }
+
     /// It replaces an earlier one, whose node may have restarted.
-    pub fn add(&self, dialer: Dialer, link: Arc<SiteLink>) {
+    fn add(&self, dialer: Dialer, link: Arc<SiteLink>) {
         if let Some(earlier) = self.by_node.lock().insert((dialer, link.peer), link) {
             earlier.close();
         }
@@ -58,8 +92,17 @@ impl Links {
     }
 }
 
+impl Drop for Invited<'_> {
+    fn drop(&mut self) {
+        let mut invited = self.links.invited.lock();
+        if let Some(at) = invited.iter().position(|link| Arc::ptr_eq(link, &self.link)) {
+            invited.remove(at);
+        }
+    }
+}
+
 /// Runs `work` in a task of its own, until the result is dropped.
-pub(super) fn spawn(env: &Env, work: impl Future<Output = ()> + Send + 'static) -> DropGuard {
+pub(crate) fn spawn(env: &Env, work: impl Future<Output = ()> + Send + 'static) -> DropGuard {
     let ended = CancellationToken::new();
     let work = ended.clone().run_until_cancelled_owned(work);
     env.spawn(async { _ = work.await });
@@ -67,7 +110,7 @@ pub(super) fn spawn(env: &Env, work: impl Future<Output = ()> + Send + 'static) 
 }
 
 /// Stays connected to the addresses of the trust file, and to those that the site has told.
-pub(super) async fn dial_all(sites: Arc<Inner>, trusted: Arc<Trusted>, links: Arc<Links>) {
+pub(crate) async fn dial_all(sites: Arc<Inner>, trusted: Arc<Trusted>, links: Arc<Links>) {
     let mut dialers = BTreeMap::new();
     loop {
         let addresses = choice::addresses(&sites, &trusted, &trusted.addresses).await;
@@ -121,18 +164,11 @@ async fn hold(sites: &Inner, trusted: &Trusted, links: &Links, link: SiteLink) -
     tracing::info!(site = trusted.site, peer = %link.peer.short(), link.is_over_tcp, "connected to another site");
     let Closing(link) = &Closing(Arc::new(link));
     links.add(Dialer::ThisNode, link.clone());
-    if trusted.is_mutual {
-        if let Err(why) = ask(&sites.env, link, &Question::Reverse).await {
-            return why;
+    let reversed = async {
+        if trusted.is_mutual && link::ask(&sites.env, link, &Question::Reverse, TIMEOUT).await.is_err() {
+            link.close();
         }
-        sites.transport.serve_back(link).await;
-    }
+    };
+    futures_util::future::join(sites.transport.serve_back(link, STREAMS_MAX), reversed).await;
     link.closed().await
-}
-
-/// For a request with one response.
-pub(super) async fn ask(env: &Env, link: &SiteLink, question: &Question) -> Result<Answer, String> {
-    let frame = env.timeout(TIMEOUT, async { link.ask(wire::encode(question)).await?.next().await });
-    let frame = frame.await.map_err(|_| "no response in time")?.map_err(|error| error.to_string())?;
-    wire::decode(&frame.ok_or("the stream ended without a response")?).map_err(|error| error.to_string())
 }

@@ -46,8 +46,8 @@ impl Metrics {
         Ok(Metrics {
             lag: registry.gauges(
                 "millpond_other_site_lag_records",
-                "Sequence numbers that another site offered in its last response and that are not stored \
-                        here yet; in an outage the site may have more",
+                "Sequence numbers that another site had at its last report and that are not stored here yet; in an \
+                        outage the site may have more",
                 &["site"],
             )?,
             silent: registry.gauges(
@@ -57,12 +57,12 @@ impl Metrics {
             )?,
             taken: registry.counters(
                 "millpond_other_site_taken_records_total",
-                "Records of another site that were fetched and stored",
+                "Records that another site has sent and that are new here",
                 &["site"],
             )?,
             given: registry.counters(
                 "millpond_other_site_given_records_total",
-                "Records served to nodes of another site, whole or in part",
+                "Records sent to nodes of another site, whole or in part",
                 &["site"],
             )?,
             refused: registry.counters(

@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeMap,
-    collections::BTreeSet,
     io,
     sync::{
         Arc,
@@ -13,16 +12,11 @@ use std::{
     },
 };
 
-use millpond_actors::journal::{ages::Ages, replica::Replica, sealing::Sealing};
-use millpond_core::{epoch::Timeline, ids::Seq, record::RecordKind, record::Track, window::WindowSpec};
+use millpond_actors::journal::{replica::Replica, sealing::Sealing};
+use millpond_core::{ids::Seq, record::RecordKind, window::WindowSpec};
 use millpond_env::{Encoding, Env, StateFile};
-use millpond_proto::{
-    RangeSet,
-    replication::{JournalId, RunKey},
-    timelines::kept,
-    wire::Run,
-};
-use millpond_store::{NodeLog, OpenError, Options, Reader, ReplicaCommit, Retention};
+use millpond_proto::replication::JournalId;
+use millpond_store::{NodeLog, OpenError, Options, Reader, Retention};
 use parking_lot::Mutex;
 use tracing::error;
 
@@ -30,7 +24,6 @@ use super::open_files::OpenFiles;
 use crate::{
     identity::is_file_name,
     mesh::{journal_of, replicas},
-    rearrange::{Folder, RearrangeError, may_be_of, rearrange},
 };
 
 /// The folder of these replicas on a node's disk.
@@ -44,7 +37,6 @@ pub struct SiteReplicas {
     files: Arc<OpenFiles>,
     opened: AtomicUsize,
     env: Env,
-    ages: Arc<Ages>,
     retention: Retention,
     /// A cloud has none: its archive is its history.
     sealing: Option<Arc<Sealing>>,
@@ -57,8 +49,6 @@ pub struct SiteReplicas {
 struct Held {
     copies: BTreeMap<JournalId, replicas::Open>,
     windows: Vec<WindowSpec>,
-    /// The trunks whose files are closed, because records move between them.
-    moving: BTreeSet<JournalId>,
 }
 
 impl SiteReplicas {
@@ -66,23 +56,10 @@ impl SiteReplicas {
     ///
     /// # Errors
     /// When the folder cannot be listed.
-    pub fn open(
-        env: Env,
-        ages: Arc<Ages>,
-        retention: Retention,
-        sealing: Option<Arc<Sealing>>,
-    ) -> io::Result<SiteReplicas> {
+    pub fn open(env: Env, retention: Retention, sealing: Option<Arc<Sealing>>) -> io::Result<SiteReplicas> {
         let (files, opened, sites) = (OpenFiles::new(env.disk.clone()), AtomicUsize::new(0), Mutex::default());
-        let all = SiteReplicas {
-            env: env.clone(),
-            ages,
-            retention,
-            sealing,
-            sites,
-            files,
-            opened,
-            unopened: Mutex::default(),
-        };
+        let all =
+            SiteReplicas { env: env.clone(), retention, sealing, sites, files, opened, unopened: Mutex::default() };
         for site in env.disk.list(FOLDER)?.into_iter().filter(|site| is_file_name(site)) {
             let mut held = Held::default();
             for journal_id in env.disk.list(&format!("{FOLDER}/{site}"))?.iter().filter_map(|name| journal_of(name)) {
@@ -152,6 +129,11 @@ impl SiteReplicas {
         self.sites.lock().keys().cloned().collect()
     }
 
+    /// That of a site. A cloud deletes only what it has archived.
+    pub fn retention(&self) -> Retention {
+        self.retention
+    }
+
     pub fn is_of_cloud(&self) -> bool {
         self.sealing.is_none()
     }
@@ -162,74 +144,6 @@ impl SiteReplicas {
 
     pub fn journals_of(&self, site: &str) -> Vec<JournalId> {
         self.sites.lock().get(site).map(|held| held.copies.keys().copied().collect()).unwrap_or_default()
-    }
-
-    /// The ranges of a site's records that are on disk. Blocks.
-    pub fn held(&self, site: &str) -> Vec<(JournalId, Track, RangeSet)> {
-        let sites = self.sites.lock();
-        let copies = sites.get(site).into_iter().flat_map(|held| &held.copies);
-        let tracks = copies.flat_map(|(journal_id, open)| {
-            let replica = open.replica.lock();
-            let held = replica.held();
-            Track::ALL.map(|track| (*journal_id, track, held.track(track).clone()))
-        });
-        tracks.collect()
-    }
-
-    /// Those of the replicas of a site, with how far they have come. Blocks.
-    pub fn timelines(&self, site: &str) -> Vec<Timeline> {
-        let copies = self.sites.lock().get(site).map(|held| held.copies.clone()).unwrap_or_default();
-        let timeline = |(journal_id, open): (JournalId, replicas::Open)| {
-            let mut timeline = open.timeline(journal_id)?;
-            timeline.raise(Track::ALL.map(|track| Seq(open.replica.lock().held().track(track).last())));
-            Some(timeline)
-        };
-        copies.into_iter().filter_map(timeline).collect()
-    }
-
-    /// Brings the files of a family into its order. Returns whether that has changed what they cover. Blocks.
-    pub(super) fn conform(&self, site: &str, trunk: JournalId, family: &[Timeline]) -> Result<bool, RearrangeError> {
-        let mut files = self.timelines(site);
-        files.retain(|file| JournalId::trunk_of(file) == trunk);
-        let stays = |file: &Timeline| kept(file, family) >= file.last();
-        if files.len() == family.len() && files.iter().all(stays) {
-            for timeline in family {
-                let open = self.copy(site, JournalId::of(timeline)).map_err(io::Error::other)?;
-                if !open.has_stored(timeline) {
-                    open.replica.lock().turn_to(timeline, Seq::END)?;
-                }
-            }
-            return Ok(false);
-        }
-        let mut present =
-            Vec::from_iter(self.env.disk.list(&format!("{FOLDER}/{site}"))?.iter().filter_map(|name| journal_of(name)));
-        let closing = {
-            let mut sites = self.sites.lock();
-            let held = sites.entry(site.to_owned()).or_default();
-            if !files.is_empty() {
-                held.moving.insert(trunk);
-            }
-            let akin = files.iter().chain(family).map(JournalId::of);
-            let closing = Vec::from_iter(akin.filter_map(|journal_id| held.copies.remove(&journal_id)));
-            present.retain(|file| may_be_of(trunk, *file) && !held.copies.contains_key(file));
-            closing
-        };
-        drop(closing);
-        let open = |journal_id| {
-            self.files.retire(&path_of(site, journal_id));
-            self.open_file(site, journal_id)
-        };
-        let remove = |journal_id| self.env.disk.remove(&path_of(site, journal_id));
-        let opened = rearrange(&Folder { present, own: None, open: &open, remove: &remove }, family)?;
-        let mut sites = self.sites.lock();
-        let held = sites.entry(site.to_owned()).or_default();
-        held.copies.extend(opened);
-        held.moving.remove(&trunk);
-        Ok(true)
-    }
-
-    pub fn is_moving(&self, site: &str) -> bool {
-        self.sites.lock().get(site).is_some_and(|held| !held.moving.is_empty())
     }
 
     /// The replicas of a site and the definitions of its windows. `None` if there are none.
@@ -290,24 +204,6 @@ impl SiteReplicas {
         let open = self.open_file(site, journal_id).map_err(|error| error.to_string())?;
         self.sites.lock().entry(site.to_owned()).or_default().copies.insert(journal_id, open.clone());
         Ok(open)
-    }
-
-    /// Stores a run and returns how many of its records are new. Blocks.
-    ///
-    /// # Errors
-    /// When the write fails. Nothing of the run is stored then.
-    pub fn keep(&self, site: &str, run: Run) -> Result<u64, String> {
-        let journal_id = RunKey::of(&run).journal_id;
-        let open = self.copy(site, journal_id)?;
-        crate::mesh::record_reader::check_run(&open.reader, &run);
-        let commit = ReplicaCommit {
-            runs: vec![replicas::replica_run(run)],
-            retain: Some(self.ages.spare(self.retention)),
-            now_ms: self.ages.stamp_ms(),
-            ..ReplicaCommit::default()
-        };
-        let mut replica = open.replica.lock();
-        replica.commit(&commit).map(|committed| committed.records).map_err(|error| error.to_string())
     }
 
     /// Saves the definitions of a site's windows if they have changed. Blocks.

@@ -3,7 +3,7 @@
 //! Such a connection carries requests and their responses, on bidirectional streams, and
 //! nothing else: no datagrams, no pushes, no events of the mesh. The node is certified by the authority of its own
 //! site, which an operator has entered here. The handshake names the protocol, and each authority is valid only for its
-//! own protocol. The node that accepts the connection sends requests only when the other one has offered that.
+//! own protocol. The node that accepts the connection sends requests only when the other one has invited it, or offered that.
 
 use std::{
     net::SocketAddr,
@@ -85,18 +85,34 @@ impl Drop for Visitor {
     }
 }
 
-/// A connection to a node of another site. It closes when this is dropped.
+/// A connection to a node of another site.
 #[derive(Debug)]
 pub struct SiteLink {
     connection: Connection,
     pub peer: Origin,
     pub is_over_tcp: bool,
+    /// It closes when this is dropped.
+    is_owned: bool,
 }
 
 impl SiteLink {
     /// The connection over which a request has arrived.
     pub fn back_to(peer: Origin, request: &ReplyFrames) -> SiteLink {
-        SiteLink { connection: request.connection(), peer, is_over_tcp: false }
+        SiteLink { connection: request.connection(), peer, is_over_tcp: false, is_owned: true }
+    }
+
+    /// The same, but the connection outlasts this value.
+    pub fn borrowed_from(peer: Origin, request: &ReplyFrames) -> SiteLink {
+        SiteLink { connection: request.connection(), peer, is_over_tcp: false, is_owned: false }
+    }
+
+    pub fn has_brought(&self, request: &ReplyFrames) -> bool {
+        self.connection.stable_id() == request.connection().stable_id()
+    }
+
+    /// Lets the other node have so many requests at once.
+    pub fn allow_streams(&self, count: u32) {
+        self.connection.set_max_concurrent_bi_streams(VarInt::from_u32(count));
     }
 
     pub fn close(&self) {
@@ -144,7 +160,9 @@ impl SiteLink {
 
 impl Drop for SiteLink {
     fn drop(&mut self) {
-        self.close();
+        if self.is_owned {
+            self.close();
+        }
     }
 }
 
@@ -222,8 +240,12 @@ pub(super) fn welcome(shared: &Shared, connection: &Connection) -> Result<Visito
 
 /// Accepts the requests of a connection until it closes.
 pub(super) async fn serve(shared: &Arc<Shared>, connection: Connection, visitor: Visitor) {
+    serve_streams(shared, connection, visitor, QUESTIONS_MAX).await;
+}
+
+async fn serve_streams(shared: &Arc<Shared>, connection: Connection, visitor: Visitor, streams_max: u32) {
     connection.set_max_concurrent_uni_streams(VarInt::from_u32(0));
-    connection.set_max_concurrent_bi_streams(VarInt::from_u32(QUESTIONS_MAX));
+    connection.set_max_concurrent_bi_streams(VarInt::from_u32(streams_max));
     loop {
         let stream = tokio::select! {
             biased;
@@ -246,9 +268,15 @@ pub(super) async fn serve(shared: &Arc<Shared>, connection: Connection, visitor:
 }
 
 /// The same for a connection that this node has opened.
-pub(super) async fn serve_back(shared: &Arc<Shared>, link: &SiteLink) {
-    match welcome(shared, &link.connection) {
-        Ok(visitor) => serve(shared, link.connection.clone(), visitor).await,
+pub(super) async fn serve_back(shared: &Arc<Shared>, link: &SiteLink, streams_max: u32) {
+    let host = who(shared, &link.connection, None).map(|(state, at, origin)| {
+        let other = &state.others[at];
+        // It does not count against the limit of visitors.
+        let count = Arc::new(AtomicUsize::new(1));
+        Visitor { site: other.trusted.site.clone(), origin, count, ended: other.ended.clone() }
+    });
+    match host {
+        Ok(host) => serve_streams(shared, link.connection.clone(), host, streams_max).await,
         Err(why) => link.connection.close(VarInt::from_u32(REFUSED), why.as_bytes()),
     }
 }
@@ -304,7 +332,7 @@ pub(super) async fn call_over_tcp(shared: &Shared, site: &str, address: &str) ->
 
 fn identify(shared: &Shared, site: &str, connection: Connection, is_over_tcp: bool) -> Result<SiteLink, String> {
     match who(shared, &connection, Some(site)).map(|(_, _, peer)| peer) {
-        Ok(peer) => Ok(SiteLink { connection, peer, is_over_tcp }),
+        Ok(peer) => Ok(SiteLink { connection, peer, is_over_tcp, is_owned: true }),
         Err(why) => {
             connection.close(VarInt::from_u32(REFUSED), why.as_bytes());
             Err(why.to_owned())

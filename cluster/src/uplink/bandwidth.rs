@@ -42,6 +42,9 @@ impl Meter {
 
 impl Drop for Meter {
     fn drop(&mut self) {
+        if self.trusted.budget.is_none() {
+            return;
+        }
         self.count();
         self.sites.lines.lock().get_mut(&self.trusted.site).into_iter().for_each(Bandwidth::closed);
     }

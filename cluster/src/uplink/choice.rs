@@ -10,7 +10,7 @@ use millpond_proto::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Inner, ask, bandwidth};
+use super::{Inner, ask_for_ledger, bandwidth};
 use crate::{
     identity::Trusted,
     transport::{SiteLink, resolve},
@@ -98,7 +98,7 @@ pub(super) async fn earlier_is_up(sites: &Inner, trusted: &Trusted, earlier: &[S
     for (index, address) in earlier.iter().enumerate().cycle() {
         sites.env.sleep(pause(trusted)).await;
         if let Ok(link) = connect(sites, trusted, address).await
-            && ask(sites, &link, None).await.is_ok()
+            && ask_for_ledger(sites, &link, None).await.is_ok()
         {
             return index;
         }
@@ -111,7 +111,7 @@ pub(super) async fn udp_works(sites: &Inner, trusted: &Trusted, address: &str) {
     loop {
         sites.env.sleep(Span(pause(trusted).0.saturating_mul(UDP_PAUSES))).await;
         if let Ok(link) = connect_over_udp(sites, trusted, address).await
-            && ask(sites, &link, None).await.is_ok()
+            && ask_for_ledger(sites, &link, None).await.is_ok()
         {
             return;
         }

@@ -13,28 +13,24 @@ use millpond_api::{
     Services,
     alerts::{AlertAction, AlertQuery},
     audit::{AuditOutcome, AuditRecord, Author},
+    calls::CallError,
     commands::{NewCommand, Status},
     instructions::{Action, Instruction, Poll, Polled, UNKNOWN_ALERT, is_reserved, ledger},
     notifications::NewMute,
 };
-use millpond_core::{ids::device_hash, record, schema::Pattern, time::Span};
-use millpond_proto::{
-    sites::{Answer, QUESTION_BYTES_MAX, Question},
-    uplink::budget::Lane,
-    wire,
-};
+use millpond_core::{ids::device_hash, record, time::Span};
+use millpond_proto::sites::QUESTION_BYTES_MAX;
 use millpond_query::{ApiError, Json};
 use serde_json::json;
 
 use self::{diagnostics::Examinations, report::Reporter, wishes::Keeper};
 use super::bandwidth;
-use crate::{identity::Trusted, sites::Inner, transport::SiteLink};
+use crate::link::{self, Line, POLL};
 
 /// How often the node looks for the outcomes of commands, and for changes of its report.
 const LOOK_EVERY: [Span; 2] = [Span::from_millis(500), Span::from_secs(10)];
 const STAND_BY: Span = Span::from_secs(10);
 const RETRY: Span = Span::from_secs(1);
-const TIMEOUT: Span = Span::from_secs(120);
 const OUTCOME_BYTES_MAX: usize = QUESTION_BYTES_MAX / 4;
 /// With the prefix, a longer id would exceed the limit.
 const ID_BYTES_MAX: usize = 60;
@@ -42,10 +38,8 @@ const ID_BYTES_MAX: usize = 60;
 /// The connection to a cloud, and the node that acts for it.
 #[derive(Clone)]
 struct Uplink {
-    sites: Arc<Inner>,
+    line: Line,
     node: Arc<Services>,
-    trusted: Arc<Trusted>,
-    link: Arc<SiteLink>,
 }
 
 pub(super) struct Follower {
@@ -59,28 +53,20 @@ pub(super) struct Follower {
 }
 
 impl Uplink {
-    /// Keeps to the limits on bandwidth.
-    async fn ask(&self, question: &Question) -> Result<Answer, ApiError> {
-        let question = wire::encode(question);
-        self.sites.afford(&self.trusted, Lane::State, question.len()).await;
-        let answer = async { wire::decode(&self.link.ask(question).await.ok()?.next().await.ok()??).ok() };
-        self.sites.env.timeout(TIMEOUT, answer).await.ok().flatten().ok_or(ApiError::Unavailable)
-    }
-
     /// `None` unless this is the node of a cell.
     fn lacks(&self) -> Option<Vec<millpond_api::windows::Lack>> {
-        let site = &self.sites.own.node.site;
+        let site = &self.line.sites.own.node.site;
         site.is_cloud().then(|| site.lacks.lasting())
     }
 
     fn shares(&self, device: &str) -> bool {
-        !is_reserved(device) && self.trusted.terms.devices.iter().any(|of| Pattern::new(of).matches(device))
+        !is_reserved(device) && self.line.trusted.terms.has_device(device)
     }
 
     /// A user of the cloud, as this site names it.
     fn author(&self, author: Author) -> Author {
         Author {
-            login: format!("{}@{}", author.login, self.trusted.site),
+            login: format!("{}@{}", author.login, self.line.trusted.site),
             via: "cloud".to_owned(),
             tenant: None,
             ..author
@@ -96,7 +82,7 @@ impl Uplink {
             }
             _ => action.device().is_none_or(|device| self.shares(device)),
         };
-        match self.trusted.may(action.permit()) {
+        match self.line.trusted.may(action.permit()) {
             true if is_shared => Ok(()),
             true => Err(ApiError::Invalid("the site does not share this device with the cloud".to_owned())),
             false => Err(ApiError::Invalid(format!("the site does not permit `{}`", action.permit()))),
@@ -105,8 +91,8 @@ impl Uplink {
 }
 
 impl Follower {
-    pub fn new(sites: Arc<Inner>, node: Arc<Services>, trusted: Arc<Trusted>, link: Arc<SiteLink>) -> Follower {
-        let uplink = Uplink { sites, node, trusted, link };
+    pub fn new(line: Line, node: Arc<Services>) -> Follower {
+        let uplink = Uplink { line, node };
         Follower {
             reporter: Reporter::default(),
             keeper: Keeper::new(uplink.clone()),
@@ -119,22 +105,21 @@ impl Follower {
 
     /// Returns when the cloud's version has no instructions, or the connection has ended.
     pub async fn run(mut self) -> Option<()> {
-        let Uplink { sites, link, trusted, .. } = self.uplink.clone();
+        let Line { sites, link, trusted, .. } = self.uplink.line.clone();
         let _ = self.look().await;
         loop {
             let poll = self.poll();
-            let question = wire::encode(&Question::Instructions(record::encode(&poll).into()));
             // The cloud responds to changes at once, so only a poll without any is abandoned for another one.
             let has_news = poll.report.is_some() || !poll.outcomes.is_empty();
-            let frame = tokio::select! {
+            let response = tokio::select! {
                 biased;
-                frame = async { link.ask(question).await.ok()?.next().await.ok()? } => frame?,
+                response = link::call(&sites.env, &link, POLL, &poll) => response,
                 () = self.news(&poll), if !has_news => continue,
             };
-            let pause = match wire::decode(&frame).ok()? {
-                Answer::Instructions(body) => self.take(poll, record::decode(&body).ok()?).await,
-                Answer::Busy { .. } => RETRY,
-                _ => return None,
+            let pause = match response {
+                Ok(polled) => self.take(poll, polled).await,
+                Err(CallError::Refused(_) | CallError::NoResponse) if !link.is_over() => RETRY,
+                Err(_) => return None,
             };
             sites.env.sleep(bandwidth::unhurried(&trusted, pause)).await;
         }
@@ -155,7 +140,7 @@ impl Follower {
     async fn take(&mut self, poll: Poll, polled: Polled) -> Span {
         self.outcomes.retain(|id, _| !poll.outcomes.contains_key(id));
         if let Some(report) = poll.report {
-            self.reporter.told(report, self.uplink.sites.env.now());
+            self.reporter.told(report, self.uplink.line.sites.env.now());
         }
         let mut pause = Span::ZERO;
         let all = match polled {
@@ -166,7 +151,7 @@ impl Follower {
             }
             Polled::Wishes(digest) => {
                 if let Err(error) = self.keeper.compare(digest).await {
-                    tracing::debug!(cloud = self.uplink.trusted.site, %error, "the wishes of the cloud wait");
+                    tracing::debug!(cloud = self.uplink.line.trusted.site, %error, "the wishes of the cloud wait");
                     pause = RETRY;
                 }
                 Vec::new()
@@ -179,7 +164,7 @@ impl Follower {
                 Err(error) if is_final(&error) => self.finished(&id, Status::Failed { error: error.to_string() }),
                 // Later ones must not overtake it.
                 Err(error) => {
-                    tracing::warn!(cloud = self.uplink.trusted.site, id, %error, "an instruction of the cloud waits");
+                    tracing::warn!(cloud = self.uplink.line.trusted.site, id, %error, "an instruction of the cloud waits");
                     return RETRY;
                 }
             }
@@ -192,10 +177,10 @@ impl Follower {
     async fn news(&mut self, poll: &Poll) {
         while self.outcomes.is_empty() && self.reporter.news().is_none() && self.keeper.digests() == poll.wishes {
             // The totals of a cloud above wait for what a cell reports.
-            let is_cell = self.uplink.sites.own.node.site.is_cloud();
+            let is_cell = self.uplink.line.sites.own.node.site.is_cloud();
             let is_idle = !is_cell && self.running.is_empty() && self.examinations.ids().next().is_none();
-            let pause = bandwidth::unhurried(&self.uplink.trusted, LOOK_EVERY[usize::from(is_idle)]);
-            self.uplink.sites.env.sleep(pause).await;
+            let pause = bandwidth::unhurried(&self.uplink.line.trusted, LOOK_EVERY[usize::from(is_idle)]);
+            self.uplink.line.sites.env.sleep(pause).await;
             let _ = self.look().await;
         }
     }
@@ -216,7 +201,7 @@ impl Follower {
     }
 
     fn own_id(&self, id: &str) -> String {
-        let cloud = &self.uplink.trusted.site;
+        let cloud = &self.uplink.line.trusted.site;
         if id.len() <= ID_BYTES_MAX { format!("{cloud}.{id}") } else { format!("{cloud}.{:x}", device_hash(id)) }
     }
 
@@ -242,7 +227,7 @@ impl Follower {
             return Ok(());
         }
         let node = self.uplink.node.clone();
-        let cloud = &self.uplink.trusted.site;
+        let cloud = &self.uplink.line.trusted.site;
         let own_id = self.own_id(id);
         let is_command = matches!(action, Action::Command { .. });
         let (device, name, body) = match &action {

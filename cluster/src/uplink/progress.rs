@@ -1,12 +1,12 @@
 //! Shows the progress of deliveries in metrics and at `/v1/uplinks`.
 
-use std::{collections::BTreeMap, sync::Arc};
-
 use millpond_core::{ids::Origin, record::Track};
-use millpond_proto::uplink::{Brought, Lane};
+use millpond_proto::uplink::Brought;
 
-use super::{Feeding, Route, placement::Placed};
-use crate::sites::{Inner, Upward};
+use crate::{
+    link::{journals::Left, placement::Placed},
+    sites::{Inner, Upward},
+};
 
 impl Inner {
     pub(crate) fn show_upward(&self, cloud: &str, change: impl FnOnce(&mut Upward)) {
@@ -16,14 +16,10 @@ impl Inner {
         self.metrics.connected.with_label_values(&[cloud]).set(i64::from(connected));
     }
 
-    pub(crate) fn show_progress(&self, cloud: &str, feeding: &BTreeMap<Route, Arc<Feeding>>) {
-        let own = &self.own;
-        let own_left = feeding.values().find(|feed| feed.is_live).map_or([0, 0], |feed| feed.left());
-        let all = feeding.values().map(|feed| feed.left()).fold([0, 0], |a, b| [a[0] + b[0], a[1] + b[1]]);
+    pub(crate) fn show_progress(&self, cloud: &str, Left { own, all }: Left) {
         self.show_undelivered(cloud, all);
-        self.show_upward(cloud, |upward| {
-            upward.progress.measured(self.env.now(), own.node.progress.head().0, own_left, all)
-        });
+        let head = self.own.node.progress.head().0;
+        self.show_upward(cloud, |upward| upward.progress.measured(self.env.now(), head, own, all));
     }
 
     /// While the cloud cannot be reached, records since the last contact also count as undelivered.
@@ -52,9 +48,5 @@ impl Inner {
             (brought.journal_id(), name(brought.origin).unwrap_or_else(|| brought.origin.short()), brought.by, left)
         };
         self.show_upward(cloud, |upward| upward.journals = brought.iter().map(row).collect());
-    }
-
-    pub(crate) fn delivered(&self, cloud: &str, lane: Lane, bytes: usize) {
-        self.metrics.delivered_bytes.with_label_values(&[cloud, lane.name()]).inc_by(bytes as u64);
     }
 }

@@ -20,8 +20,11 @@ use millpond_proto::{
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::{bandwidth, corrections, shifts};
-use crate::{identity::Trusted, mesh::MeshMsg, sites::Inner, transport::SiteLink};
+use super::bandwidth;
+use crate::{
+    link::{Line, rows},
+    mesh::MeshMsg,
+};
 
 const PIECE_BYTES: usize = 256 << 10;
 /// The cloud may have to read its archive.
@@ -30,9 +33,7 @@ const POLL: Span = Span::from_millis(20);
 
 /// The refills over one connection.
 pub(super) struct Refiller {
-    sites: Arc<Inner>,
-    trusted: Arc<Trusted>,
-    link: Arc<SiteLink>,
+    line: Line,
     state: Mutex<State>,
 }
 
@@ -45,21 +46,21 @@ struct State {
 }
 
 impl Refiller {
-    pub fn new(sites: Arc<Inner>, trusted: Arc<Trusted>, link: Arc<SiteLink>) -> Arc<Refiller> {
-        Arc::new(Refiller { sites, trusted, link, state: Mutex::default() })
+    pub fn new(line: Line) -> Arc<Refiller> {
+        Arc::new(Refiller { line, state: Mutex::default() })
     }
 
     /// Tells the mesh what the cloud has, and requests what the site lacks.
     pub async fn review(self: &Arc<Self>, env: &Env, session: &CancellationToken, kept: &[InCloud]) {
         let theirs = Vec::from_iter(kept.iter().map(|journal| self.with_offers(journal)));
-        let cloud = self.trusted.site.clone();
-        let compared = self.sites.ask_mesh(move |mesh, reply| {
+        let cloud = self.line.trusted.site.clone();
+        let compared = self.line.sites.ask_mesh(move |mesh, reply| {
             let wanted = mesh.compare_with_cloud(&cloud, theirs);
             let _ = reply.send((wanted, mesh.keeps_recalled()));
         });
         let Some((wanted, has_lost)) = compared.await else { return };
         self.show(&wanted);
-        self.sites.show_upward(&self.trusted.site, |upward| upward.has_lost_records = false);
+        self.line.sites.show_upward(&self.line.trusted.site, |upward| upward.has_lost_records = false);
         let mut state = self.state.lock();
         let needs_rows = !state.has_rows && (has_lost || !wanted.is_empty());
         if state.is_busy || !needs_rows && wanted.is_empty() {
@@ -69,7 +70,7 @@ impl Refiller {
         let me = self.clone();
         let work = session.clone().run_until_cancelled_owned(async move {
             if me.fetch_all(needs_rows, wanted).await.is_none() {
-                tracing::debug!(cloud = me.trusted.site, "a refill was interrupted; retrying");
+                tracing::debug!(cloud = me.line.trusted.site, "a refill was interrupted; retrying");
             }
             me.state.lock().is_busy = false;
         });
@@ -78,7 +79,7 @@ impl Refiller {
 
     fn with_offers(&self, journal: &InCloud) -> InCloud {
         let mut journal = journal.clone();
-        for track in Track::ALL.into_iter().filter(|track| !self.trusted.terms.filters()[*track as usize]) {
+        for track in Track::ALL.into_iter().filter(|track| !self.line.trusted.terms.filters()[*track as usize]) {
             let all = RangeSet::from_iter([(0, journal.timeline.ends[track as usize].0)]);
             let lacking = self.state.lock().lacking.get(&(JournalId::of(&journal.timeline), track)).cloned();
             journal.offered[track as usize] = all.without(&lacking.unwrap_or_default());
@@ -90,8 +91,8 @@ impl Refiller {
         let of_track =
             |track| wanted.iter().filter(|of| of.run.track == track).map(|of| of.run.last.0 - of.run.first.0 + 1).sum();
         let left = u64::max(of_track(Track::Results), of_track(Track::Raw));
-        let cloud = &self.trusted.site;
-        self.sites.show_upward(cloud, |upward| match (std::mem::replace(&mut upward.refill_left, left), left) {
+        let cloud = &self.line.trusted.site;
+        self.line.sites.show_upward(cloud, |upward| match (std::mem::replace(&mut upward.refill_left, left), left) {
             (0, 1..) => tracing::info!(cloud, records = left, "getting lost records back from the cloud"),
             (1.., 0) => tracing::info!(cloud, "the refill has ended"),
             _ => {}
@@ -100,8 +101,7 @@ impl Refiller {
 
     async fn fetch_all(&self, needs_rows: bool, wanted: Vec<Refill>) -> Option<()> {
         if needs_rows {
-            corrections::fetch(&self.sites, &self.trusted, &self.link).await?;
-            shifts::fetch(&self.sites, &self.trusted, &self.link).await?;
+            rows::take_back(&self.line).await?;
             self.state.lock().has_rows = true;
         }
         for refill in wanted {
@@ -115,13 +115,13 @@ impl Refiller {
         let journal_id = JournalId { incarnation: from, ..wanted.journal_id };
         let class = if track == Track::Raw { Class::Raw } else { Class::Pane };
         let max_age_ms =
-            millpond_actors::retention_of(&self.sites.settings.now().retention).rules[class as usize].max_age_ms;
+            millpond_actors::retention_of(&self.line.sites.settings.now().retention).rules[class as usize].max_age_ms;
         let question = wire::encode(&Question::Refill { journal_id, track, first, last, max_age_ms });
-        let (mut out, mut answers) = self.link.open(Class::Raw, question).await.ok()?;
+        let (mut out, mut answers) = self.line.link.open(Class::Raw, question).await.ok()?;
         while first <= last {
-            out.send(wire::encode(&PIECE_BYTES.min(bandwidth::at_once(&self.trusted)))).await.ok()?;
-            let frame = self.sites.env.timeout(TIMEOUT, answers.next()).await.ok()?.ok()??;
-            self.sites.afford(&self.trusted, Lane::Backlog, frame.len()).await;
+            out.send(wire::encode(&PIECE_BYTES.min(bandwidth::at_once(&self.line.trusted)))).await.ok()?;
+            let frame = self.line.sites.env.timeout(TIMEOUT, answers.next()).await.ok()?.ok()??;
+            self.line.sites.afford(&self.line.trusted, Lane::Backlog, frame.len()).await;
             match wire::decode(&frame).ok()? {
                 Answer::Run(run)
                     if run.last <= last
@@ -144,9 +144,9 @@ impl Refiller {
     async fn store(&self, run: Run) -> Option<()> {
         loop {
             let run = run.clone();
-            match self.sites.ask_mesh(move |mesh, reply| _ = reply.send(mesh.refilled(run))).await? {
+            match self.line.sites.ask_mesh(move |mesh, reply| _ = reply.send(mesh.refilled(run))).await? {
                 Refilled::Taken => return Some(()),
-                Refilled::Later => self.sites.env.sleep(POLL).await,
+                Refilled::Later => self.line.sites.env.sleep(POLL).await,
                 Refilled::Refused => return None,
             }
         }
@@ -155,7 +155,7 @@ impl Refiller {
 
 impl Drop for Refiller {
     fn drop(&mut self) {
-        let cloud = self.trusted.site.clone();
-        let _ = self.sites.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.cloud_lost(&cloud))));
+        let cloud = self.line.trusted.site.clone();
+        let _ = self.line.sites.mesh.cast(MeshMsg::Call(Box::new(move |mesh| mesh.cloud_lost(&cloud))));
     }
 }

@@ -45,6 +45,12 @@ fn a_total_warns_while_one_node_of_a_site_cannot_reach_the_cloud() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn a_total_warns_until_a_site_delivers_to_a_restarted_cloud() {
+    check(include_str!("../../regressions/total_after_return.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn the_actor_of_a_site_continues_where_it_has_failed() {
     let bugs = [Bug::CoverageOfFirstOpening, Bug::PublishAgainAfterRestart];
     check(include_str!("../../regressions/site_actor_restarts.toml"), &bugs);

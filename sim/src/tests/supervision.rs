@@ -115,6 +115,18 @@ fn the_actor_of_another_site_restarts() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn the_actors_of_a_cloud_restart_alone_and_keep_their_state() {
+    let faults = "[[fault]]\nevery = [\"1s\", \"3s\"]\nkind = \"panic\"\nnode = \"above\"\nactor = \"cloud\"\n";
+    let Outcome { report, evidence } = run(&(SITE.to_owned() + faults), 1);
+    assert!(report.kept(), "{:#?}", report.broken);
+    let above = &evidence.nodes[3];
+    assert_eq!(above.boots, 1);
+    let last = above.samples.iter().rfind(|sample| sample.up).expect("it was up");
+    assert!(metric(last, "millpond_actor_failures_total{branch=\"cloud\"}") >= 5.0);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn a_panic_of_the_mesh_ends_the_node_and_loses_nothing() {
     let Outcome { report, evidence } = run(&(SITE.to_owned() + &panic_in("mesh")), 1);
     assert!(report.kept(), "{:#?}", report.broken);

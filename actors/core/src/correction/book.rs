@@ -116,6 +116,11 @@ impl Book {
         undone.chain(self.made.values().cloned().map(Entry::Made))
     }
 
+    /// The ids of those whose devices a cloud has forgotten.
+    pub fn erased(&self) -> impl Iterator<Item = &String> {
+        self.erased.iter()
+    }
+
     /// Whether an entry would add a correction or values beyond the limits.
     pub fn is_too_full_for(&self, entry: &Entry) -> bool {
         let known = self.made.get(entry.id());

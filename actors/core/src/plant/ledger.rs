@@ -99,9 +99,10 @@ pub struct Ledger {
     /// By site.
     days: BTreeMap<String, Stamps>,
     count: usize,
-    /// Rises with each version, and with each day of the node's own site.
+    /// Rises with each version.
     pub edits: u64,
-    pub stored: u64,
+    /// By site. It rises with each day that is stored.
+    stored: BTreeMap<String, u64>,
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -247,7 +248,7 @@ impl Ledger {
                 self.marks.entry(machine).or_default().0.insert((change, date, node), count);
             }
             Row::Day(Packed { site, machine, date, stamp, .. }) => {
-                self.stored += u64::from(site.is_empty());
+                *self.stored.entry(site.clone()).or_default() += 1;
                 let known = self.days.entry(site).or_default().entry(machine).or_default().insert(date, stamp);
                 self.count += usize::from(known.is_none());
             }
@@ -272,13 +273,18 @@ impl Ledger {
         self.days.get(site).unwrap_or(&NONE)
     }
 
+    /// It rises with each day of the site that is stored.
+    pub fn stored(&self, site: &str) -> u64 {
+        self.stored.get(site).copied().unwrap_or(0)
+    }
+
     /// The digest of the stamps of a machine's days in a week.
     pub fn week_stamps(&self, machine: &str, monday: Date) -> u64 {
         let days = self.stamps("").get(machine).into_iter().flat_map(|days| days.range(monday..monday.plus(7)));
         days.fold(0, |digest, (_, stamp)| mix(digest, stamp.0))
     }
 
-    /// Those that have delivered days to this cloud.
+    /// Those that have delivered days. The site of a cell is `CELL/SITE`.
     pub fn sites(&self) -> impl Iterator<Item = &str> {
         self.days.keys().map(String::as_str).filter(|site| !site.is_empty())
     }

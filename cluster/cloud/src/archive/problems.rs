@@ -1,13 +1,18 @@
 //! Says what is wrong with the archive: to health, and to the queries that it concerns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_core::{
+    planted::{self, Bug},
     record::Class,
     time::{Span, Timestamp},
 };
 use millpond_env::Mono;
-use millpond_lake::{LakeError, Loss, results::noun};
+use millpond_lake::{Commit, LakeError, Loss, Source, results::noun};
+use millpond_proto::RangeSet;
 use millpond_store::ReadError;
 
 use super::Archive;
@@ -71,25 +76,78 @@ impl Work {
     }
 }
 
-/// By what could not be done: since when, and the last cause.
-pub(super) type Failing = BTreeMap<Work, (Mono, Failure)>;
+#[derive(Default)]
+pub(super) struct Troubles {
+    /// By what could not be done: since when, and the last cause.
+    failing: BTreeMap<Work, (Mono, Failure)>,
+    /// The last record that the replica has deleted, for the journals of which the ledger lacks an earlier one.
+    floors: BTreeMap<Source, u64>,
+}
+
+impl Troubles {
+    fn note(&mut self, now: Mono, work: Work, outcome: Result<(), Failure>) {
+        let since = self.failing.remove(&work).map_or(now, |(since, _)| since);
+        if let Err(failure) = outcome {
+            self.failing.insert(work, (since, failure));
+        }
+    }
+
+    pub fn forget_restored(&mut self, commit: &Commit) {
+        self.floors.retain(|source, floor| !commit.ledger.covers(source, 1, *floor));
+    }
+}
 
 impl Archive {
     /// Notes the outcome of some work. Returns whether it has succeeded.
-    pub(super) fn report(&self, work: Work, outcome: Result<(), Failure>) -> bool {
-        let mut failing = self.failing.lock();
-        let since = failing.remove(&work).map_or(self.env.now(), |(since, _)| since);
-        let Err(failure) = outcome else { return true };
-        self.metrics.failures.inc();
-        tracing::warn!(why = failure.why, "{}; retrying", work.failed(self.class));
-        failing.insert(work, (since, failure));
-        false
+    pub(super) async fn report(&self, work: Work, outcome: Result<(), Failure>) -> bool {
+        if let Err(failure) = &outcome {
+            self.metrics.failures.inc();
+            tracing::warn!(why = failure.why, "{}; retrying", work.failed(self.class));
+        }
+        let has_succeeded = outcome.is_ok();
+        if !has_succeeded || self.troubles.read().failing.contains_key(&work) {
+            let now = self.env.now();
+            let _ = self.troubles.ask(move |troubles| troubles.note(now, work, outcome)).await;
+        }
+        has_succeeded
+    }
+
+    /// Compares the ledger with the last records that replicas have deleted.
+    pub(super) async fn note_floors(&self, commit: &Commit, floors: impl IntoIterator<Item = (Source, u64)>) {
+        // The sites would resend what these bugs delete.
+        if planted::is(Bug::ReleaseBeforeManifest) || planted::is(Bug::DeleteUnarchivedResults) {
+            return;
+        }
+        let open =
+            Vec::from_iter(floors.into_iter().filter(|(source, floor)| !commit.ledger.covers(source, 1, *floor)));
+        if !open.is_empty() {
+            let _ = self.troubles.ask(|troubles| troubles.floors.extend(open)).await;
+        }
+    }
+
+    /// A commit that has what replicas have deleted up to these numbers. What it lacks of that counts as lost.
+    pub(crate) async fn commit_for(&self, floors: Vec<(Source, u64)>) -> Result<Arc<Commit>, LakeError> {
+        let mut commit = self.lake.newest();
+        if floors.iter().any(|(source, floor)| !commit.ledger.covers(source, 1, *floor)) {
+            commit = self.lake.refresh().await?;
+            self.note_floors(&commit, floors).await;
+        }
+        Ok(commit)
+    }
+
+    /// The records that neither the replicas nor the ledger have.
+    pub(super) fn lacking(&self) -> BTreeMap<Source, RangeSet> {
+        let commit = self.lake.newest();
+        let gaps = |(source, floor): (&Source, &u64)| {
+            (source.clone(), RangeSet::from_iter(commit.ledger.gaps(source, 1, *floor)))
+        };
+        self.troubles.read().floors.iter().map(gaps).filter(|(_, gaps)| !gaps.is_empty()).collect()
     }
 
     /// The reasons for health.
     pub(crate) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        for (work, (since, Failure { why, is_damage })) in self.failing.lock().iter() {
+        for (work, (since, Failure { why, is_damage })) in &self.troubles.read().failing {
             let what = work.failed(self.class);
             if *is_damage {
                 problems.push(format!("{what} (MP0406): {why}"));
@@ -132,7 +190,7 @@ impl Archive {
     }
 
     fn awaited_sites(&self, is_asked: &dyn Fn(&str) -> bool) -> Option<String> {
-        let lacking = self.refill.lock().lacking(&self.lake.newest());
+        let lacking = self.lacking();
         let sites = BTreeSet::from_iter(lacking.keys().map(|source| &*source.site).filter(|site| is_asked(site)));
         let mut names = Vec::from_iter(sites.iter().copied().take(NAMED_MAX)).join(", ");
         if sites.len() > NAMED_MAX {

@@ -6,11 +6,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
-    sync::Arc,
 };
 
 use millpond_actors::{panes::cross_site_windows::Merged, site::lacks::Lacking};
 use millpond_api::windows::Lack;
+use millpond_cluster::intake::Intake;
 use millpond_core::{
     ids::Seq,
     record::{Class, RecordKind, Track},
@@ -20,7 +20,7 @@ use millpond_core::{
 use millpond_proto::replication::JournalId;
 use millpond_store::ReadError;
 
-use crate::{Inner, saved::Head};
+use crate::{Context, saved::Head};
 
 const EVERY: Span = Span::from_millis(900);
 /// A site is heard every two seconds, and its results are noticed two looks later.
@@ -98,13 +98,13 @@ impl Lag {
 
 impl Absences {
     /// After a start, all sites are absent until they have caught up.
-    pub fn new(cloud: &Inner) -> Absences {
+    pub fn new(cloud: &Context) -> Absences {
         let sites = cloud.replicas.sites().into_iter().map(|site| (site, Site::default())).collect();
         Absences { sites, lasting: Vec::new(), looked_at: None }
     }
 
     /// `windows` are those of the cloud.
-    pub async fn look(&mut self, cloud: &Arc<Inner>, windows: &[WindowSpec]) {
+    pub async fn look(&mut self, cloud: &Context, intake: &Intake, windows: &[WindowSpec]) {
         let now = cloud.env.now();
         if self.looked_at.is_some_and(|at| now.since(at) < EVERY) {
             return;
@@ -115,19 +115,19 @@ impl Absences {
             return;
         }
         let mut positions = BTreeMap::from_iter(cloud.replicas.sites().into_iter().map(|site| (site, Vec::new())));
-        for ((site, journal_id), row) in &cloud.board.lock().rows {
+        for ((site, journal_id), row) in intake.board().rows() {
             let position = Position { head: row.holding.head, applied: row.ready[Track::Results as usize] };
             positions.entry(site.clone()).or_default().push((*journal_id, position));
         }
-        let least = PATIENCE + Span::from_millis(4 * i64::from(cloud.pause_ms().unwrap_or(0)));
+        let least = PATIENCE + Span(4 * intake.pause().0);
         for (name, positions) in positions.into_iter().filter(|(site, _)| cloud.links.trusts(site)) {
-            let heard_at = cloud.presence.lock().heard_at(&name);
-            let patience = cloud.presence.lock().patience(&name, least);
+            let heard_at = cloud.presence.read().heard_at(&name);
+            let patience = cloud.presence.read().patience(&name, least);
             let is_recent = |at: Option<Mono>| at.is_some_and(|at| now.since(at) < patience);
             let new = || Site { lag: Lag { current_at: heard_at, ..Lag::default() }, absent: None };
             let site = self.sites.entry(name.clone()).or_insert_with(new);
             let nodes = positions.iter().map(|(journal_id, _)| journal_id.origin);
-            site.lag.look(now, cloud.presence.lock().all_heard_at(&name, nodes, now), &positions);
+            site.lag.look(now, cloud.presence.read().all_heard_at(&name, nodes, now), &positions);
             if is_recent(site.lag.current_at) {
                 site.absent.take_if(|_| !cloud.windows.late.has_site(&name));
             } else if site.absent.is_none() {
@@ -163,9 +163,9 @@ impl Absences {
 }
 
 /// What the totals lack of one site, or of a cell and its sites.
-fn lacks_of(cloud: &Inner, site: &str, absent: Option<(Reached, &str)>, windows: &[WindowSpec]) -> Vec<Lack> {
+fn lacks_of(cloud: &Context, site: &str, absent: Option<(Reached, &str)>, windows: &[WindowSpec]) -> Vec<Lack> {
     let announced = cloud.replicas.windows(site);
-    let of_cell = cloud.presence.lock().reports.get(site).and_then(|(_, report)| report.lacks.clone());
+    let of_cell = cloud.presence.read().reports.get(site).and_then(|(_, report)| report.lacks.clone());
     let mut lacks = Vec::new();
     for ours in windows {
         let (after, why) = match (announced.iter().find(|theirs| theirs.name == ours.name), absent) {
@@ -188,9 +188,9 @@ fn lacks_of(cloud: &Inner, site: &str, absent: Option<(Reached, &str)>, windows:
 }
 
 /// If the replicas cannot be read, all panes may lack the site.
-async fn reached(cloud: &Inner, site: &str, current_at: Option<Timestamp>) -> Reached {
+async fn reached(cloud: &Context, site: &str, current_at: Option<Timestamp>) -> Reached {
     let (replicas, _) = cloud.replicas.copies(site).unwrap_or_default();
-    let read = cloud.unblock(move || {
+    let read = cloud.threads.unblock(move || {
         let mut reached = Reached::default();
         for replica in replicas {
             let deleted_until = Head::current(&replica.reader)?.deleted_until;
@@ -237,7 +237,7 @@ mod tests {
         let [north, west] = [1, 2].map(|byte| millpond_core::ids::Origin([byte; 16]));
         let mut presence = crate::presence::Presence::new(Default::default(), at(0));
         let heard = [(north, 2), (west, 10), (north, 30), (north, 60)].map(|(node, second)| {
-            presence.hear("mill", node, at(second));
+            presence.hear("mill", node, true, at(second));
             presence.all_heard_at("mill", [north, west].into_iter(), at(second))
         });
         assert_eq!(heard, [None, Some(at(2)), Some(at(10)), Some(at(60))]);

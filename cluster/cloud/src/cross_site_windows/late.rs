@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use millpond_actors::{
     journal::read::unreadable,
     panes::cross_site_windows::{Late, published},
+    supervision::{Inbox, Mailbox, Published, Subject, View},
 };
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
@@ -12,12 +13,12 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Encoding, Env, StateFile};
+use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-use super::{Windows, reading::Reading};
-use crate::Inner;
+use super::{Failing, publisher::Again, reading::Reading};
+use crate::{Context, context::Actors};
 
 /// A round reads the panes of all sites, so late results are collected for this long.
 const PAUSE: Span = Span::from_secs(3);
@@ -26,13 +27,24 @@ const MERGING_AGAIN: &str = "late results cannot be added to the windows over al
 
 /// What is to be merged again. It is saved before the results count as applied.
 pub(super) struct Backlog {
+    keeper: Mailbox<Keeper>,
+    lists: View<Lists>,
+    merger: Mailbox<Merger>,
+}
+
+/// The actor that owns the backlog and its file.
+struct Keeper {
     env: Env,
-    waiting: Mutex<Work>,
-    /// What the present round has taken.
-    running: Mutex<Work>,
+    lists: Published<Lists>,
     /// What the file has.
-    saved: tokio::sync::Mutex<Vec<Late>>,
-    has_work: Notify,
+    saved: Vec<Late>,
+}
+
+#[derive(Default)]
+struct Lists {
+    waiting: Work,
+    /// What the present round has taken.
+    running: Work,
 }
 
 #[derive(Default)]
@@ -57,63 +69,73 @@ impl Work {
     }
 }
 
+impl Lists {
+    fn panes(&self) -> Vec<Late> {
+        [&self.running.panes[..], &self.waiting.panes].concat()
+    }
+
+    fn begin_round(&mut self) {
+        self.running.add(std::mem::take(&mut self.waiting));
+    }
+
+    fn end_round(&mut self, left: Vec<Late>) {
+        self.running.sites.retain(|_| !left.is_empty());
+        self.running.panes = left;
+    }
+}
+
 impl Backlog {
     /// Blocks.
-    pub fn open(env: &Env) -> Backlog {
+    pub fn open(env: &Env, actors: &Actors, merger: Mailbox<Merger>) -> Backlog {
         let panes = file(env).read().unwrap_or_else(|error| {
             tracing::warn!(%error, "the list of panes with late results cannot be read; their totals may lack a site");
             None
         });
-        let panes = panes.unwrap_or_default();
-        Backlog {
-            env: env.clone(),
-            saved: panes.clone().into(),
-            waiting: Work { panes, sites: BTreeSet::new() }.into(),
-            running: Mutex::default(),
-            has_work: Notify::new(),
-        }
+        let saved = panes.unwrap_or_default();
+        let waiting = Work { panes: saved.clone(), sites: BTreeSet::new() };
+        let lists = Published::new(Lists { waiting, running: Work::default() });
+        let inbox = Inbox::default();
+        let backlog = Backlog { keeper: inbox.mailbox(), lists: lists.view(), merger };
+        actors.start("late results", inbox, Keeper { env: env.clone(), lists, saved });
+        backlog
     }
 
     pub async fn add(&self, site: Option<&str>, panes: Vec<Late>) {
         if !panes.is_empty() {
-            self.waiting.lock().add(Work { panes, sites: site.map(str::to_owned).into_iter().collect() });
-            self.save().await;
-            self.has_work.notify_one();
+            let more = Work { panes, sites: site.map(str::to_owned).into_iter().collect() };
+            self.change(|lists| lists.waiting.add(more)).await;
+            self.merger.wake();
         }
     }
 
     pub fn panes(&self) -> Vec<Late> {
-        let waiting = self.waiting.lock();
-        [&self.running.lock().panes[..], &waiting.panes].concat()
+        self.lists.read().panes()
     }
 
     pub fn has_site(&self, site: &str) -> bool {
-        let waiting = self.waiting.lock();
-        waiting.sites.contains(site) || self.running.lock().sites.contains(site)
+        let lists = self.lists.read();
+        lists.waiting.sites.contains(site) || lists.running.sites.contains(site)
     }
 
-    fn begin_round(&self) -> Vec<Late> {
-        let mut waiting = self.waiting.lock();
-        let mut running = self.running.lock();
-        running.add(std::mem::take(&mut waiting));
-        running.panes.clone()
+    /// Returns when the change is saved.
+    async fn change(&self, change: impl FnOnce(&mut Lists) + Send + 'static) {
+        let changed = self.keeper.run(|keeper| {
+            change(&mut keeper.lists.change());
+            Box::pin(keeper.save())
+        });
+        // The appliers stop before this actor.
+        let _ = changed.await;
     }
+}
 
-    async fn end_round(&self, left: Vec<Late>) {
-        {
-            let mut running = self.running.lock();
-            running.sites.retain(|_| !left.is_empty());
-            running.panes = left;
-        }
-        self.save().await;
-    }
+impl Subject for Keeper {}
 
-    async fn save(&self) {
-        let mut saved = self.saved.lock().await;
-        let panes = self.panes();
-        if *saved != panes {
+impl Keeper {
+    async fn save(&mut self) {
+        let panes = self.lists.read().panes();
+        if self.saved != panes {
             match file(&self.env).save(panes.clone()).await {
-                Ok(()) => *saved = panes,
+                Ok(()) => self.saved = panes,
                 Err(error) => tracing::warn!(%error, "the list of panes with late results could not be saved"),
             }
         }
@@ -124,56 +146,65 @@ fn file(env: &Env) -> StateFile<Vec<Late>> {
     StateFile::new(env, "control/late-panes.json", Encoding::Json)
 }
 
-impl Windows {
-    /// Runs until the node stops.
-    pub async fn merge_late(self: Arc<Self>, cloud: Arc<Inner>) {
-        loop {
-            if self.late.panes().is_empty() {
-                self.late.has_work.notified().await;
-            }
-            cloud.env.sleep(PAUSE).await;
-            let mut outcome = Ok(());
-            let mut left = Vec::new();
-            for late in self.late.begin_round() {
-                match self.merge_again(&cloud, &late).await {
-                    Ok(rest) => left.extend(rest),
-                    Err(error) => {
-                        outcome = Err(error);
-                        left.push(late);
-                    }
+/// The actor that works off the backlog.
+pub(super) struct Merger {
+    pub cloud: Arc<Context>,
+    pub failing: Published<Failing>,
+}
+
+#[boxed_async]
+impl Subject for Merger {
+    async fn tick(&mut self) -> Option<Span> {
+        let cloud = &self.cloud;
+        let backlog = &cloud.windows.late;
+        if backlog.panes().is_empty() {
+            return None;
+        }
+        cloud.env.sleep(PAUSE).await;
+        backlog.change(Lists::begin_round).await;
+        let running = backlog.lists.read().running.panes.clone();
+        let mut outcome = Ok(());
+        let mut left = Vec::new();
+        for late in running {
+            match merge_again(cloud, &late).await {
+                Ok(rest) => left.extend(rest),
+                Err(error) => {
+                    outcome = Err(error);
+                    left.push(late);
                 }
             }
-            self.late.end_round(left).await;
-            self.report(MERGING_AGAIN, outcome);
         }
-    }
-
-    /// Returns the panes that have to wait, such as those that are too many for the memory.
-    async fn merge_again(&self, cloud: &Arc<Inner>, late: &Late) -> Result<Option<Late>, ApiError> {
-        let _horizons = self.horizons.lock().await;
-        let late = Late { first: late.first.max(kept_since(cloud, &late.tenant)), ..late.clone() };
-        let dropped = self.merged.lock().dropped(&late).filter(|late| late.first <= late.last);
-        // This covers those that are still in memory.
-        if !self.publish().await? {
-            return Ok(Some(late));
-        }
-        let Some(late) = dropped else { return Ok(None) };
-        let mut again = self.merged.lock().again(&late);
-        let journal = self.node.reader.clone();
-        let ends = late.first..=late.last;
-        let seeded = cloud.unblock(move || published(&journal, ends, |pane| again.seed(pane)).map(|()| again)).await;
-        let again = Arc::new(Mutex::new(seeded.ok_or(ApiError::Unavailable)?.map_err(unreadable)?));
-        let reading = Reading::all(cloud, &again, &late, PaneQuery::default()).await?;
-        reading.check_whole(cloud)?;
-        let rest = again.lock().dropped(&late);
-        let totals = again.lock().news();
-        self.journal(&totals).await?;
-        Ok(rest)
+        backlog.change(|lists| lists.end_round(left)).await;
+        self.failing.change().note(cloud.env.now(), MERGING_AGAIN, outcome);
+        Some(Span::ZERO)
     }
 }
 
+/// Returns the panes that have to wait, such as those that are too many for the memory.
+async fn merge_again(cloud: &Arc<Context>, late: &Late) -> Result<Option<Late>, ApiError> {
+    let publisher = &cloud.windows.publisher;
+    let late = Late { first: late.first.max(kept_since(cloud, &late.tenant)), ..late.clone() };
+    let asked = late.clone();
+    let (dropped, mut again, seedings) = match publisher.run(|of| Box::pin(of.begin_again(asked))).await?? {
+        Again::Later => return Ok(Some(late)),
+        Again::Done => return Ok(None),
+        Again::Merge { dropped, merged, seedings } => (dropped, *merged, seedings),
+    };
+    let journal = cloud.plane.reader.clone();
+    let ends = dropped.first..=dropped.last;
+    let seeded =
+        cloud.threads.unblock(move || published(&journal, ends, |pane| again.seed(pane)).map(|()| again)).await;
+    let again = Arc::new(Mutex::new(seeded.ok_or(ApiError::Unavailable)?.map_err(unreadable)?));
+    let reading = Reading::all(cloud, &again, &dropped, PaneQuery::default()).await?;
+    reading.check_whole(cloud)?;
+    let rest = again.lock().dropped(&dropped);
+    let totals = again.lock().news();
+    let is_published = publisher.run(move |of| Box::pin(of.end_again(totals, seedings))).await??;
+    Ok(if is_published { rest } else { Some(late) })
+}
+
 /// `cloud.cold` has deleted partial panes that end earlier, so their totals cannot be merged any more.
-pub(super) fn kept_since(cloud: &Inner, tenant: &str) -> Timestamp {
+pub(super) fn kept_since(cloud: &Context, tenant: &str) -> Timestamp {
     let Some(commit) = cloud.archive(Class::Pane).map(|archive| archive.lake().newest()) else { return Timestamp::MIN };
     let dropped = commit.dropped.iter().find(|dropped| *dropped.tenant == *tenant);
     dropped.map_or(Timestamp::MIN, |dropped| Timestamp::from_millis((i64::from(dropped.day) + 1) * 86_400_000))

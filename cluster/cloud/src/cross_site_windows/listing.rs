@@ -18,7 +18,10 @@ use super::{
     reading::{Reading, length_max},
     tenants_of,
 };
-use crate::{Cloud, Inner, results::warning};
+use crate::{
+    Cloud, Context,
+    results::{losses, warning, warning_unless},
+};
 
 impl Cloud {
     /// # Errors
@@ -30,7 +33,7 @@ impl Cloud {
         listed: &'a mut Listed<Pane>,
     ) -> Boxed<'a, Result<(), ApiError>> {
         Box::pin(async move {
-            let cloud = &self.inner;
+            let cloud = &self.context;
             let last = asked.end.unwrap_or(Timestamp::MAX);
             let unlisted = unlisted_until(cloud).await?.map(|until| until.saturating_add(length_max(spec)).min(last));
             let mut tenants = tenants_of(cloud);
@@ -40,10 +43,10 @@ impl Cloud {
                 if let Some(last) = unlisted.filter(|last| first <= *last) {
                     let panes = Late { window: spec.name.clone(), tenant: tenant.clone(), first, last };
                     let read = add_older(cloud, &panes, asked, &mut listed.items);
-                    listed.warnings.add(cloud.warning_unless(Class::Pane, read).await?);
+                    listed.warnings.add(warning_unless(cloud, Class::Pane, read).await?);
                 }
                 let times = [first_needed(asked, &listed.items), last.saturating_add(Span(1))];
-                listed.warnings.add(cloud.losses(Class::Pane, &tenant, None, times));
+                listed.warnings.add(losses(cloud, Class::Pane, &tenant, None, times));
             }
             listed.warnings.add(cloud.plane.site.lacks.warnings(asked, listed.items.first().map(|pane| pane.end)));
             let first = first_needed(asked, &listed.items);
@@ -54,7 +57,7 @@ impl Cloud {
             let late = cloud.windows.late.panes();
             let is_late =
                 late.iter().filter_map(|late| cloud.windows.merged.lock().dropped(late)).any(|late| concerns(&late));
-            if is_late || cloud.windows.is_behind(&spec.name) || cloud.is_behind() {
+            if is_late || cloud.windows.is_behind(&spec.name) || self.intake.is_behind() {
                 let message = "panes may lack results of sites that this node is still adding".to_owned();
                 listed.warnings.add([warning(Class::Pane, message)]);
             }
@@ -70,7 +73,7 @@ fn first_needed(asked: &PaneQuery, panes: &[Pane]) -> Timestamp {
 }
 
 /// The journal may lack the totals that were published before this time: it has deleted them, or the archive is older.
-async fn unlisted_until(cloud: &Inner) -> Result<Option<Timestamp>, ApiError> {
+async fn unlisted_until(cloud: &Context) -> Result<Option<Timestamp>, ApiError> {
     let panes = *cloud.plane.read(|journal| journal.stats().map_err(unreadable)).await?.class(Class::Pane);
     let oldest = if panes.values > 0 { Timestamp::from_millis(panes.oldest_ms) } else { cloud.env.wall() };
     let periods = cloud.archive(Class::Pane).map(|archive| archive.lake().newest().periods(None)).unwrap_or_default();
@@ -80,7 +83,7 @@ async fn unlisted_until(cloud: &Inner) -> Result<Option<Timestamp>, ApiError> {
 }
 
 async fn add_older(
-    cloud: &Arc<Inner>,
+    cloud: &Arc<Context>,
     panes: &Late,
     asked: &PaneQuery,
     listed: &mut Vec<Pane>,

@@ -19,8 +19,8 @@ use millpond_query::{ApiError, budget::Gauge};
 use parking_lot::Mutex;
 
 use crate::{
-    Inner,
-    results::{Archived, Places},
+    Context,
+    results::{Archived, Places, read_archived, snapshots},
 };
 
 /// An estimate of the memory for a partial pane.
@@ -39,7 +39,7 @@ pub(super) struct Reading {
 
 /// Reads the panes after the horizons. That needs the archive only if the replicas have deleted some of them.
 pub(super) async fn read_recent(
-    cloud: &Arc<Inner>,
+    cloud: &Arc<Context>,
     merged: &Arc<Mutex<Merged>>,
     tenant: &str,
     deleted_until: Option<Timestamp>,
@@ -48,7 +48,7 @@ pub(super) async fn read_recent(
     if windows.is_empty() {
         return Ok(());
     }
-    let places = cloud.places(Class::Pane, tenant, None).await?;
+    let places = snapshots(cloud, Class::Pane, tenant, None).await?;
     // A window that no site has would have all records read at each start. A site without windows may not have announced
     // them to this node yet.
     let is_delivered = |window: &String| {
@@ -79,12 +79,12 @@ impl Reading {
 
     /// Reads these panes from both places.
     pub async fn all(
-        cloud: &Arc<Inner>,
+        cloud: &Arc<Context>,
         merged: &Arc<Mutex<Merged>>,
         panes: &Late,
         asked: PaneQuery,
     ) -> Result<Arc<Reading>, ApiError> {
-        let places = cloud.places(Class::Pane, &panes.tenant, None).await?;
+        let places = snapshots(cloud, Class::Pane, &panes.tenant, None).await?;
         let reading = Reading::new(merged, places, vec![panes.window.clone()], panes.last, asked);
         reading.read_replicas(cloud).await?;
         reading.read_archive(cloud).await?;
@@ -92,7 +92,7 @@ impl Reading {
     }
 
     /// A total must not be published without panes that are on their way back into the archive.
-    pub fn check_whole(&self, cloud: &Inner) -> Result<(), ApiError> {
+    pub fn check_whole(&self, cloud: &Context) -> Result<(), ApiError> {
         let times = [self.first(), self.last.saturating_add(Span(1))];
         match cloud.archive(Class::Pane).and_then(|archive| archive.awaits(&self.places.tenant, times)) {
             Some(why) => Err(ApiError::Failed(why)),
@@ -119,10 +119,11 @@ impl Reading {
         Ok(self.gauge.lock().reach(merged.parts() * PART_BYTES)?)
     }
 
-    async fn read_replicas(self: &Arc<Self>, cloud: &Inner) -> Result<(), ApiError> {
+    async fn read_replicas(self: &Arc<Self>, cloud: &Context) -> Result<(), ApiError> {
         let reading = self.clone();
-        let read =
-            cloud.unblock(move || reading.places.journals.keys().try_for_each(|source| reading.read_replica(source)));
+        let read = cloud
+            .threads
+            .unblock(move || reading.places.journals.keys().try_for_each(|source| reading.read_replica(source)));
         read.await.ok_or(ApiError::Unavailable)?
     }
 
@@ -154,12 +155,12 @@ impl Reading {
         scanned.map_err(unreadable).and(outcome)
     }
 
-    async fn read_archive(&self, cloud: &Inner) -> Result<(), ApiError> {
+    async fn read_archive(&self, cloud: &Context) -> Result<(), ApiError> {
         let mut take = |panes: Vec<Archived<Pane>>| {
             panes.into_iter().try_for_each(|of| self.add(&of.source, of.record, [of.result].into_iter()))?;
             Ok(self.first())
         };
-        cloud.read_archived(&self.places, None, self.last, &mut take).await
+        read_archived(cloud, &self.places, None, self.last, &mut take).await
     }
 }
 

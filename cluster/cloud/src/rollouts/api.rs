@@ -18,7 +18,7 @@ use millpond_proto::uplink::{
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
 use super::{Control, ROLLOUTS, heads};
-use crate::Cloud;
+use crate::{Cloud, peers};
 
 /// Maximum number of site patterns in one rollout.
 const PATTERNS_MAX: usize = 64;
@@ -26,34 +26,32 @@ const PATTERNS_MAX: usize = 64;
 #[boxed_async]
 impl RolloutApi for Cloud {
     async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError> {
-        Ok(self.inner.control.intact()?.heads(tenant))
+        Ok(self.context.control.intact()?.heads(tenant))
     }
 
     async fn roll_out(&self, wanted: NewRollout) -> Result<Planned, ApiError> {
-        self.shared(self.inner.control.intact()?.put(wanted)).await
+        shared(self, self.context.control.intact()?.put(wanted)).await
     }
 
     async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, ApiError> {
-        let state = self.inner.control.intact()?.state.lock();
+        let state = self.context.control.intact()?.state.read();
         let of_tenant = |one: &&Rollout| tenant.is_none_or(|tenant| tenant == one.plan.tenant);
         let all = state.rollouts.all().rev().filter(of_tenant);
         Ok(api::Rollouts { rollouts: all.map(|one| shown(&state.rollouts, one)).collect() })
     }
 
     async fn undo_rollout(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
-        self.shared(self.inner.control.intact()?.undo(tenant, number)).await
+        shared(self, self.context.control.intact()?.undo(tenant, number)).await
     }
 }
 
-impl Cloud {
-    /// Makes a change on top of what the peers have, and returns when those that respond have it.
-    async fn shared<T>(&self, change: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
-        self.fetch().await?;
-        let outcome = change.await?;
-        // The others fetch it when they are back.
-        let _ = self.peers().ask(crate::peers::FETCH, &()).await;
-        Ok(outcome)
-    }
+/// Makes a change on top of what the peers have, and returns when those that respond have it.
+async fn shared<T>(cloud: &Cloud, change: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
+    peers::fetch(cloud).await?;
+    let outcome = change.await?;
+    // The others fetch it when they are back.
+    let _ = cloud.context.peers().ask(peers::FETCH, &()).await;
+    Ok(outcome)
 }
 
 impl Control {
@@ -65,20 +63,19 @@ impl Control {
     async fn undo(&self, tenant: Option<&str>, number: u64) -> Result<api::Rollout, ApiError> {
         let unknown = || ApiError::Invalid(UndoError::Unknown(number).to_string());
         let is_others = |one: &Rollout| one.number == number && tenant.is_some_and(|own| own != one.plan.tenant);
-        if self.state.lock().rollouts.all().any(is_others) {
+        if self.state.read().rollouts.all().any(is_others) {
             return Err(unknown());
         }
-        let (undone, change) = self.change(|rollouts, now_ms, out| rollouts.undo(now_ms, number, out));
+        let undone = self.change(move |rollouts, now_ms, out| rollouts.undo(now_ms, number, out)).await?;
         undone.map_err(|error| ApiError::Invalid(error.to_string()))?;
-        self.is_kept(change).await;
-        let state = self.state.lock();
+        let state = self.state.read();
         let undone = state.rollouts.all().find(|one| one.number == number);
         undone.map(|one| shown(&state.rollouts, one)).ok_or_else(unknown)
     }
 
     /// The newest definition set of each set of sites.
     fn heads(&self, tenant: Option<&str>) -> DefinitionSets {
-        let state = self.state.lock();
+        let state = self.state.read();
         let mut heads: Vec<DefinitionSet> = Vec::new();
         let mut seen = BTreeSet::new();
         for one in state.rollouts.all().rev().filter(|one| !is_over(one)) {
@@ -109,14 +106,14 @@ impl Control {
         if watch < Span::ZERO || patience < Span::from_secs(1) {
             return Err(ApiError::Invalid("`watch` cannot be negative, and `patience` must be at least 1s".into()));
         }
-        if self.state.lock().rollouts.all().count() >= ROLLOUTS_MAX {
+        if self.state.read().rollouts.all().count() >= ROLLOUTS_MAX {
             return Err(ApiError::TooLarge(format!(
                 "the cloud has {ROLLOUTS_MAX} rollouts in force, which is the maximum; roll back those that no site needs"
             )));
         }
         let canary = canary_of(canary.as_deref())?;
         let (base, before) = {
-            let state = self.state.lock();
+            let state = self.state.read();
             let base = state.rollouts.base(&tenant, &sites);
             let before = base.and_then(|base| state.heads.get(&base.plan.head)).cloned().unwrap_or_default();
             (base.map(summary), before)
@@ -135,7 +132,7 @@ impl Control {
             alerts_per_minute: max_alert_rate,
         };
         let (known, meant) = {
-            let state = self.state.lock();
+            let state = self.state.read();
             let meant: Vec<String> = state.rollouts.meant(&plan).map(str::to_owned).collect();
             (state.rollouts.known(&plan), meant)
         };
@@ -152,15 +149,14 @@ impl Control {
             return Ok(answer);
         }
         // Also for a known rollout, whose file can be damaged or sealed for another identity.
-        let is_saved = self.state.lock().heads.contains_key(&head);
+        let is_saved = self.state.read().heads.contains_key(&head);
         if !is_saved {
             self.put_head(&head, texts).await?;
         }
         if known.is_some() {
             return Ok(answer);
         }
-        let (begun, change) = self.change(|rollouts, now_ms, out| rollouts.begin(now_ms, plan, out));
-        self.is_kept(change).await;
+        let begun = self.change(|rollouts, now_ms, out| rollouts.begin(now_ms, plan, out)).await?;
         let (Begun::Rollout(number) | Begun::Known(number)) = begun;
         (answer.rollout, answer.unchanged) = (Some(number), matches!(begun, Begun::Known(_)));
         Ok(answer)
@@ -172,8 +168,8 @@ impl Control {
             tracing::error!(%error, "a definition set could not be saved");
             return Err(ApiError::Unavailable);
         }
-        self.state.lock().heads.insert(head.to_owned(), Arc::new(texts));
-        Ok(())
+        let head = head.to_owned();
+        self.keeper.ask(|keeper| _ = keeper.state.change().heads.insert(head, Arc::new(texts))).await
     }
 }
 

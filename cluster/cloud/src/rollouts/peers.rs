@@ -6,12 +6,13 @@ use millpond_core::ids::device_hash;
 use millpond_proto::uplink::{
     buckets::Buckets,
     cloud_definitions::Text,
-    rollout::{Rollout, Seen},
+    rollout::{Effect, Rollout, Seen},
 };
+use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Control, State};
+use super::{Control, Keeper, State};
 
 /// A node lists the definition sets of so many of the newest rollouts, and asks for so many others.
 const HEADS_LISTED: usize = 256;
@@ -48,37 +49,33 @@ pub(crate) struct Shared {
 }
 
 impl State {
-    fn marks(&mut self) -> Marks {
-        if let Some((_, marks)) = self.marks.as_ref().filter(|(changed, _)| *changed == self.changed) {
-            return marks.clone();
-        }
-        let mark = |one: &Rollout| {
-            json!((one.number, one.begun_ms, one.step, one.since_ms, &one.canaries, one.said.iter().max()))
-        };
-        let all = Vec::from_iter(self.rollouts.all().map(|one| (key_of(one), mark(one))));
-        let marks = Marks {
-            buckets: Buckets::of(all.iter().map(|(key, mark)| (key, device_hash(&mark.to_string())))),
-            digest: device_hash(&json!(Vec::from_iter(all.iter().map(|(_, mark)| mark))).to_string()),
-        };
-        self.marks = Some((self.changed, marks.clone()));
-        marks
-    }
-
     /// Those of all rollouts, the newest first.
     fn used_heads(&self) -> impl Iterator<Item = &String> {
         self.rollouts.all().rev().map(|one| &one.plan.head)
     }
 }
 
-/// It is the same at all nodes, which its number need not be.
-fn key_of(rollout: &Rollout) -> String {
-    rollout.begun_ms.to_string()
-}
+impl Keeper {
+    fn marks(&mut self) -> Marks {
+        let state = self.state.read();
+        if let Some((_, marks)) = self.marks.as_ref().filter(|(changed, _)| *changed == state.changed) {
+            return marks.clone();
+        }
+        let mark = |one: &Rollout| {
+            json!((one.number, one.begun_ms, one.step, one.since_ms, &one.canaries, one.said.iter().max()))
+        };
+        let all = Vec::from_iter(state.rollouts.all().map(|one| (key_of(one), mark(one))));
+        let marks = Marks {
+            buckets: Buckets::of(all.iter().map(|(key, mark)| (key, device_hash(&mark.to_string())))),
+            digest: device_hash(&json!(Vec::from_iter(all.iter().map(|(_, mark)| mark))).to_string()),
+        };
+        self.marks = Some((state.changed, marks.clone()));
+        marks
+    }
 
-impl Control {
-    pub fn has(&self) -> Has {
-        let mut state = self.state.lock();
-        let Marks { digest, buckets } = state.marks();
+    fn has(&mut self) -> Has {
+        let Marks { digest, buckets } = self.marks();
+        let state = self.state.read();
         let is_here = |head: &&String| state.heads.contains_key(*head);
         let older = state.used_heads().skip(HEADS_LISTED);
         Has {
@@ -91,9 +88,9 @@ impl Control {
         }
     }
 
-    pub fn share(&self, theirs: &Has, is_first: bool) -> Shared {
-        let mut state = self.state.lock();
-        let marks = state.marks();
+    fn share(&mut self, theirs: &Has, is_first: bool, can_lead: bool) -> Shared {
+        let marks = self.marks();
+        let state = self.state.read();
         let is_sent = marks.buckets.to_send(&theirs.buckets);
         let rollouts = state.rollouts.all().filter(|one| marks.digest != theirs.digest && is_sent(&key_of(one)));
         let mut heads = BTreeMap::new();
@@ -106,34 +103,45 @@ impl Control {
             bytes += texts.iter().map(|text| text.text.len()).sum::<usize>();
             heads.insert(head.clone(), texts.to_vec());
         }
-        Shared {
-            rollouts: rollouts.cloned().collect(),
-            heads,
-            seen: state.rollouts.seen(!is_first),
-            can_lead: !self.is_damaged,
-        }
+        Shared { rollouts: rollouts.cloned().collect(), heads, seen: state.rollouts.seen(!is_first), can_lead }
+    }
+}
+
+/// It is the same at all nodes, which its number need not be.
+fn key_of(rollout: &Rollout) -> String {
+    rollout.begun_ms.to_string()
+}
+
+impl Control {
+    pub async fn has(&self) -> Result<Has, ApiError> {
+        self.keeper.ask(Keeper::has).await
+    }
+
+    pub async fn share(&self, theirs: Has, is_first: bool) -> Result<Shared, ApiError> {
+        let can_lead = !self.is_damaged;
+        self.keeper.ask(move |keeper| keeper.share(&theirs, is_first, can_lead)).await
     }
 
     /// Takes the answers of all peers that have responded, and returns when they are on disk.
-    pub async fn merge(&self, all: Vec<Shared>, leads: bool) {
+    pub async fn merge(&self, all: Vec<Shared>, leads: bool) -> Result<(), ApiError> {
         let mut seen = Vec::new();
         for shared in all.into_iter().filter(|_| !self.is_damaged) {
             for (head, texts) in shared.heads {
-                if self.state.lock().heads.contains_key(&head) {
+                if self.state.read().heads.contains_key(&head) {
                     continue;
                 }
                 let _ = self.put_head(&head, texts).await;
-                self.change(|_, _, out| out.push(super::Effect::Keep));
+                self.note(|_, _, out| out.push(Effect::Keep));
             }
             if !shared.rollouts.is_empty() {
-                self.change(|rollouts, _, out| rollouts.merge(shared.rollouts, out));
+                self.note(|rollouts, _, out| rollouts.merge(shared.rollouts, out));
             }
             seen.extend(shared.seen);
         }
-        let ((), change) = self.change(|rollouts, now_ms, out| {
+        let merged = self.change(move |rollouts, now_ms, out| {
             rollouts.see(seen, out);
             rollouts.lead(now_ms, leads);
         });
-        let _ = self.env.timeout(super::RETRY, self.is_kept(change)).await;
+        self.env.timeout(super::RETRY, merged).await.unwrap_or(Ok(()))
     }
 }

@@ -1,7 +1,5 @@
 //! The stream of a node of a site: sends definitions and receives the results of applying them.
 
-use std::sync::Arc;
-
 use millpond_cluster::transport::{Replies, ReplyFrames};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_proto::{
@@ -31,11 +29,13 @@ impl Presence<'_> {
         if std::mem::replace(&mut self.is_there, is_there) == is_there {
             return;
         }
-        self.control.change(|rollouts, now_ms, out| {
+        let site = self.site.to_owned();
+        let node = self.node.to_owned();
+        self.control.note(move |rollouts, now_ms, out| {
             if is_there {
-                rollouts.came(now_ms, self.site, self.node, out);
+                rollouts.came(now_ms, &site, &node, out);
             } else {
-                rollouts.went(self.site, self.node);
+                rollouts.went(&site, &node);
             }
             out.push(Effect::Keep);
         });
@@ -44,14 +44,15 @@ impl Presence<'_> {
 
 impl Control {
     /// Runs until the node disconnects.
-    pub async fn tell(self: Arc<Control>, site: &str, from: Origin, outcomes: ReplyFrames, orders: Replies) {
-        let (node, tenant) = (from.to_string(), self.settings.site(site).tenant);
-        self.change(|rollouts, _, _| rollouts.site(site, &tenant));
-        let mut presence = Presence { control: &self, site, node: &node, is_there: false };
+    pub async fn tell(&self, site: &str, from: Origin, outcomes: ReplyFrames, orders: Replies) {
+        let node = from.to_string();
+        let name = site.to_owned();
+        let tenant = self.settings.site(site).tenant;
+        self.note(move |rollouts, _, _| _ = rollouts.site(&name, &tenant));
+        let mut presence = Presence { control: self, site, node: &node, is_there: false };
         presence.set(true);
         tokio::select! {
             biased;
-            () = self.ended.cancelled() => {}
             () = self.hear(outcomes, &mut presence) => {}
             () = self.order_all(site, &node, orders) => {}
         }
@@ -78,7 +79,9 @@ impl Control {
             presence.set(true);
             match wire::decode::<Outcome>(&frame) {
                 Ok(outcome) => {
-                    let _ = self.change(|rollouts, now_ms, out| rollouts.said(now_ms, site, node, outcome, out));
+                    let site = site.to_owned();
+                    let node = node.to_owned();
+                    self.note(move |rollouts, now_ms, out| rollouts.said(now_ms, &site, &node, outcome, out));
                 }
                 Err(error) => {
                     tracing::debug!(site, %error, "malformed report about definitions");
@@ -90,8 +93,10 @@ impl Control {
     }
 
     async fn order_all(&self, site: &str, node: &str, mut orders: Replies) {
-        let (kept, mut told) = (self.listen(), None::<Order>);
-        let since = self.state.lock().changed;
+        let kept = self.listen();
+        let mut told = None::<Order>;
+        // The actor has noted the node's arrival by then.
+        let Ok(since) = self.keeper.ask(|keeper| keeper.state.read().changed).await else { return };
         loop {
             if let Some(order) = self.order(site, node, since, told.as_ref()) {
                 if orders.send(wire::encode(&order)).await.is_err() {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millpond_actors::journal::read::unreadable;
 use millpond_api::calls::{Call, Handlers};
+use millpond_cluster::intake::{COPIES, Place, TIMEOUT};
 use millpond_core::{
     ids::{Origin, Seq},
     record::{self, Blob, Class},
@@ -13,11 +14,7 @@ use millpond_store::{ReadError, Reader, RowKind};
 use serde::{Deserialize, Serialize};
 
 use super::{BODY, Body, HEAD, Head, Saved, row};
-use crate::{
-    Cloud, Inner,
-    board::Place,
-    copies::{COPIES, TIMEOUT},
-};
+use crate::{Cloud, Context};
 
 const PIECE_BYTES: usize = 1 << 20;
 
@@ -37,8 +34,14 @@ pub(crate) struct Piece {
 
 pub(crate) fn handlers() -> Handlers<Cloud> {
     Handlers::<Cloud>::default().on(STATE, async |cloud, _, ((site, journal_id), from)| {
-        let replica = cloud.inner.replicas.reader(&site, journal_id).ok_or(ApiError::Unavailable)?;
-        cloud.inner.unblock(move || piece(&replica, from)).await.ok_or(ApiError::Unavailable)?.map_err(unreadable)
+        let replica = cloud.context.replicas.reader(&site, journal_id).ok_or(ApiError::Unavailable)?;
+        cloud
+            .context
+            .threads
+            .unblock(move || piece(&replica, from))
+            .await
+            .ok_or(ApiError::Unavailable)?
+            .map_err(unreadable)
     })
 }
 
@@ -49,49 +52,53 @@ fn piece(replica: &Reader, from: usize) -> Result<Piece, ReadError> {
     Ok(Piece { head: row(&replica, HEAD)?, floors: replica.floors()?, length: body.len(), bytes })
 }
 
-impl Inner {
-    /// Call it before a run of the peer is stored that may lack deleted results.
-    pub(crate) async fn inherit(self: &Arc<Self>, peer: Origin, place: &Place) -> Result<(), String> {
-        let (theirs, mut floors) = self.fetch_state(peer, place).await?;
-        floors[Class::Raw as usize] = Seq(0);
-        let _turn = self.saving.lock().await;
-        if let Some(until) = theirs.head.deleted_until {
-            self.windows.note_gap(&place.0, until).await;
-        }
-        let cloud = self.clone();
-        let (site, journal_id) = place.clone();
-        let stored = self.write_and_wait(journal_id, move || {
-            let open = cloud.replicas.copy(&site, journal_id)?;
-            let failed = |error: ReadError| error.to_string();
-            if open.reader.floors().map_err(failed)?.iter().zip(floors).all(|(own, theirs)| *own >= theirs) {
-                return Ok(());
-            }
-            let before = Saved::current(&open.reader).map_err(failed)?;
-            let own = Saved::read(&open.reader).map_err(failed)?;
-            let deleted_until = own.head.deleted_until.max(theirs.head.deleted_until);
-            let mut next = if theirs.head.through > own.head.through { theirs } else { own };
-            next.head.deleted_until = deleted_until;
-            open.replica.lock().inherit(floors, &next.puts()).map_err(|error| error.to_string())?;
-            cloud.windows.invalidate();
-            let after = Saved::current(&open.reader).map_err(failed)?;
-            cloud.facts.replace(&site, &before.body.facts, after.body.facts);
-            Ok(())
-        });
-        stored.await.ok_or("the node is stopping")?
-    }
+/// Call it before a run of the peer is stored that may lack deleted results.
+pub(crate) async fn inherit(cloud: &Context, peer: Origin, place: &Place) -> Result<(), String> {
+    let (theirs, mut floors) = fetch_state(cloud, peer, place).await?;
+    floors[Class::Raw as usize] = Seq(0);
+    let place = place.clone();
+    let stored = cloud.saver.actor.run(move |saver| Box::pin(store(&saver.cloud, place, theirs, floors)));
+    stored.await.map_err(|error| error.to_string())?
+}
 
-    async fn fetch_state(&self, peer: Origin, place: &Place) -> Result<(Saved, [Seq; 4]), String> {
-        let ask = async |from| {
-            self.links.ask_peer(peer, STATE, &(place.clone(), from)).await.map_err(|error| error.to_string())
-        };
-        let Piece { head, floors, length, bytes: Blob(mut body) } = ask(0).await?;
-        while body.len() < length {
-            let next = ask(body.len()).await?;
-            if next.head != head || next.length != length || next.bytes.0.is_empty() {
-                return Err("the peer has saved another state meanwhile".to_owned());
-            }
-            body.extend(next.bytes.0);
-        }
-        Ok((Saved { head, body: record::decode(&body).map_err(|error| error.to_string())? }, floors))
+/// Runs in the actor that saves states.
+async fn store(cloud: &Arc<Context>, place: Place, theirs: Saved, floors: [Seq; 4]) -> Result<(), String> {
+    let (site, journal_id) = place;
+    if let Some(until) = theirs.head.deleted_until {
+        cloud.windows.note_gap(&site, until).await;
     }
+    let context = cloud.clone();
+    let name = site.clone();
+    let stored = cloud.threads.write_and_wait(journal_id, move || {
+        let open = context.replicas.copy(&name, journal_id)?;
+        let failed = |error: ReadError| error.to_string();
+        if open.reader.floors().map_err(failed)?.iter().zip(floors).all(|(own, theirs)| *own >= theirs) {
+            return Ok(None);
+        }
+        let before = Saved::current(&open.reader).map_err(failed)?;
+        let own = Saved::read(&open.reader).map_err(failed)?;
+        let deleted_until = own.head.deleted_until.max(theirs.head.deleted_until);
+        let mut next = if theirs.head.through > own.head.through { theirs } else { own };
+        next.head.deleted_until = deleted_until;
+        open.replica.lock().inherit(floors, &next.puts()).map_err(|error| error.to_string())?;
+        context.windows.invalidate();
+        let after = Saved::current(&open.reader).map_err(failed)?;
+        Ok::<_, String>(Some((before.body.facts, after.body.facts)))
+    });
+    let Some((before, after)) = stored.await.ok_or("the node is stopping")?? else { return Ok(()) };
+    cloud.facts.ask(move |table| table.replace(&site, &before, after)).await.map_err(|error| error.to_string())
+}
+
+async fn fetch_state(cloud: &Context, peer: Origin, place: &Place) -> Result<(Saved, [Seq; 4]), String> {
+    let ask =
+        async |from| cloud.links.ask_peer(peer, STATE, &(place.clone(), from)).await.map_err(|error| error.to_string());
+    let Piece { head, floors, length, bytes: Blob(mut body) } = ask(0).await?;
+    while body.len() < length {
+        let next = ask(body.len()).await?;
+        if next.head != head || next.length != length || next.bytes.0.is_empty() {
+            return Err("the peer has saved another state meanwhile".to_owned());
+        }
+        body.extend(next.bytes.0);
+    }
+    Ok((Saved { head, body: record::decode(&body).map_err(|error| error.to_string())? }, floors))
 }

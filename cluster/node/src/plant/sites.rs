@@ -39,7 +39,8 @@ pub async fn report(floor: &Floor, site: &str, tenant: Option<&str>, asked: Repo
         }
         None => floor.plane.site.rows.ledger().sites().map(str::to_owned).collect(),
     };
-    sites.retain(|name| is_all || name == site);
+    let is_of_cell = |name: &str| name.split_once('/').is_some_and(|(cell, _)| cell == site);
+    sites.retain(|name| is_all || name == site || is_of_cell(name));
     if sites.is_empty() && !is_all {
         return Err(ApiError::NotFound(format!(
             "the site `{site}` has delivered no shifts: it needs machines with figures, and must share their events without masks"
@@ -54,8 +55,8 @@ pub async fn report(floor: &Floor, site: &str, tenant: Option<&str>, asked: Repo
     let top = asked.places.as_ref().and_then(|places| places.first()).map_or("", String::as_str);
     let is_machine = !is_all && floor.plane.site.rows.ledger().stamps(site).contains_key(top);
     let mut sums = Sums::new(&asked, top, if top.is_empty() { "All" } else { top }, is_machine);
-    for site in &sites {
-        add_site(floor, site, is_all, &asked, &range, &mut sums).await?;
+    for name in &sites {
+        add_site(floor, name, is_all || name != site, &asked, &range, &mut sums).await?;
     }
     Ok(sums.finish(range, str::to_owned))
 }

@@ -1,23 +1,33 @@
 //! Whether the records that a node has of another site are current. Time is monotonic.
 
-use millpond_core::time::{Mono, Span};
+use std::collections::BTreeMap;
 
-use super::pull::LOOK_EVERY;
+use millpond_core::{
+    ids::Origin,
+    time::{Mono, Span},
+};
+
+use super::invitation::Standing;
+use crate::replication::JournalId;
 
 pub const UNHEARD: &str = "this node does not hear that site";
-const STALE_AFTER: Span = Span(3 * LOOK_EVERY.0);
+const STALE_AFTER: Span = Span::from_secs(15);
 /// A restart of the other node takes less.
 const LOST_AFTER: Span = Span::from_secs(45);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Contact {
     begun: Mono,
-    heard_at: Option<Mono>,
-    /// When this node last had all that was offered.
-    caught_up_at: Option<Mono>,
-    pub corrections: Corrections,
-    /// The site has a restored node, whose records this node cannot store at its format level.
-    pub awaits_upgrade: bool,
+    /// What each node of the site has last reported.
+    nodes: BTreeMap<Origin, Heard>,
+}
+
+#[derive(Clone, Debug)]
+struct Heard {
+    at: Mono,
+    standing: Standing,
+    /// It runs version 0.4 or earlier, which shares no corrections.
+    is_earlier: bool,
 }
 
 /// What this node has of the other site's corrections.
@@ -30,49 +40,88 @@ pub enum Corrections {
 }
 
 impl Contact {
-    /// This node begins to fetch.
+    /// This node begins to invite the site.
     pub fn new(now: Mono) -> Contact {
-        Contact {
-            begun: now,
-            heard_at: None,
-            caught_up_at: None,
-            corrections: Corrections::Current,
-            awaits_upgrade: false,
+        Contact { begun: now, nodes: BTreeMap::new() }
+    }
+
+    pub fn hear(&mut self, now: Mono, node: Origin, standing: Standing) {
+        self.note(node, Heard { at: now, standing, is_earlier: false });
+    }
+
+    /// For a node from which the records are fetched.
+    pub fn hear_earlier(&mut self, now: Mono, node: Origin, standing: Standing) {
+        // The records are fetched from any of them, so they have one standing.
+        for heard in self.nodes.values_mut().filter(|heard| heard.is_earlier) {
+            heard.standing.clone_from(&standing);
         }
-    }
-
-    pub fn hear(&mut self, now: Mono) {
-        self.heard_at = Some(now);
-    }
-
-    pub fn catch_up(&mut self) {
-        self.caught_up_at = self.heard_at;
+        self.note(node, Heard { at: now, standing, is_earlier: true });
     }
 
     /// Why answers about the site may lack records.
     pub fn lack(&self, now: Mono) -> Option<&'static str> {
-        if self.awaits_upgrade {
+        let is_behind = |heard: &Heard| {
+            let age = heard.standing.caught_up_ms.map(|ms| now.since(heard.at) + Span::from_millis(ms.into()));
+            age.is_none_or(|age| age >= STALE_AFTER)
+        };
+        if self.is_held_back(now) {
             Some("those of a restored node wait for `millpond upgrade --confirm` at this site")
-        } else if !self.is_current(now) {
+        } else if self.recent(now).next().is_none() {
             Some(UNHEARD)
-        } else if self.caught_up_at.is_none_or(|at| now.since(at) >= STALE_AFTER) {
+        } else if self.recent(now).any(is_behind) {
             Some("this node is still fetching them")
         } else {
             None
         }
     }
 
-    pub fn silence(&self, now: Mono) -> Span {
-        now.since(self.heard_at.unwrap_or(self.begun))
+    /// The site has a restored node, whose records this node cannot store at its format level.
+    pub fn is_held_back(&self, now: Mono) -> bool {
+        self.recent(now).any(|heard| heard.standing.is_held_back)
     }
 
-    fn is_current(&self, now: Mono) -> bool {
-        self.heard_at.is_some() && self.silence(now) < STALE_AFTER && !self.awaits_upgrade
+    pub fn corrections(&self) -> Corrections {
+        let of_today = || self.nodes.values().filter(|heard| !heard.is_earlier);
+        match of_today().max_by_key(|heard| heard.at) {
+            Some(last) if last.standing.has_corrections => Corrections::Current,
+            Some(_) => Corrections::Behind,
+            None if self.nodes.is_empty() => Corrections::Current,
+            None => Corrections::NotShared,
+        }
+    }
+
+    /// The numbers that are not stored here yet.
+    pub fn lag(&self) -> u64 {
+        let lags = |is_earlier| {
+            let of_version = self.nodes.values().filter(move |heard| heard.is_earlier == is_earlier);
+            of_version.map(|heard| heard.standing.lag)
+        };
+        // That of an earlier version is of all nodes together.
+        lags(false).fold(lags(true).max().unwrap_or(0), u64::saturating_add)
+    }
+
+    /// Whether a node of the site writes to a journal.
+    pub fn is_live(&self, journal_id: JournalId) -> bool {
+        self.nodes.values().any(|heard| heard.standing.live.contains(&journal_id))
+    }
+
+    pub fn silence(&self, now: Mono) -> Span {
+        now.since(self.nodes.values().map(|heard| heard.at).max().unwrap_or(self.begun))
     }
 
     /// Whether a person should look after it.
     pub fn is_lost(&self, now: Mono) -> bool {
         self.silence(now) >= LOST_AFTER
+    }
+
+    /// The nodes that are still heard speak for those that have fallen silent.
+    fn note(&mut self, node: Origin, heard: Heard) {
+        self.nodes.retain(|_, other| heard.at.since(other.at) < STALE_AFTER);
+        self.nodes.insert(node, heard);
+    }
+
+    fn recent(&self, now: Mono) -> impl Iterator<Item = &Heard> {
+        self.nodes.values().filter(move |heard| now.since(heard.at) < STALE_AFTER)
     }
 }
 
@@ -80,13 +129,23 @@ impl Contact {
 mod tests {
     use super::*;
 
+    const FETCHING: Option<&str> = Some("this node is still fetching them");
+    const OVEN: Origin = Origin([1; 16]);
+    const SHOP: Origin = Origin([2; 16]);
+
+    fn caught_up(ms: Option<u32>) -> Standing {
+        Standing { caught_up_ms: ms, has_corrections: true, ..Standing::default() }
+    }
+
     #[test]
-    fn records_are_current_only_soon_after_a_response() {
+    fn records_are_current_only_soon_after_a_report() {
         let mut contact = Contact::new(Mono(0));
-        assert!(!contact.is_current(Mono(0)));
-        contact.hear(Mono(0));
-        assert!(contact.is_current(Mono(0).after(LOOK_EVERY)));
-        assert!(!contact.is_current(Mono(0).after(STALE_AFTER)));
+        assert_eq!(contact.lack(Mono(0)), Some(UNHEARD));
+        contact.hear(Mono(0), OVEN, caught_up(Some(0)));
+        assert_eq!(
+            [Span::from_secs(5), STALE_AFTER].map(|span| contact.lack(Mono(0).after(span))),
+            [None, Some(UNHEARD)]
+        );
     }
 
     #[test]
@@ -96,15 +155,22 @@ mod tests {
     }
 
     #[test]
-    fn answers_warn_while_a_backlog_arrives() {
+    fn answers_warn_while_the_backlog_of_any_node_arrives() {
+        let lack = |of_shop| {
+            let mut contact = Contact::new(Mono(0));
+            contact.hear(Mono(0), OVEN, caught_up(Some(0)));
+            contact.hear(Mono(0), SHOP, caught_up(of_shop));
+            contact.lack(Mono(0))
+        };
+        assert_eq!([None, Some(20_000), Some(2000)].map(lack), [FETCHING, FETCHING, None]);
+    }
+
+    #[test]
+    fn one_upgraded_node_brings_the_corrections_of_its_site() {
         let mut contact = Contact::new(Mono(0));
-        contact.hear(Mono(0));
-        assert_eq!(contact.lack(Mono(0)), Some("this node is still fetching them"));
-        contact.catch_up();
-        assert_eq!(contact.lack(Mono(0)), None);
-        let later = Mono(0).after(STALE_AFTER);
-        assert_eq!(contact.lack(later), Some(UNHEARD));
-        contact.hear(later);
-        assert_eq!(contact.lack(later), Some("this node is still fetching them"));
+        contact.hear_earlier(Mono(0), OVEN, caught_up(Some(0)));
+        assert_eq!(contact.corrections(), Corrections::NotShared);
+        contact.hear(Mono(0), SHOP, caught_up(Some(0)));
+        assert_eq!(contact.corrections(), Corrections::Current);
     }
 }

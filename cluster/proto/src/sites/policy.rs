@@ -81,6 +81,15 @@ impl SharingPolicy {
         self.devices.iter().any(|pattern| pattern == ALL_DEVICES)
     }
 
+    pub fn has_device(&self, device: &str) -> bool {
+        self.devices.iter().any(|pattern| Pattern::new(pattern).matches(device))
+    }
+
+    /// Whether the values that people have set in twins and in the registry are permitted. Masks cannot be applied to them.
+    pub fn has_settings(&self) -> bool {
+        self.has(Class::State) && self.masks.is_empty()
+    }
+
     /// Whether the panes of a window are permitted, at least those of permitted devices.
     pub fn has_window(&self, spec: &WindowSpec) -> bool {
         self.has(Class::Pane) && (self.has_all_devices() || spec.by == GroupBy::Device)

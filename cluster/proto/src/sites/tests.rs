@@ -17,12 +17,16 @@ use millpond_core::{
 use proptest::{collection::vec, prelude::*};
 
 use super::{
+    earlier::{
+        JOURNALS_MAX, Offer, Offers, RANGES_MAX,
+        pull::{DISK_PAUSE, LOOK_EVERY, Pull, Step},
+    },
     mask::Masks,
     policy::{ByDevice, Filter, SharingPolicy},
-    pull::{DISK_PAUSE, LOOK_EVERY, Pull, Step},
     *,
 };
 use crate::{
+    RangeSet,
     replication::{FetchEnd, RunKey},
     wire::{self, Record},
 };
@@ -331,25 +335,13 @@ fn question() -> impl Strategy<Value = Question> {
     let classes = vec(prop::sample::select(Class::ALL.to_vec()), 0..5);
     let revoked = vec(any::<u8>(), 0..50).prop_map(Bytes::from);
     prop_oneof![
-        (any::<u16>(), revoked).prop_map(|(version, revoked)| Question::Offers {
-            only_stored: version % 2 == 0,
-            version,
-            revoked,
-            timelines: None,
-            branches: None
-        }),
+        (any::<u16>(), revoked).prop_map(|(version, revoked)| Question::Offers { version, revoked }),
+        (classes.clone(), any::<bool>())
+            .prop_map(|(classes, is_cloud)| Question::Invite(Invitation { classes, is_cloud })),
         (any::<u8>(), any::<bool>(), any::<(u64, u64)>(), classes).prop_map(|(origin, raw, (first, last), classes)| {
             let JournalId { origin, incarnation } = journal_id(origin);
             let track = if raw { Track::Raw } else { Track::Results };
-            Question::Range {
-                origin,
-                incarnation,
-                track,
-                first: Seq(first),
-                last: Seq(last),
-                classes,
-                only_stored: first % 2 == 0,
-            }
+            Question::Range { origin, incarnation, track, first: Seq(first), last: Seq(last), classes }
         }),
     ]
 }
@@ -362,12 +354,13 @@ fn answer() -> impl Strategy<Value = Answer> {
             ..offer(journal_id(origin), Track::Raw, &ranges)
         };
         let offers = all.into_iter().map(one).collect();
-        Offers { offers, windows: windows(), revoked: Bytes::from_static(b"r"), ..Offers::default() }
+        Offers { offers, windows: windows(), revoked: Bytes::from_static(b"r") }
     });
     prop_oneof![
         offers.prop_map(Answer::Offers),
         any::<u32>().prop_map(|retry_ms| Answer::Busy { retry_ms }),
         Just(Answer::Unknown),
+        Just(Answer::Report(Box::new(Report { windows: Some(windows()), ..Report::default() }))),
     ]
 }
 

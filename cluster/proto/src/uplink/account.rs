@@ -114,8 +114,10 @@ impl Account {
             self.filtered[track] = self.head.head;
         }
         self.head.is_filtered = head.is_filtered;
-        self.head.wall_ms = head.wall_ms;
-        self.clock_ahead_ms = head.wall_ms.saturating_sub(wall_ms);
+        if head.wall_ms != 0 {
+            self.head.wall_ms = head.wall_ms;
+            self.clock_ahead_ms = head.wall_ms.saturating_sub(wall_ms);
+        }
     }
 
     /// All results up to here have arrived.

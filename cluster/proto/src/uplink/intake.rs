@@ -1,4 +1,4 @@
-//! What a cloud node decides about the deliveries of one journal: which node may deliver it, what a commit contains, and
+//! What a receiving node decides about the deliveries of one journal: which node may deliver it, what a commit contains, and
 //! which deliveries are acknowledged.
 //!
 //! Deliveries wait while a commit runs. The next commit takes all of them, together with the account of the journal.
@@ -77,7 +77,7 @@ pub struct Holding {
     pub covered: [RangeSet; 2],
     /// The number of records that these have had.
     pub delivered: u64,
-    name: String,
+    pub name: String,
     pub head: Seq,
     settled: Seq,
     /// By node of the cloud.
@@ -415,7 +415,8 @@ impl<S> Intake<S> {
         }
     }
 
-    fn rename(&mut self, name: String) {
+    /// Takes the display name of the journal's node, unless it is empty.
+    pub fn rename(&mut self, name: String) {
         if !name.is_empty() && self.account.name != name {
             (self.account.name, self.unsaved) = (name, true);
         }

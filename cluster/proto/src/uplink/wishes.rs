@@ -76,27 +76,6 @@ pub struct Edits {
     pub desired: Option<(Map<String, Json>, String)>,
 }
 
-/// From a site.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Request {
-    /// The response is a page of [`Response::Hashes`].
-    List { after: Option<String> },
-    /// The response is [`Response::Wishes`].
-    Fetch { device: String },
-    /// What the cloud lacks.
-    Store { device: String, wishes: Wishes },
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Response {
-    Hashes { by_device: BTreeMap<String, u64>, has_more: bool },
-    Wishes(Wishes),
-    Stored,
-    Refused(String),
-}
-
 impl Wish {
     fn json(&self) -> Option<Json> {
         serde_json::from_str(self.value.as_ref()?).ok()

@@ -22,7 +22,7 @@ pub(crate) struct Telling {
     pub offer: Offer,
     /// Of the journals of which the archive has more than this node.
     pub archived: Vec<Timeline>,
-    /// `None` when the offer lacks epochs that the cloud needs.
+    /// `None` when the offer lacks epochs that this node needs.
     pub reply: oneshot::Sender<Option<Vec<Kept>>>,
 }
 
@@ -110,7 +110,7 @@ impl State {
             self.journals.get(&journal_id).and_then(|entry| entry.timeline.clone()).unwrap_or_else(|| theirs.clone());
         let fits = follow(&mut own, theirs);
         self.set_timeline(own);
-        self.cloud.note_conflict(&self.site, journal_id, !fits);
+        self.shared.board.lock().note_conflict((self.site.clone(), journal_id), !fits);
         fits
     }
 

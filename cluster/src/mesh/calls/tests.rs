@@ -20,7 +20,6 @@ fn every_call_has_its_released_bytes() {
     golden.check(other_sites::SEARCH);
     golden.check(other_sites::DEVICES);
     golden.check(other_sites::METRICS);
-    golden.check(sites::COPY);
     golden.check(outlook::GLIMPSE);
     golden.check(outlook::FLEETS);
     golden.check(outlook::OPEN_PANES);

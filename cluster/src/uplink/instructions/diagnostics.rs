@@ -9,13 +9,12 @@ use millpond_api::{
     fleet::{NewDiagnostics, Piece},
     instructions::Action,
 };
-use millpond_core::record;
-use millpond_proto::sites::{Answer, Question};
 use millpond_query::ApiError;
 use serde_json::json;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::{Uplink, audited};
+use crate::link::DIAGNOSTICS;
 
 const PIECE_BYTES: usize = 32 << 10;
 
@@ -31,7 +30,7 @@ impl Examinations {
     pub fn begin(&mut self, uplink: &Uplink, id: &str, author: Author, asked: NewDiagnostics) {
         let (mut done, outcome) = oneshot::channel();
         self.0.insert(id.to_owned(), outcome);
-        let env = &uplink.sites.env;
+        let env = &uplink.line.sites.env;
         let uplink = uplink.clone();
         let id = id.to_owned();
         env.spawn(async move {
@@ -66,7 +65,7 @@ async fn send(uplink: &Uplink, id: &str, asked: NewDiagnostics) -> Result<Status
     let (node, all) = uplink.node.status.diagnose(asked).await?;
     for offset in (0..all.len().max(1)).step_by(PIECE_BYTES) {
         let piece = Piece { id: id.to_owned(), offset, bytes: all.slice(offset..all.len().min(offset + PIECE_BYTES)) };
-        if uplink.ask(&Question::Diagnostics(record::encode(&piece).into())).await? != Answer::Taken {
+        if uplink.line.call(DIAGNOSTICS, &piece).await.is_err() {
             return Err(ApiError::Failed("the node of the cloud has not taken the diagnostics; ask again".to_owned()));
         }
     }

@@ -11,7 +11,7 @@ use millpond_core::{
 use millpond_query::ApiError;
 use serde_json::json;
 
-use super::{Uplink, bandwidth};
+use super::{Line, Uplink, bandwidth};
 
 const PEERS_EVERY: Span = Span::from_secs(20);
 const TEXTS_EVERY: Span = Span::from_secs(300);
@@ -39,7 +39,7 @@ impl Reporter {
     }
 
     pub async fn look(&mut self, uplink: &Uplink, unmet: usize) -> Result<(), ApiError> {
-        let Uplink { sites, node, trusted, .. } = uplink;
+        let Uplink { line: Line { sites, trusted, .. }, node } = uplink;
         let members = node.site.members().await?.members;
         let now = sites.env.now();
         let is_stale = |(peers, at): &(BTreeMap<_, _>, Mono)| {

@@ -9,17 +9,15 @@ use millpond_api::{
     devices::LOGIN,
     instructions::{Action, ledger},
 };
-use millpond_core::{
-    record::{self, Class},
-    time::{Mono, Span},
-};
+use millpond_core::time::{Mono, Span};
 use millpond_proto::{
-    sites::{Answer, QUESTION_BYTES_MAX, Question},
-    uplink::wishes::{Present, Rank, Request, Response, Row, Wishes},
+    sites::QUESTION_BYTES_MAX,
+    uplink::wishes::{Present, Rank, Row, Wishes},
 };
 use millpond_query::{ApiError, Json};
 
 use super::{Uplink, audited, carry_out, is_final};
+use crate::link::rows::{Failure, WishesOfCloud};
 
 /// After so many devices, waiting instructions get their turn.
 const COMPARED_AT_ONCE: usize = 64;
@@ -28,6 +26,7 @@ const AMENDED_AT_ONCE: usize = 200;
 
 pub(super) struct Keeper {
     uplink: Uplink,
+    of_cloud: WishesOfCloud,
     /// The name under which the site keeps the wishes that it has applied.
     name: String,
     /// The devices that differ and are not dealt with, and the cloud's digest when they were listed.
@@ -43,12 +42,14 @@ pub(super) struct Keeper {
 
 impl Keeper {
     pub fn new(uplink: Uplink) -> Keeper {
+        let name = ledger(&uplink.line.trusted.site);
         Keeper {
-            name: ledger(&uplink.trusted.site),
+            of_cloud: WishesOfCloud::new(uplink.line.clone(), name.clone()),
+            name,
             differing: Default::default(),
             compared: None,
             unmet: BTreeSet::new(),
-            checked: (None, uplink.sites.env.now()),
+            checked: (None, uplink.line.sites.env.now()),
             seen_once: BTreeMap::new(),
             uplink,
         }
@@ -87,7 +88,8 @@ impl Keeper {
     /// Deals with some of the devices whose wishes differ from those of the cloud, which have this digest.
     pub async fn compare(&mut self, digest: u64) -> Result<(), ApiError> {
         if self.differing.0.is_empty() {
-            self.differing = (self.list_differing().await?, digest);
+            let devices = self.of_cloud.differing().await.map_err(|_| ApiError::Unavailable)?;
+            self.differing = (devices.into_iter().collect(), digest);
             self.unmet.retain(|device| self.differing.0.contains(device));
         }
         for device in Vec::from_iter(self.differing.0.iter().take(COMPARED_AT_ONCE).cloned()) {
@@ -102,7 +104,7 @@ impl Keeper {
 
     /// Checks the next devices for changes that were made at the site.
     pub async fn amend(&mut self) -> Result<(), ApiError> {
-        let sites = self.uplink.sites.clone();
+        let sites = self.uplink.line.sites.clone();
         let site = &sites.own.node.site;
         if sites.env.now().since(self.checked.1) < AMEND_EVERY || site.view().lacks_definitions {
             return Ok(());
@@ -114,8 +116,7 @@ impl Keeper {
         };
         self.checked = (next.get(AMENDED_AT_ONCE - 1).cloned(), sites.env.now());
         let seen_once = std::mem::take(&mut self.seen_once);
-        let terms = &self.uplink.trusted.terms;
-        let shares_values = terms.has(Class::State) && terms.masks.is_empty();
+        let shares_values = self.uplink.line.trusted.terms.has_settings();
         for device in BTreeSet::from_iter(next.iter().chain(seen_once.keys())) {
             let known = self.permitted(device, self.known(device));
             let amendments = known.amendments(&self.present(device).await?, shares_values);
@@ -132,33 +133,8 @@ impl Keeper {
         Ok(())
     }
 
-    async fn list_differing(&self) -> Result<BTreeSet<String>, ApiError> {
-        let mut theirs = BTreeMap::<String, u64>::new();
-        loop {
-            let after = theirs.last_key_value().map(|(device, _)| device.clone());
-            let Response::Hashes { by_device, has_more } = self.ask(&Request::List { after }).await? else {
-                return Err(ApiError::Unavailable);
-            };
-            let before = theirs.len();
-            theirs.extend(by_device);
-            if !has_more || theirs.len() == before {
-                break;
-            }
-        }
-        let mut differing = BTreeSet::new();
-        for (device, wishes) in self.uplink.sites.own.node.site.rows.wishes().after(&self.name, None) {
-            if theirs.remove(device).unwrap_or(0) != wishes.hash(device) {
-                differing.insert(device.clone());
-            }
-        }
-        differing.extend(theirs.into_keys());
-        Ok(differing)
-    }
-
     async fn exchange(&mut self, device: &str) -> Result<(), ApiError> {
-        let Response::Wishes(theirs) = self.ask(&Request::Fetch { device: device.to_owned() }).await? else {
-            return Err(ApiError::Unavailable);
-        };
+        let theirs = self.of_cloud.fetch(device).await.map_err(|_| ApiError::Unavailable)?;
         let permitted = self.permitted(device, theirs.clone()).beyond(&self.known(device));
         if permitted.is_sound() && !permitted.is_empty() {
             for (author, action) in self.actions(device, &permitted).await? {
@@ -182,8 +158,17 @@ impl Keeper {
         }
         let fits = |wishes: &Wishes| wishes.bytes() < QUESTION_BYTES_MAX / 2;
         for wishes in self.permitted(device, known).beyond(&theirs).one_by_one().filter(fits) {
-            if let Response::Refused(why) = self.ask(&Request::Store { device: device.to_owned(), wishes }).await? {
-                tracing::warn!(cloud = self.uplink.trusted.site, device, why, "the cloud shows an outdated value");
+            match self.of_cloud.store(device, wishes).await {
+                Ok(()) => {}
+                Err(Failure::Refused(why)) => {
+                    tracing::warn!(
+                        cloud = self.uplink.line.trusted.site,
+                        device,
+                        why,
+                        "the cloud shows an outdated value"
+                    );
+                }
+                Err(Failure::NoResponse | Failure::EarlierVersion) => return Err(ApiError::Unavailable),
             }
         }
         Ok(())
@@ -217,27 +202,20 @@ impl Keeper {
     }
 
     fn permitted(&self, device: &str, wishes: Wishes) -> Wishes {
-        let may = |what| self.uplink.trusted.may(what) && self.uplink.shares(device);
+        let may = |what| self.uplink.line.trusted.may(what) && self.uplink.shares(device);
         wishes.permitted(may("desired"), may("registry"))
     }
 
     fn known(&self, device: &str) -> Wishes {
-        self.uplink.sites.own.node.site.rows.wishes().wishes(&self.name, device)
+        self.uplink.line.sites.own.node.site.rows.wishes().wishes(&self.name, device)
     }
 
     fn digest(&self) -> u64 {
-        self.uplink.sites.own.node.site.rows.wishes().digest(&self.name)
+        self.uplink.line.sites.own.node.site.rows.wishes().digest(&self.name)
     }
 
     async fn store(&self, device: &str, wishes: Wishes) -> Result<(), ApiError> {
         let row = Row::Wishes { site: self.name.clone(), device: device.to_owned(), wishes };
-        self.uplink.sites.own.node.store_wishes(&[row]).await
-    }
-
-    async fn ask(&self, request: &Request) -> Result<Response, ApiError> {
-        match self.uplink.ask(&Question::Wishes(record::encode(request).into())).await? {
-            Answer::Wishes(response) => Ok(response),
-            _ => Err(ApiError::Unavailable),
-        }
+        self.uplink.line.sites.own.node.store_wishes(&[row]).await
     }
 }

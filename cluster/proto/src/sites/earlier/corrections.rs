@@ -1,4 +1,4 @@
-//! Brings the corrections of a site to its cloud.
+//! How version 0.4 brings the corrections of a site to its cloud.
 //!
 //! They are state, not a stream. On each connection a node asks which entries the cloud has, and sends the others. So a
 //! cloud that was away, or restored from a backup, gets them all.
@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use millpond_core::{
-    correction::{BYTES_MAX, Book, Entry},
+    correction::{BYTES_MAX, Entry},
     record,
 };
 use serde::{Deserialize, Serialize};
@@ -41,15 +41,6 @@ pub struct Sender {
 
 pub fn digest(fingerprints: impl Iterator<Item = u64>) -> u64 {
     fingerprints.fold(0, u64::wrapping_add)
-}
-
-/// Why entries of another site cannot be added to its book.
-pub fn problem_of(book: &Book, entries: &[Entry]) -> Option<String> {
-    let is_too_full = || entries.iter().any(|entry| book.is_too_full_for(entry));
-    entries
-        .iter()
-        .find_map(Entry::problem)
-        .or_else(|| is_too_full().then(|| "it has as many of this site as it keeps".to_owned()))
 }
 
 /// The response to [`Request::Compare`].
@@ -101,7 +92,7 @@ impl Sender {
 
 #[cfg(test)]
 mod tests {
-    use millpond_core::correction::Signature;
+    use millpond_core::correction::{Book, Signature};
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Decides what to request next from another site.
+//! Decides what to fetch next from a site of version 0.4 or earlier.
 //!
 //! A site is reached at the addresses of its nodes. Each node offers its own records and its
 //! replicas of its peers' records. One node may have everything. If not, the rest comes from the next one. This state
@@ -136,14 +136,6 @@ impl Pull {
 
     /// Applies the offers of an address.
     pub fn offered(&mut self, address: usize, now: Mono, offers: &[Offer]) {
-        self.announced(address, offers);
-        let Some(address) = self.addresses.get_mut(address) else { return };
-        address.look_at = now.after(LOOK_EVERY);
-        address.failures = 0;
-    }
-
-    /// The same between two queries.
-    pub fn announced(&mut self, address: usize, offers: &[Offer]) {
         let mut journal_ids: BTreeSet<JournalId> = self.held.keys().map(|(_, journal_id)| *journal_id).collect();
         let mut taken: BTreeMap<Lane, RangeSet> = BTreeMap::new();
         for offer in offers {
@@ -158,16 +150,10 @@ impl Pull {
             self.held.entry(*lane).or_default();
         }
         let Some(address) = self.addresses.get_mut(address) else { return };
-        (address.heard, address.offers) = (taken.clone(), taken);
-    }
-
-    /// Records have moved between journals.
-    pub fn rearranged(&mut self, held: impl IntoIterator<Item = (JournalId, Track, RangeSet)>) {
-        self.held = held.into_iter().map(|(journal_id, track, ranges)| ((track, journal_id), ranges)).collect();
-        for address in &mut self.addresses {
-            address.offers.clear();
-            address.heard.clear();
-        }
+        address.heard.clone_from(&taken);
+        address.offers = taken;
+        address.look_at = now.after(LOOK_EVERY);
+        address.failures = 0;
     }
 
     /// A run is on disk.

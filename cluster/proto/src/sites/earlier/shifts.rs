@@ -1,4 +1,4 @@
-//! Brings the stored shifts of a site to its cloud.
+//! How version 0.4 brings the stored shifts of a site to its cloud.
 //!
 //! They are state, not a stream. A node offers a digest of each block of a machine's days. The cloud responds with the
 //! stamps of the blocks that differ, and gets the days that are newer. So the first node of a site sends a day, the others
@@ -12,8 +12,6 @@ use millpond_core::plant::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The days of one request to store have so many bytes, or are one day.
-pub const BYTES_MAX: usize = 64 << 10;
 pub const BLOCKS_MAX: usize = 200;
 const BLOCK_DAYS: i32 = 32;
 
@@ -88,9 +86,8 @@ fn blocks_of(stamps: &Stamps, machine: &str) -> impl Iterator<Item = Block> {
 }
 
 /// The cloud's response to [`Request::List`].
-pub fn list(stamps: &Stamps, after: Option<&Block>, is_permitted: impl Fn(&str) -> bool) -> Response {
-    let machines =
-        stamps.keys().filter(|machine| is_permitted(machine) && after.is_none_or(|after| **machine >= after.machine));
+pub fn list(stamps: &Stamps, after: Option<&Block>) -> Response {
+    let machines = stamps.keys().filter(|machine| after.is_none_or(|after| **machine >= after.machine));
     let is_later =
         |block: &Block| after.is_none_or(|after| (&block.machine, block.first) > (&after.machine, after.first));
     Response::Blocks(

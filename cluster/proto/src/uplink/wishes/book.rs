@@ -9,8 +9,12 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::Wishes;
+use super::{DEVICE_BYTES_MAX, Wishes};
 use crate::joined::Join;
+
+/// The memory of the wishes for one site, and for all.
+const OF_SITE_BYTES_MAX: usize = 64 << 20;
+const OF_ALL_BYTES_MAX: usize = 2 << 30;
 
 /// A site keeps the wishes that it has applied under a name for its cloud that no site can have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +121,27 @@ impl Book {
         }
     }
 
+    /// Why a cloud cannot add these wishes. What adds nothing is always accepted.
+    pub fn problem_of(&self, site: &str, device: &str, wishes: &Wishes) -> Option<String> {
+        let before = self.wishes(site, device);
+        let after = before.join(wishes);
+        let grows = after.bytes() > before.bytes();
+        let (whom, bytes) = if !wishes.is_sound() || grows && !after.is_sound() {
+            ("a device", DEVICE_BYTES_MAX)
+        } else if grows && self.bytes_of(site) >= OF_SITE_BYTES_MAX {
+            ("a site", OF_SITE_BYTES_MAX)
+        } else if grows && self.bytes >= OF_ALL_BYTES_MAX {
+            ("all sites", OF_ALL_BYTES_MAX)
+        } else {
+            return None;
+        };
+        Some(format!(
+            "the cloud keeps at most {} MiB of desired states and registry entries for {whom}; set values to null, or delete \
+             devices",
+            bytes >> 20
+        ))
+    }
+
     pub fn wishes(&self, site: &str, device: &str) -> Wishes {
         self.sites.get(site).and_then(|of_site| of_site.devices.get(device)).cloned().unwrap_or_default()
     }
@@ -124,6 +149,12 @@ impl Book {
     /// The devices after a name, in order.
     pub fn after<'a>(&'a self, site: &str, after: Option<&'a str>) -> impl Iterator<Item = (&'a String, &'a Wishes)> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.sites.get(site).into_iter().flat_map(move |of_site| of_site.devices.range::<str, _>(range))
+    }
+
+    /// The devices from a name on, in order.
+    pub fn from<'a>(&'a self, site: &str, first: &'a str) -> impl Iterator<Item = (&'a String, &'a Wishes)> {
+        let range = (Bound::Included(first), Bound::Unbounded);
         self.sites.get(site).into_iter().flat_map(move |of_site| of_site.devices.range::<str, _>(range))
     }
 

@@ -157,7 +157,7 @@ proptest! {
 
     #[test]
     fn no_bytes_from_a_site_are_too_strange(bytes in vec(any::<u8>(), 0..200)) {
-        if let Ok(Request::Store { wishes, .. }) = record::decode(&bytes) {
+        if let Ok(wishes) = record::decode::<Wishes>(&bytes) {
             prop_assert!(!wishes.is_sound() || wishes.desired().len() <= bytes.len());
         }
     }

@@ -1,0 +1,206 @@
+//! The kinds of rows that cross between sites. Each gives its keys and marks, what a policy lets out, and who takes it.
+//!
+//! | kind | key | mark | goes | the policy permits |
+//! |---|---|---|---|---|
+//! | corrections | a hash of the id; the undoing first | its targets | to all receivers | those of shared events, masked like them. Of the sites of a cell, only renames |
+//! | shifts | machine, day | the stamp | to all receivers | those of machines whose events are shared without masks |
+//! | wishes | device | a hash | both ways, between a site and its cloud | what the cloud may set; the site's own values only with its state, without masks |
+
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use millpond_core::{
+    correction::{self, Entry},
+    ids::device_hash,
+    plant::{
+        clock::Date,
+        ledger::{Packed, Stamps},
+    },
+    record,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{ERASED, Key, Mark, Shelf};
+use crate::{
+    identity::is_file_name,
+    sites::policy::{Filter, SharingPolicy},
+    uplink::wishes::{self, Wishes},
+};
+
+/// So many cells may lie between a site and a cloud that has its rows.
+const LEVELS_MAX: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::VariantArray)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    Corrections,
+    Shifts,
+    Wishes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ShelfId {
+    pub kind: Kind,
+    /// Empty for the sender's own site. A cell names one of its sites.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub of: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Row {
+    Correction(Entry),
+    Day(Packed),
+    Wishes(String, Wishes),
+}
+
+pub struct Corrections(BTreeMap<Key, Entry>);
+
+pub struct Days<'a> {
+    pub stamps: &'a Stamps,
+    /// `None` at the receiver.
+    pub filter: Option<&'a Filter>,
+}
+
+pub struct WishesOf<'a> {
+    pub book: &'a wishes::Book,
+    pub site: &'a str,
+}
+
+impl Kind {
+    /// Whether a site that has lost its rows takes them back from a cloud. Masked corrections are not its own.
+    pub fn is_returned(self, policy: &SharingPolicy) -> bool {
+        self != Kind::Corrections || policy.masks.is_empty()
+    }
+}
+
+impl ShelfId {
+    pub fn own(kind: Kind) -> ShelfId {
+        ShelfId { kind, of: String::new() }
+    }
+
+    /// The site under whose name a receiver keeps these rows. `None` if it takes none.
+    pub fn site_at_receiver(&self, sender: &str, is_cloud: bool) -> Option<String> {
+        if self.of.is_empty() {
+            return (is_cloud || self.kind != Kind::Wishes).then(|| sender.to_owned());
+        }
+        let is_path = self.of.split('/').all(is_file_name) && self.of.split('/').count() <= LEVELS_MAX;
+        (is_cloud && is_path && self.kind != Kind::Wishes).then(|| format!("{sender}/{}", self.of))
+    }
+
+    /// Whether a sender may write such a row.
+    pub fn admits(&self, row: &Row) -> bool {
+        match row {
+            Row::Correction(Entry::Made(made)) if !self.of.is_empty() && made.new_name().is_none() => false,
+            Row::Correction(_) => self.kind == Kind::Corrections,
+            Row::Day(_) => self.kind == Kind::Shifts,
+            Row::Wishes(..) => self.kind == Kind::Wishes,
+        }
+    }
+}
+
+impl Row {
+    pub fn key(&self) -> Key {
+        match self {
+            Row::Correction(entry) => Corrections::key_of(entry),
+            Row::Day(day) => (day.machine.clone(), day.date.0),
+            Row::Wishes(device, _) => (device.clone(), 0),
+        }
+    }
+
+    pub fn into_day(self) -> Option<Packed> {
+        if let Row::Day(day) = self { Some(day) } else { None }
+    }
+
+    pub fn bytes(&self) -> usize {
+        record::encode(self).len()
+    }
+}
+
+impl Corrections {
+    /// What a receiver has.
+    pub fn stored(book: &correction::Book) -> Corrections {
+        Corrections::of(book.entries().chain(erased(book)))
+    }
+
+    /// What a site shares of its own.
+    pub fn shared(book: &correction::Book, filter: &Filter) -> Corrections {
+        Corrections::of(filter.corrections(book).into_iter())
+    }
+
+    /// What a cell shares of one of its sites. Reports need the renames to tell whose shifts they are.
+    pub fn renames(book: &correction::Book, filter: &Filter) -> Corrections {
+        let is_rename = |entry: &Entry| {
+            book.find(entry.id()).and_then(|(made, _)| made.new_name()).is_some_and(|to| filter.permits_shifts(to))
+        };
+        Corrections::of(filter.corrections(book).into_iter().filter(is_rename).chain(erased(book)))
+    }
+
+    pub fn row(&self, key: &Key) -> Option<Row> {
+        self.0.get(key).cloned().map(Row::Correction)
+    }
+
+    /// Whether a site stores an entry that comes back from a cloud. That one's version of a known correction may lack targets.
+    pub fn is_returned(book: &correction::Book, entry: &Entry) -> bool {
+        let is_lacking = match entry {
+            Entry::Made(made) => book.find(&made.id).is_none(),
+            Entry::Undone { .. } => true,
+            Entry::Erased { .. } => false,
+        };
+        is_lacking && entry.problem().is_none()
+    }
+
+    /// Why entries of another site cannot be added to its book.
+    pub fn problem_of(book: &correction::Book, entries: &[Entry]) -> Option<String> {
+        let is_too_full = || entries.iter().any(|entry| book.is_too_full_for(entry));
+        let problem = entries.iter().find_map(Entry::problem);
+        problem.or_else(|| is_too_full().then(|| "it has as many of this site as it keeps".to_owned()))
+    }
+
+    fn of(entries: impl Iterator<Item = Entry>) -> Corrections {
+        Corrections(entries.map(|entry| (Corrections::key_of(&entry), entry)).collect())
+    }
+
+    /// People choose ids, so they may name what is masked. An undoing comes first, so that a receiver never applies what is
+    /// undone.
+    fn key_of(entry: &Entry) -> Key {
+        (format!("{:016x}", device_hash(entry.id())), i32::from(!matches!(entry, Entry::Undone { .. })))
+    }
+}
+
+fn erased(book: &correction::Book) -> impl Iterator<Item = Entry> {
+    book.erased().map(|id| Entry::Erased { id: id.clone() })
+}
+
+impl Shelf for Corrections {
+    fn each(&self, first: &Key, see: &mut dyn FnMut(&str, i32, Mark) -> ControlFlow<()>) {
+        let _ = self.0.range(first..).try_for_each(|((name, number), entry)| {
+            // A wider sharing policy gives a correction more targets.
+            let mark = match entry {
+                Entry::Made(made) => made.targets.len() as u64,
+                Entry::Undone { .. } => 0,
+                Entry::Erased { .. } => ERASED,
+            };
+            see(name, *number, mark)
+        });
+    }
+}
+
+impl Shelf for Days<'_> {
+    fn each(&self, (first_machine, first_day): &Key, see: &mut dyn FnMut(&str, i32, Mark) -> ControlFlow<()>) {
+        let machines = self.stamps.range::<String, _>(first_machine..);
+        let mut shared =
+            machines.filter(|(machine, _)| self.filter.is_none_or(|filter| filter.permits_shifts(machine)));
+        let _ = shared.try_for_each(|(machine, days)| {
+            let first = Date(if machine == first_machine { *first_day } else { i32::MIN });
+            days.range(first..).try_for_each(|(date, stamp)| see(machine, date.0, stamp.0))
+        });
+    }
+}
+
+impl Shelf for WishesOf<'_> {
+    fn each(&self, (first, number): &Key, see: &mut dyn FnMut(&str, i32, Mark) -> ControlFlow<()>) {
+        let devices = self.book.from(self.site, first).filter(|(device, _)| *device != first || *number <= 0);
+        let mut with_wishes = devices.filter(|(_, wishes)| !wishes.is_empty());
+        let _ = with_wishes.try_for_each(|(device, wishes)| see(device, 0, wishes.hash(device)));
+    }
+}

@@ -1,0 +1,320 @@
+//! The sender's side of the [joined rows](millpond_proto::sites::rows): it keeps the receiver's shelves up with its own, and
+//! gets back what it has lost.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use millpond_api::calls::CallError;
+use millpond_core::{correction, plant::ledger, record::Class, time::Span};
+use millpond_env::Env;
+use millpond_proto::{
+    joined,
+    sites::rows::{Comparison, Corrections, Difference, FETCHED_MAX, Key, Kind, Row, Settled, ShelfId},
+    uplink::{budget::Lane, wishes::Wishes},
+};
+use millpond_query::ApiError;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Line, Recipient, earlier,
+    shelves::{COMPARE, FETCH, Rows, STORE},
+};
+use crate::uplink::bandwidth;
+
+const RETRY: Span = Span::from_secs(5);
+
+#[derive(Debug)]
+pub(crate) enum Failure {
+    NoResponse,
+    EarlierVersion,
+    Refused(String),
+}
+
+/// The version of the site's corrections that the receiver has.
+#[derive(Clone, Default)]
+pub(crate) struct Delivered(Arc<AtomicU64>);
+
+/// Sends the rows of one kind, as long as the connection lasts.
+struct Sender {
+    line: Line,
+    kind: Kind,
+    /// By shelf: the version that the receiver has, and what it has been offered.
+    shelves: BTreeMap<String, (u64, Settled)>,
+    earlier: Option<Earlier>,
+}
+
+/// The state of the exchanges with a cloud of version 0.4.
+#[derive(Default)]
+struct Earlier {
+    corrections: millpond_proto::sites::earlier::corrections::Sender,
+    shifts: millpond_proto::sites::earlier::shifts::Sender,
+}
+
+/// The wishes that a cloud has for this site.
+pub(crate) struct WishesOfCloud {
+    line: Line,
+    /// The name under which the site keeps those that it has applied.
+    name: String,
+    is_earlier: bool,
+}
+
+/// Starts the tasks that send corrections and shifts.
+pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken) -> Delivered {
+    let corrections = Delivered::default();
+    for (kind, delivered) in [(Kind::Corrections, corrections.clone()), (Kind::Shifts, Delivered::default())] {
+        let sender = Sender { line: line.clone(), kind, shelves: BTreeMap::new(), earlier: None };
+        let sending = session.clone().run_until_cancelled_owned(sender.run(delivered));
+        env.spawn(async { _ = sending.await });
+    }
+    corrections
+}
+
+/// Gets back from a cloud the rows that the site has lost. `None` when that must be repeated.
+pub(crate) async fn take_back(line: &Line) -> Option<()> {
+    for kind in [Kind::Corrections, Kind::Shifts].into_iter().filter(|kind| kind.is_returned(&line.trusted.terms)) {
+        let outcome = match (take_back_of(line, kind).await, kind) {
+            (Err(Failure::EarlierVersion), Kind::Corrections) => earlier::corrections::fetch(line).await,
+            (Err(Failure::EarlierVersion), _) => earlier::shifts::fetch(line).await,
+            (outcome, _) => outcome,
+        };
+        // A cloud that refuses them says so in health, and must not hold up the events.
+        if matches!(outcome, Err(Failure::NoResponse)) {
+            return None;
+        }
+    }
+    Some(())
+}
+
+impl Delivered {
+    pub fn is_current(&self, line: &Line) -> bool {
+        self.0.load(Ordering::Relaxed) == rows_of(line, Kind::Corrections, "").version()
+    }
+}
+
+impl Sender {
+    async fn run(mut self, delivered: Delivered) {
+        let Line { sites, trusted, recipient, .. } = self.line.clone();
+        let shared = &sites.own.node.site.rows;
+        // The corrections of an import travel together, and so do the shifts of all machines.
+        let (stored_as, pause, effect) = match self.kind {
+            Kind::Shifts => (joined::Kind::Plant, Span::from_secs(2), "lacks stored shifts"),
+            _ => (joined::Kind::Correction, Span::from_millis(200), "shows values without their corrections"),
+        };
+        loop {
+            let changed = shared.changed();
+            let due = self.changed_shelves();
+            if due.is_empty() {
+                changed.await;
+                continue;
+            }
+            let outcome = self.send_all(due).await;
+            delivered.0.store(self.shelves.get("").map_or(0, |(version, _)| *version), Ordering::Relaxed);
+            let pause = if outcome.is_ok() { pause } else { RETRY };
+            let why = match outcome {
+                Ok(()) => None,
+                Err(Failure::NoResponse) => {
+                    sites.env.sleep(bandwidth::unhurried(&trusted, pause)).await;
+                    continue;
+                }
+                // It gets the shifts over the first connection after its upgrade.
+                Err(Failure::EarlierVersion) if self.kind == Kind::Shifts => return,
+                Err(Failure::EarlierVersion) => Some("it runs an earlier version".to_owned()),
+                Err(Failure::Refused(why)) => Some(why),
+            };
+            let receiver = if recipient == Recipient::Site { "site" } else { "cloud" };
+            let problem = why.map(|why| format!("the {receiver} {} {effect}: {why}", trusted.site));
+            shared.set_refusal(&trusted.site, stored_as, problem);
+            sites.env.sleep(bandwidth::unhurried(&trusted, pause)).await;
+        }
+    }
+
+    /// With their versions.
+    fn changed_shelves(&self) -> Vec<(String, u64)> {
+        let site = &self.line.sites.own.node.site;
+        let mut names = vec![String::new()];
+        if self.line.recipient == Recipient::Cloud && site.is_cloud() && self.earlier.is_none() {
+            names.extend(site.rows.ledger().sites().map(str::to_owned));
+        }
+        let versions = names.into_iter().map(|name| (rows_of(&self.line, self.kind, &name).version(), name));
+        let changed =
+            versions.filter(|(version, name)| *version != self.shelves.get(name).map_or(0, |(known, _)| *known));
+        changed.map(|(version, name)| (name, version)).collect()
+    }
+
+    /// A shelf that is refused does not hold up the others.
+    async fn send_all(&mut self, due: Vec<(String, u64)>) -> Result<(), Failure> {
+        let mut outcome = Ok(());
+        for (of, version) in due {
+            match self.send(&of).await {
+                Ok(settled) => _ = self.shelves.insert(of, (version, settled)),
+                Err(refusal @ Failure::Refused(_)) => outcome = Err(refusal),
+                Err(failure) => return Err(failure),
+            }
+        }
+        outcome
+    }
+
+    async fn send(&mut self, of: &str) -> Result<Settled, Failure> {
+        if !of.is_empty() && !self.may_pass_on(of) {
+            return Ok(Settled::default());
+        }
+        if self.earlier.is_none() {
+            let settled = self.shelves.get(of).map(|(_, settled)| settled.clone()).unwrap_or_default();
+            match send(&self.line, &ShelfId { kind: self.kind, of: of.to_owned() }, &settled).await {
+                Err(Failure::EarlierVersion) if self.line.recipient == Recipient::Cloud => {}
+                // The invitation has ended.
+                Err(Failure::EarlierVersion) => return Err(Failure::NoResponse),
+                outcome => return outcome,
+            }
+        }
+        let sent = self.earlier.get_or_insert_default();
+        match self.kind {
+            Kind::Corrections if of.is_empty() => earlier::corrections::send(&self.line, &mut sent.corrections).await?,
+            Kind::Shifts if of.is_empty() => earlier::shifts::send(&self.line, &mut sent.shifts).await?,
+            _ => {}
+        }
+        Ok(Settled::default())
+    }
+
+    /// Shifts are aggregates of events, so they stay in the region to which those or their panes are bound.
+    fn may_pass_on(&self, site: &str) -> bool {
+        let delivering = site.split('/').next().unwrap_or(site);
+        let bound = self.line.sites.own.node.site.tenants.site(delivering).bound;
+        let comes_from_there = site.split('/').any(|name| name == self.line.trusted.site);
+        !bound.contains(&Class::Raw) && !bound.contains(&Class::Pane) && !comes_from_there
+    }
+}
+
+impl WishesOfCloud {
+    pub fn new(line: Line, name: String) -> WishesOfCloud {
+        WishesOfCloud { line, name, is_earlier: false }
+    }
+
+    /// The devices for which the site has other wishes. Call it before the others.
+    pub async fn differing(&mut self) -> Result<Vec<String>, Failure> {
+        let rows = rows_of(&self.line, Kind::Wishes, &self.name);
+        if !self.is_earlier {
+            match all_differences(&self.line, rows).await {
+                Err(Failure::EarlierVersion) => self.is_earlier = true,
+                found => return Ok(found?.into_iter().map(|Difference { key: (device, _), .. }| device).collect()),
+            }
+        }
+        earlier::wishes::differing(&self.line, &self.name).await
+    }
+
+    pub async fn fetch(&self, device: &str) -> Result<Wishes, Failure> {
+        if self.is_earlier {
+            return earlier::wishes::fetch(&self.line, device).await;
+        }
+        let (mut rows, _) = self.line.call(FETCH, &(Kind::Wishes, vec![(device.to_owned(), 0)])).await?;
+        if let Some(Row::Wishes(_, wishes)) = rows.pop() { Ok(wishes) } else { Err(Failure::NoResponse) }
+    }
+
+    pub async fn store(&self, device: &str, wishes: Wishes) -> Result<(), Failure> {
+        if self.is_earlier {
+            return earlier::wishes::store(&self.line, device, wishes).await;
+        }
+        Ok(self.line.call(STORE, &(ShelfId::own(Kind::Wishes), vec![Row::Wishes(device.to_owned(), wishes)])).await?)
+    }
+}
+
+impl From<CallError> for Failure {
+    fn from(error: CallError) -> Failure {
+        match error {
+            CallError::Unknown => Failure::EarlierVersion,
+            CallError::Refused(ApiError::Invalid(why) | ApiError::TooLarge(why)) => Failure::Refused(why),
+            CallError::NoResponse | CallError::Malformed(_) | CallError::Refused(_) => Failure::NoResponse,
+        }
+    }
+}
+
+fn rows_of<'a>(line: &'a Line, kind: Kind, site: &'a str) -> Rows<'a> {
+    Rows { plane: &line.sites.own.node, kind, site, policy: Some(&line.trusted.terms) }
+}
+
+/// The next differences of a pass. `None` when it is over.
+async fn differences(
+    line: &Line,
+    id: &ShelfId,
+    rows: Rows<'_>,
+    comparison: &mut Comparison,
+) -> Result<Option<Vec<Difference>>, Failure> {
+    let Some(request) = comparison.request() else { return Ok(None) };
+    let response = line.call(COMPARE, &(id.clone(), request)).await?;
+    let found = rows.with(|shelf| comparison.responded(shelf, response));
+    found.map(Some).map_err(|malformed| Failure::Refused(malformed.to_string()))
+}
+
+/// Between the site's own shelf and the cloud's.
+async fn all_differences(line: &Line, rows: Rows<'_>) -> Result<Vec<Difference>, Failure> {
+    let mut comparison = rows.with(|shelf| Comparison::new(shelf, &Settled::default()));
+    let mut all = Vec::new();
+    while let Some(more) = differences(line, &ShelfId::own(rows.kind), rows, &mut comparison).await? {
+        all.extend(more);
+    }
+    Ok(all)
+}
+
+async fn send(line: &Line, id: &ShelfId, settled: &Settled) -> Result<Settled, Failure> {
+    let rows = rows_of(line, id.kind, &id.of);
+    let mut comparison = rows.with(|shelf| Comparison::new(shelf, settled));
+    while let Some(found) = differences(line, id, rows, &mut comparison).await? {
+        let mut batches = rows.batches(keys(found, Difference::is_newer_here));
+        loop {
+            let batch = batches.next().await.map_err(|error| Failure::Refused(error.to_string()))?;
+            if batch.is_empty() {
+                break;
+            }
+            line.call(STORE, &(id.clone(), batch)).await?;
+        }
+    }
+    Ok(comparison.settled())
+}
+
+async fn take_back_of(line: &Line, kind: Kind) -> Result<(), Failure> {
+    // The cloud completes the days that were stored from less.
+    send(line, &ShelfId::own(kind), &Settled::default()).await?;
+    let lacking = keys(all_differences(line, rows_of(line, kind, "")).await?, Difference::is_newer_there);
+    let mut left = &lacking[..];
+    while !left.is_empty() {
+        let (rows, count) = line.call(FETCH, &(kind, left.iter().take(FETCHED_MAX).cloned().collect())).await?;
+        line.sites.afford(&line.trusted, Lane::Backlog, rows.iter().map(Row::bytes).sum()).await;
+        store_returned(line, rows).await?;
+        left = &left[count.clamp(1, left.len())..];
+    }
+    Ok(())
+}
+
+/// Stores those of a cloud's rows that the site lacks.
+pub(super) async fn store_returned(line: &Line, rows: Vec<Row>) -> Result<(), Failure> {
+    let node = &line.sites.own.node;
+    let mut corrections = Vec::new();
+    let mut days = Vec::new();
+    for row in rows {
+        match row {
+            Row::Correction(entry) if Corrections::is_returned(node.site.rows.corrections().own(), &entry) => {
+                corrections.push(correction::Row { site: String::new(), entry });
+            }
+            Row::Day(day) => {
+                let ledger = node.site.rows.ledger();
+                let own = ledger.stamps("").get(&day.machine).and_then(|days| days.get(&day.date));
+                if own.is_none_or(|own| *own < day.stamp) {
+                    let marks = ledger.marks(&day.machine);
+                    days.extend(day.returned(&marks).map(ledger::Row::Day));
+                }
+            }
+            Row::Correction(_) | Row::Wishes(..) => {}
+        }
+    }
+    node.store_corrections(corrections).await.map_err(|_| Failure::NoResponse)?;
+    node.store_plant(days).await.map_err(|_| Failure::NoResponse)
+}
+
+fn keys(differences: Vec<Difference>, is_due: fn(&Difference) -> bool) -> Vec<Key> {
+    differences.into_iter().filter(is_due).map(|difference| difference.key).collect()
+}

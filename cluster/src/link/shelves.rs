@@ -1,0 +1,227 @@
+//! A node's [shelves of rows](millpond_proto::sites::rows): it reads those that it sends, and stores those that it receives.
+//! They are shared rows of its own site, so all its peers have them.
+
+use std::collections::VecDeque;
+
+use millpond_actors::DataPlaneHandle;
+use millpond_api::calls::{Call, Handlers};
+use millpond_core::{
+    correction::{self, Correction, Entry},
+    plant::{clock::Date, ledger::Packed},
+    record::Class,
+    time::Timestamp,
+};
+use millpond_proto::{
+    devices::check_name,
+    sites::{
+        policy::{ByDevice, Filter, SharingPolicy},
+        rows::{
+            BYTES_MAX, Compare, Corrections, Days, Differing, FETCHED_MAX, Key, Kind, Row, Shelf, ShelfId, WishesOf,
+        },
+    },
+    uplink::wishes::{self, Wishes},
+};
+use millpond_query::{ApiError, budget::Meter};
+
+use super::{Caller, Receiving, SLOW, days::store_days};
+
+const ROWS: &str = "rows";
+
+pub(super) const COMPARE: Call<(ShelfId, Compare), Vec<Differing>> =
+    Call::message_pack(ROWS).variant("compare").within(SLOW);
+/// The response comes when they are on disk.
+pub(super) const STORE: Call<(ShelfId, Vec<Row>), ()> = Call::message_pack(ROWS).variant("store").within(SLOW);
+/// Requests rows of the sender's own site from a cloud. The response has the rows of the first keys, and the number of these
+/// keys.
+pub(super) const FETCH: Call<(Kind, Vec<Key>), (Vec<Row>, usize)> =
+    Call::message_pack(ROWS).variant("fetch").within(SLOW);
+
+pub(super) fn handlers() -> Handlers<Receiving, Caller> {
+    Handlers::<Receiving, Caller>::default()
+        .on(COMPARE, async |receiving, caller, (id, request)| {
+            let Some(site) = receiving.site_of(&caller, &id)? else { return Ok(Vec::new()) };
+            let compared = receiving.stored(id.kind, &site).with(|shelf| request.with(shelf));
+            compared.map_err(|malformed| ApiError::Invalid(malformed.to_string()))
+        })
+        .on(STORE, async |receiving, caller, (id, rows)| receiving.store(&caller, &id, rows).await)
+        .on(FETCH, async |receiving, caller, (kind, keys)| receiving.fetch(&caller, kind, keys).await)
+}
+
+/// The rows of one kind and one site at this node.
+#[derive(Clone, Copy)]
+pub(super) struct Rows<'a> {
+    pub plane: &'a DataPlaneHandle,
+    pub kind: Kind,
+    /// The name under which this node keeps them.
+    pub site: &'a str,
+    /// That of the receiver, if this node sends them.
+    pub policy: Option<&'a SharingPolicy>,
+}
+
+/// Reads rows by their keys, as many at a time as fit into a message.
+pub(super) struct Batches<'a> {
+    rows: Rows<'a>,
+    corrections: Option<Corrections>,
+    keys: VecDeque<Key>,
+}
+
+impl<'a> Rows<'a> {
+    pub fn with<T>(&self, see: impl FnOnce(&dyn Shelf) -> T) -> T {
+        let shared = &self.plane.site.rows;
+        match self.kind {
+            Kind::Corrections => see(&self.corrections()),
+            Kind::Shifts => see(&Days { stamps: shared.ledger().stamps(self.site), filter: self.filter().as_ref() }),
+            Kind::Wishes => see(&WishesOf { book: &shared.wishes(), site: self.site }),
+        }
+    }
+
+    /// It changes with each row. 0 stands for none.
+    pub fn version(&self) -> u64 {
+        let shared = &self.plane.site.rows;
+        match self.kind {
+            Kind::Corrections => shared.corrections().of(self.site).version(),
+            Kind::Shifts => shared.ledger().stored(self.site),
+            Kind::Wishes => shared.wishes().digest(self.site),
+        }
+    }
+
+    /// The keys must be of the shelf.
+    pub fn batches(self, keys: Vec<Key>) -> Batches<'a> {
+        let has_corrections = self.kind == Kind::Corrections && !keys.is_empty();
+        Batches { rows: self, corrections: has_corrections.then(|| self.corrections()), keys: keys.into() }
+    }
+
+    fn filter(&self) -> Option<Filter> {
+        self.policy.map(|policy| Filter::new(policy, &Class::ALL, ByDevice::default()))
+    }
+
+    fn corrections(&self) -> Corrections {
+        let books = self.plane.site.rows.corrections();
+        match self.filter() {
+            None => Corrections::stored(books.of(self.site)),
+            Some(filter) if self.site.is_empty() => Corrections::shared(books.own(), &filter),
+            Some(filter) => Corrections::renames(books.of(self.site), &filter),
+        }
+    }
+}
+
+impl Batches<'_> {
+    /// It is empty after the last row.
+    pub async fn next(&mut self) -> Result<Vec<Row>, ApiError> {
+        let Rows { plane, kind, site, .. } = self.rows;
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        while bytes < BYTES_MAX
+            && let Some(key) = self.keys.pop_front()
+        {
+            let row = match kind {
+                Kind::Corrections => self.corrections.as_ref().and_then(|shelf| shelf.row(&key)),
+                Kind::Shifts => {
+                    let (machine, day) = key;
+                    let found = plane.days(site, &machine, Date(day)..=Date(day), Meter::default()).await?;
+                    found.into_iter().next().map(Row::Day)
+                }
+                Kind::Wishes => Some(Row::Wishes(key.0.clone(), plane.site.rows.wishes().wishes(site, &key.0))),
+            };
+            bytes += row.as_ref().map_or(0, Row::bytes);
+            batch.extend(row);
+        }
+        Ok(batch)
+    }
+}
+
+impl Receiving {
+    pub(super) fn plane(&self) -> &DataPlaneHandle {
+        &self.sites.own.node
+    }
+
+    fn stored<'a>(&'a self, kind: Kind, site: &'a str) -> Rows<'a> {
+        Rows { plane: self.plane(), kind, site, policy: None }
+    }
+
+    /// The name under which this node keeps a shelf. `None` when it does not want the events that its rows are about.
+    pub(super) fn site_of(&self, caller: &Caller, id: &ShelfId) -> Result<Option<String>, ApiError> {
+        let site = id.site_at_receiver(&caller.site, self.cloud.is_some());
+        let site = site.ok_or_else(|| ApiError::Invalid("it takes no such rows".to_owned()))?;
+        let takes_events = caller.invited.as_ref().is_none_or(|invited| invited.classes.contains(&Class::Raw))
+            && !self.intake.receiver().kept_out(&caller.site).contains(&Class::Raw);
+        Ok((takes_events || id.kind == Kind::Wishes).then_some(site))
+    }
+
+    pub(super) async fn store(&self, caller: &Caller, id: &ShelfId, rows: Vec<Row>) -> Result<(), ApiError> {
+        let Some(site) = self.site_of(caller, id)? else { return Ok(()) };
+        if !rows.iter().all(|row| id.admits(row)) {
+            return Err(ApiError::Invalid("a row is of another kind".to_owned()));
+        }
+        // A cell forgets the devices of its sites itself.
+        let forgotten = if id.of.is_empty() { self.intake.receiver().forgotten(&site) } else { Default::default() };
+        let forgotten_until = |name: &str| forgotten.get(name).copied();
+        let mut entries = Vec::new();
+        let mut days: Vec<Packed> = Vec::new();
+        for row in rows {
+            match row {
+                Row::Correction(entry) => entries.push(entry),
+                Row::Day(day) => days.push(day),
+                Row::Wishes(device, wishes) => self.store_wishes(&site, device, wishes).await?,
+            }
+        }
+        match id.kind {
+            Kind::Corrections => self.store_corrections(&site, entries, &forgotten_until).await,
+            Kind::Shifts => store_days(self.plane(), &site, days, &forgotten_until).await,
+            Kind::Wishes => Ok(()),
+        }
+    }
+
+    pub(super) async fn fetch(
+        &self,
+        caller: &Caller,
+        kind: Kind,
+        mut keys: Vec<Key>,
+    ) -> Result<(Vec<Row>, usize), ApiError> {
+        let cloud = self.cloud.as_ref().ok_or_else(|| ApiError::Invalid("only a cloud gives rows back".to_owned()))?;
+        if let (Kind::Wishes, Some((device, _))) = (kind, keys.first()) {
+            return Ok((vec![Row::Wishes(device.clone(), cloud.wishes(&caller.site, device).await?)], 1));
+        }
+        keys.truncate(FETCHED_MAX);
+        let asked = keys.len();
+        let mut batches = self.stored(kind, &caller.site).batches(keys);
+        let rows = batches.next().await?;
+        Ok((rows, asked - batches.keys.len()))
+    }
+
+    async fn store_wishes(&self, site: &str, device: String, wishes: Wishes) -> Result<(), ApiError> {
+        check_name(&device).map_err(|invalid| ApiError::Invalid(invalid.to_string()))?;
+        if let Some(problem) = self.plane().site.rows.wishes().problem_of(site, &device, &wishes) {
+            return Err(ApiError::TooLarge(problem));
+        }
+        self.plane().store_wishes(&[wishes::Row::Wishes { site: site.to_owned(), device, wishes }]).await
+    }
+
+    /// Those of a forgotten device are stored as erased.
+    async fn store_corrections(
+        &self,
+        site: &str,
+        entries: Vec<Entry>,
+        forgotten_until: &(dyn Fn(&str) -> Option<Timestamp> + Sync),
+    ) -> Result<(), ApiError> {
+        if let Some(problem) = Corrections::problem_of(self.plane().site.rows.corrections().of(site), &entries) {
+            return Err(ApiError::Invalid(problem));
+        }
+        let is_forgotten = |made: &Correction| {
+            // A later device of the same name may be renamed with all its past.
+            let is_before = |until: Timestamp| {
+                made.made.at <= until.as_millis() || made.new_name().is_none() && made.start <= until
+            };
+            made.targets.iter().any(|target| forgotten_until(&target.device).is_some_and(is_before))
+        };
+        let row = |entry: Entry| {
+            let entry = match entry {
+                Entry::Made(made) if is_forgotten(&made) => Entry::Erased { id: made.id.clone() },
+                other => other,
+            };
+            correction::Row { site: site.to_owned(), entry }
+        };
+        let rows = entries.into_iter().map(row).collect();
+        self.plane().store_corrections(rows).await
+    }
+}
