@@ -225,7 +225,7 @@ impl Dedup {
         self.own_past.yields_to(journal_id) && (self.own_past.is_doubted() || self.has_new_branch())
     }
 
-    fn has_new_branch(&self) -> bool {
+    pub(crate) fn has_new_branch(&self) -> bool {
         self.branches_found > self.branches_compared
     }
 

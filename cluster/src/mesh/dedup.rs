@@ -65,7 +65,7 @@ struct Absent {
     /// The branches of this node's journal to which it yields, and the events of each.
     branches: Vec<Reader>,
     in_branches: Vec<Vec<Known>>,
-    /// The devices that have left this node, in the order of their names.
+    /// The devices that have left this node, in the order of their names. All its devices while it compares with a lost store.
     devices: Vec<String>,
 }
 
@@ -80,7 +80,8 @@ impl Mesh {
         if self.read_own(last[Track::Results as usize]).is_err() {
             return;
         }
-        if self.core.review_own_past(time, self.context.sites.has_unmet_cloud())
+        let is_store_new = self.core.lost_stores().next().is_some() && has_no_final_events(&self.context.node.reader);
+        if self.core.review_own_past(time, self.context.sites.has_unmet_cloud(), is_store_new)
             && let Ok(saved) = Saved::read(&self.context.node.reader)
         {
             self.context.node.progress.compare_again_after(saved.settled());
@@ -230,8 +231,10 @@ impl Mesh {
             self.replicas.readers().filter(|(id, _)| !takes_part(id) && !planted::is(Bug::IgnoreAbsentJournals));
         let (journals, readers): (Vec<_>, Vec<_>) = replicas.map(|(id, reader)| (id, reader.clone())).unzip();
         let arrivals = self.core.dedup().arrivals();
-        let candidates = arrivals.keys().take_while(|_| !journals.is_empty());
-        let devices = candidates.filter(|device| self.core.devices().home(device) != Some(me)).cloned().collect();
+        let has_lost_store = self.core.lost_stores().any(|of| self.core.dedup().compares_with(JournalId::of(of)));
+        let has_left = |device: &str| self.core.devices().home(device) != Some(me);
+        let candidates = arrivals.keys().take_while(|_| has_lost_store || !journals.is_empty());
+        let devices = candidates.filter(|device| has_lost_store || has_left(device)).cloned().collect();
         let prevailing = self.replicas.readers().filter(|(id, _)| self.core.dedup().compares_with(*id));
         let (branches, in_branches) =
             prevailing.map(|(id, reader)| (reader.clone(), self.core.events_of_branch(id))).unzip();
@@ -303,6 +306,13 @@ impl Task {
         }
         Ok(found)
     }
+}
+
+/// Whether windows can still be rebuilt without any event of this journal.
+fn has_no_final_events(journal: &Reader) -> bool {
+    let (Ok(usage), Ok(saved)) = (journal.stats(), Saved::read(journal)) else { return false };
+    let events = usage.class(Class::Raw);
+    events.values == 0 || saved.settled() < events.first_seq
 }
 
 fn finality_of(progress: &JournalProgress) -> Finality {

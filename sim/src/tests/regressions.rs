@@ -175,6 +175,16 @@ fn an_edit_is_at_a_peer_when_it_is_acknowledged() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn events_that_a_lost_disk_had_count_once_when_they_are_resent_to_the_new_one() {
+    for seed in SEEDS {
+        let report = run(include_str!("../../regressions/resent_after_wipe.toml"), seed).report;
+        assert!(report.kept(), "{:#?}", report.broken);
+        assert_eq!(Vec::from_iter(report.trials[&Promise::NothingTwice].excused.keys()), [&Excuse::ResentWhileApart]);
+    }
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn a_node_that_can_reach_nothing_that_knows_better_may_repeat() {
     for (scenario, promise, excuse) in [
         (include_str!("../../regressions/repeated_while_apart.toml"), Promise::NothingTwice, Excuse::ResentWhileApart),

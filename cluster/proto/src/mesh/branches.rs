@@ -171,8 +171,16 @@ impl<R: RngExt> MeshCore<R> {
         }
     }
 
+    /// The journals that this node has written before it lost its disk.
+    pub fn lost_stores(&self) -> impl Iterator<Item = &Timeline> {
+        let is_own = |of: &&Timeline| of.origin == self.me.origin && !of.is_branch();
+        self.epochs.timelines.iter().filter(is_own).filter(|of| self.is_lost(JournalId::of(of)))
+    }
+
     /// Call it before each step of deduplication. Returns whether the events since the checkpoint have to be compared again.
-    pub fn review_own_past(&mut self, time: Time, has_unmet_cloud: bool) -> bool {
+    ///
+    /// Devices may have resent events of a lost store to the new one, so that counts as a branch while `is_store_new`.
+    pub fn review_own_past(&mut self, time: Time, has_unmet_cloud: bool, is_store_new: bool) -> bool {
         let Some(own) = self.epochs.timelines.get(self.me) else { return false };
         let describe = |branch: &Timeline| {
             let journal_id = JournalId::of(branch);
@@ -186,9 +194,16 @@ impl<R: RngExt> MeshCore<R> {
             }
         };
         let branches = self.epochs.timelines.iter().filter(|of| of.is_branch() && of.origin == self.me.origin);
-        let branches = Vec::from_iter(branches.map(describe));
+        let mut branches = Vec::from_iter(branches.map(describe));
+        for lost in self.lost_stores().filter(|_| is_store_new) {
+            let journal_id = JournalId::of(lost);
+            // A peer recovers it, so it is only waited for.
+            let is_unread = self.is_filling(time, journal_id);
+            branches.push(Branch { journal_id, last: lost.last(), is_unread, is_watched: true, is_senior: !is_unread });
+        }
         let has_unmet_peer = self.replication.compared_peers().len() < self.writers().skip(1).count();
-        self.dedup.review_own_past(time.now, has_unmet_cloud || has_unmet_peer, &branches) && !branches.is_empty()
+        let has_begun_to_doubt = self.dedup.review_own_past(time.now, has_unmet_cloud || has_unmet_peer, &branches);
+        has_begun_to_doubt && !branches.is_empty() || is_store_new && self.dedup.has_new_branch()
     }
 
     /// The record after which this node's events have to be compared with a new branch. Each is returned once.
