@@ -1,6 +1,6 @@
 //! Stored shifts in real nodes: edits, revisions, retention, entries of operators, and the cloud.
 
-use std::path::Path;
+use std::{path::Path, process::Command};
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::{
     cloud::{cloud, connect, trust},
     corrections::{DAY, HOUR, MINUTE, PRESS, correct, lone_node, midnight, noise, send_day, succeeds},
     support::{
-        Node, folder,
+        MILLPOND, Node, arguments_as, folder,
         site::{Place, has_members, three},
         write,
     },
@@ -242,8 +242,12 @@ fn the_shifts_of_a_site_reach_the_cloud_above_its_cell_and_are_forgotten_there()
     let day = midnight();
     let empty = write(folder.path(), "cloud.toml", "");
     let [cell_data, world_data] = ["eu", "world"].map(|name| folder.path().join(name));
-    let cell = cloud(&cell_data, &empty, &["site.listen=127.0.0.1:0", "node.name=eu"]);
-    let world = cloud(&world_data, &empty, &["site.listen=127.0.0.1:0", "node.name=world"]);
+    let [cell, world] = [("eu", &cell_data), ("world", &world_data)].map(|(name, data)| {
+        let mut command = Command::new(MILLPOND);
+        arguments_as(&mut command, "cloud", data, Some(&empty), &["site.listen=127.0.0.1:0"]);
+        command.args(["--name", name]);
+        Node::launch(command)
+    });
     let certificate = |data: &Path| data.join("identity/site.crt").display().to_string();
     trust(&[&certificate(&cell_data)], &world_data);
     trust(&[&certificate(&world_data), "--uplink", &world.site.expect("it is in a site").to_string()], &cell_data);

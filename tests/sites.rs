@@ -69,7 +69,7 @@ fn two_sites_exchange_what_they_agreed_on() {
         let keys: Vec<String> = keys.collect();
         (keys.len() >= 6 && keys.iter().all(|key| key == "press-1")).then_some(())
     });
-    assert!(cli(&["ledger"]).contains("mill/north"));
+    oven.wait_for("the mill in the ledger", |_| cli(&["ledger"]).contains("mill/north").then_some(()));
     assert!(
         cli(&["query", "press-1", "temperature", "--site", "mill", "--start", "1760000000000"])
             .contains("1760000000000")

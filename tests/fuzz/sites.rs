@@ -17,9 +17,9 @@ use millpond_proto::{
     RangeSet,
     replication::{FetchEnd, JournalId, RunKey},
     sites::{
-        Answer, Offer, Question,
+        Answer, Question,
         earlier::{
-            corrections,
+            Offer, corrections,
             pull::{Pull, Step},
             shifts,
         },

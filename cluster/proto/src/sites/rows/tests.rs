@@ -194,7 +194,7 @@ impl Pair {
                 let bytes = format!("{device} {NAME_ON_BADGE}").into();
                 self.site.join(Row::Day(Packed { site: String::new(), machine: device.into(), date, stamp, bytes }));
             }
-            Kind::Wishes if variant % 2 == 0 => {
+            Kind::Wishes if variant.is_multiple_of(2) => {
                 let patch = json!({ BADGE: self.clock });
                 let wishes =
                     Wishes::of_patch(patch.as_object().unwrap(), Rank { stamp: self.clock, revision: 0 }, "office");
@@ -320,7 +320,9 @@ proptest! {
     fn every_kind_converges_under_loss_and_restores_and_nothing_masked_leaves(steps in vec(step(), 1..14)) {
         for (&kind, (policy, hidden)) in Kind::VARIANTS.iter().flat_map(|kind| policies().into_iter().map(move |of| (kind, of))) {
             let mut pair = Pair::new(kind, policy);
-            steps.iter().cloned().chain([Step::Exchange(usize::MAX)]).for_each(|step| pair.step(step));
+            steps.iter().cloned().for_each(|step| pair.step(step));
+            // Rows that come back change the shelf, and the sender makes a further pass after each change.
+            (0..2).for_each(|_| pair.step(Step::Exchange(usize::MAX)));
 
             let shared = pair.site.marks(kind, Some(&pair.filter()));
             let stored = pair.cloud.marks(kind, None);
