@@ -84,7 +84,8 @@ impl InstructionApi for Cloud {
                 "the site {site} was removed; `millpond site replace {site}` prints a ticket that brings it back"
             )));
         }
-        let (permit, report) = (instruction.action.permit(), self.context.presence.read().reports.get(site).cloned());
+        let permit = instruction.action.permit();
+        let report = self.context.presence.read().reports.get(site).cloned();
         let unknown =
             || ApiError::Invalid(format!("the site {site} has never connected, or its version takes no instructions"));
         let mut permits = report.ok_or_else(unknown)?.1.permits;

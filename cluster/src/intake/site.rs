@@ -184,7 +184,8 @@ impl Actor for Site {
         // A ledger without them would make the site send everything again.
         for journal_id in known {
             state.journals.insert(journal_id, Entry::new(journal_id, state.shared.env.now()));
-            let (replicas, site) = (state.shared.replicas.clone(), state.site.clone());
+            let replicas = state.shared.replicas.clone();
+            let site = state.site.clone();
             let opened =
                 state.shared.threads.unblock(move || replicas.copy(&site, journal_id).and_then(read_account)).await;
             state.opened(journal_id, opened.ok_or("the node is stopping")?);
@@ -235,7 +236,9 @@ impl State {
             return;
         }
 
-        let (replicas, site, me) = (self.shared.replicas.clone(), self.site.clone(), self.me.clone());
+        let replicas = self.shared.replicas.clone();
+        let site = self.site.clone();
+        let me = self.me.clone();
         self.shared.threads.write(journal_id, move || {
             let opened = replicas.copy(&site, journal_id).and_then(read_account);
             let _ = me.cast(SiteMsg::Opened(journal_id, Box::new(opened)));
@@ -389,7 +392,8 @@ impl State {
         if self.shared.pause_ms().is_none() || lane == Lane::Backlog {
             self.work(journal_id);
         } else if !std::mem::replace(&mut entry.is_gathering, true) {
-            let (env, me) = (self.shared.env.clone(), self.me.clone());
+            let env = self.shared.env.clone();
+            let me = self.me.clone();
             self.shared.env.spawn(async move {
                 env.sleep(GATHERING).await;
                 let _ = me.cast(SiteMsg::Gathered(journal_id));

@@ -179,7 +179,8 @@ impl Feeding {
         let every = |least| bandwidth::unhurried(&self.line.trusted, least);
         let mut reports = Reports::new(every(HEAD_EVERY), every(IDLE), self.line.trusted.budget.is_some());
         let live_pause = bandwidth::unhurried(&self.line.trusted, Span::ZERO).min(LIVE_PAUSE_MAX);
-        let (mut head_due, mut empty_due) = (self.now(), self.now());
+        let mut head_due = self.now();
+        let mut empty_due = self.now();
         let mut holdback = Holdback::new(self.now(), self.head().head);
         loop {
             if lane == Lane::Results && self.now() >= head_due {

@@ -119,7 +119,7 @@ fn answer(Stored { copies, windows, contact, mut warnings }: Stored, question: Q
     }
 }
 
-/// Why no node writes to a journal any more. After a restore, only the site knows which of a store's journals goes on.
+/// Why no node writes to a journal any more. After a restore, only the site knows which of a store's journals continues.
 fn end_of(copy: &Replica, all: &[Replica], contact: Option<&Contact>) -> Option<JournalEnd> {
     let Replica { origin, incarnation, .. } = *copy;
     let of_node = || all.iter().filter(|other| other.origin == origin).map(|other| other.incarnation);

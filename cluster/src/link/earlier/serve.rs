@@ -113,7 +113,9 @@ fn frames(
     ranges: &RangeSet,
     mut filter: Filter,
 ) -> Result<(Vec<Bytes>, u64), ReadError> {
-    let (mut frames, mut given, mut read) = (Vec::new(), 0, 0);
+    let mut frames = Vec::new();
+    let mut given = 0;
+    let mut read = 0;
     for (first, last) in ranges.iter() {
         record_reader::read(reader, source, Seq(first), Seq(last), |run| {
             // Filtered records count too, because they also have to be read.
