@@ -88,8 +88,8 @@ export type AnyOf<Union> = { [Key in FieldsOf<Union>]?: FieldOf<Union, Key> };
 export type Command = Api.Command & AnyOf<Api.Command>;
 
 /** Fields are missing when the responding node does not know them. */
-export type Device = Narrowed<AnyOf<Api.Known | Api.Device>, { device_id: string; registry?: JsonObject }>;
-export type Devices = Omit<Api.Devices, 'devices'> & { devices: Device[] };
+export type Device = Api.Device;
+export type Devices = Api.Devices;
 
 /** The response to a query for one device. */
 export type Points = Narrowed<Partial<Api.QueryAnswer>, { points: [number, Scalar][] }>;

@@ -1,5 +1,7 @@
 //! Devices: what the nodes know of them, and the site's registry.
 
+mod response;
+
 use std::collections::BTreeSet;
 
 use millpond_core::{time::Timestamp, value::Quality};
@@ -12,6 +14,8 @@ use millpond_query::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+pub use self::response::DeviceResponse;
 
 /// Changes return when they are on disk.
 #[boxed_async]
@@ -40,40 +44,19 @@ pub type Fields = Map<String, Value>;
 /// Devices, by name.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct Devices {
-    pub devices: Vec<Device>,
+    pub devices: Vec<DeviceResponse>,
     #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }
 
-/// A device, with everything that the nodes know of it. Which fields there are depends on who knows it: a node that got
-/// its events, the registry of a site, or a cloud. The fields of its registry entry are added where they have names of
-/// their own.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+/// The fields that nodes, the registry or a cloud have of a device. Nodes exchange and merge them by name. Clients get a
+/// [`DeviceResponse`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Device(#[schemars(with = "Known")] pub Fields);
-
-/// The known fields of a device.
-#[derive(JsonSchema)]
-#[expect(dead_code, reason = "only its schema is used")]
-struct Known {
-    device_id: String,
-    #[serde(flatten)]
-    seen: Option<Seen>,
-    #[serde(flatten)]
-    session: Option<Session>,
-    #[serde(flatten)]
-    registered: Option<Registered>,
-    #[serde(flatten)]
-    sites: Option<Sites>,
-    /// Only in a list with `sources=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    source_down: Option<bool>,
-    /// Only for a single device.
-    warnings: Option<Warnings>,
-}
+pub struct Device(pub Fields);
 
 /// What a node knows of a device from its events. Times are in epoch milliseconds.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Seen {
     pub device_id: String,
     /// The device type.
@@ -95,7 +78,7 @@ pub struct Seen {
 }
 
 /// The MQTT sessions of a device. Times are in epoch milliseconds.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Session {
     pub connected: bool,
     /// Number of sessions so far.
@@ -103,28 +86,6 @@ pub struct Session {
     pub connected_at: Option<i64>,
     pub disconnected_at: Option<i64>,
     pub quarantine_reason: Option<String>,
-}
-
-/// In a site: the registry and the home node.
-#[derive(JsonSchema)]
-#[expect(dead_code, reason = "only its schema is used")]
-struct Registered {
-    registered: bool,
-    deleted: Option<bool>,
-    /// Name of the home node.
-    home: Option<String>,
-    /// When its claim code or token expires, in epoch milliseconds.
-    login_expires: Option<i64>,
-    /// The registry entry.
-    registry: Option<Fields>,
-}
-
-/// For a device of other sites: those that have one of this name.
-#[derive(JsonSchema)]
-#[expect(dead_code, reason = "only its schema is used")]
-struct Sites {
-    tenant: String,
-    sites: Vec<String>,
 }
 
 impl Device {

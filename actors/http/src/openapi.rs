@@ -1,9 +1,15 @@
 //! The OpenAPI document, generated from the table of routes.
 
+use std::collections::BTreeSet;
+
 use millpond_core::limits::PAYLOAD_BYTES_MAX;
 use millpond_gateway::auth::Role;
 use millpond_query::warnings::Warning;
-use schemars::{SchemaGenerator, generate::SchemaSettings};
+use schemars::{
+    Schema, SchemaGenerator,
+    generate::SchemaSettings,
+    transform::{RecursiveTransform, Transform},
+};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -13,19 +19,26 @@ use crate::{
     routes::{Answer, Route, routes},
 };
 
+const REQUEST: &str = "Request";
+
 /// OpenAPI 3.1.
 pub fn document() -> Value {
-    let settings = SchemaSettings::draft2020_12().for_serialize();
-    let mut types = settings.with(|settings| settings.definitions_path = "/components/schemas".into()).into_generator();
+    let settings =
+        SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
+    let mut types = Types {
+        of_requests: settings.clone().for_deserialize().into_generator(),
+        of_responses: settings.for_serialize().into_generator(),
+    };
     let mut paths = Map::new();
     for route in routes() {
         let item = paths.entry(route.path).or_insert_with(|| json!({}));
         item[route.method] = operation(&route, &mut types);
     }
-    types.subschema_for::<Warning>();
+    types.of_responses.subschema_for::<Warning>();
     let mut schemas = schemas();
-    for (name, schema) in types.take_definitions(true) {
+    for (name, mut schema) in types.into_definitions(&mut paths) {
         debug_assert!(!schemas.contains_key(&name), "two schemas have the name {name}");
+        replace_true(&mut schema);
         schemas.insert(name, schema);
     }
     json!({
@@ -54,7 +67,70 @@ pub fn document() -> Value {
     })
 }
 
-fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
+/// A field with a default is optional in a request, and required in a response.
+struct Types {
+    of_requests: SchemaGenerator,
+    of_responses: SchemaGenerator,
+}
+
+impl Types {
+    /// A type whose schema differs between both gets a second one, with `Request` after its name. The request bodies in
+    /// `paths` then refer to that.
+    fn into_definitions(mut self, paths: &mut Map<String, Value>) -> Map<String, Value> {
+        let mut all = self.of_responses.take_definitions(true);
+        let of_requests = self.of_requests.take_definitions(true);
+        let differing =
+            of_requests.iter().filter(|(name, schema)| all.get(*name).is_some_and(|other| other != *schema));
+        let renamed = BTreeSet::from_iter(differing.map(|(name, _)| name.clone()));
+        for (mut name, mut schema) in of_requests {
+            if renamed.contains(&name) {
+                name.push_str(REQUEST);
+            }
+            refer_to_requests(&mut schema, &renamed);
+            all.entry(name).or_insert(schema);
+        }
+        let operations = paths.values_mut().filter_map(Value::as_object_mut).flat_map(Map::values_mut);
+        for body in operations.filter_map(|operation| operation.get_mut("requestBody")) {
+            refer_to_requests(body, &renamed);
+        }
+        all
+    }
+}
+
+fn refer_to_requests(value: &mut Value, renamed: &BTreeSet<String>) {
+    match value {
+        Value::String(text)
+            if text.strip_prefix("#/components/schemas/").is_some_and(|name| renamed.contains(name)) =>
+        {
+            text.push_str(REQUEST);
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| refer_to_requests(item, renamed)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| refer_to_requests(field, renamed)),
+        _ => {}
+    }
+}
+
+/// Writes the schema of any value as `{}`, also inside `schema`. Generators of clients cannot read the form `true`.
+fn replace_true(schema: &mut Value) {
+    let replace = |schema: &mut Schema| {
+        if schema.as_bool() == Some(true) {
+            *schema = Schema::default();
+        }
+    };
+    if let Ok(schema) = <&mut Schema>::try_from(schema) {
+        RecursiveTransform(replace).transform(schema);
+    }
+}
+
+/// The same for schemas by media type.
+fn without_true(mut content: Value) -> Value {
+    for media in content.as_object_mut().into_iter().flat_map(Map::values_mut) {
+        replace_true(&mut media["schema"]);
+    }
+    content
+}
+
+fn operation(route: &Route, types: &mut Types) -> Value {
     let in_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let mut parameters: Vec<Value> = in_path
         .map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
@@ -72,7 +148,7 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
         })
     }));
     let content = match route.answer {
-        Answer::Type(schema) => json!({"application/json": {"schema": schema(types)}}),
+        Answer::Type(schema) => without_true(json!({"application/json": {"schema": schema(&mut types.of_responses)}})),
         Answer::Schema(name) => {
             json!({"application/json": {"schema": {"$ref": format!("#/components/schemas/{name}")}}})
         }
@@ -87,6 +163,7 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
             "default": {"$ref": "#/components/responses/Problem"},
         },
     });
+    add_other_responses(route, &mut operation["responses"]);
     match route.access.least() {
         None => operation["security"] = json!([]),
         Some(Role::Device) => {}
@@ -102,9 +179,34 @@ fn operation(route: &Route, types: &mut SchemaGenerator) -> Value {
         _ => {}
     }
     if let Some(BodyOf { content, is_required }) = route.body {
-        operation["requestBody"] = json!({"required": is_required, "content": content(types)});
+        let content = without_true(content(&mut types.of_requests));
+        operation["requestBody"] = json!({"required": is_required, "content": content});
     }
     operation
+}
+
+/// Responses that are neither 200 nor a `Problem`.
+fn add_other_responses(route: &Route, responses: &mut Value) {
+    let content = responses["200"]["content"].clone();
+    match (route.method, route.path) {
+        (_, "/write" | "/api/v2/write" | "/ping") | ("delete", "/v1/session") => {
+            responses["204"] = json!({"description": "Done."});
+        }
+        (_, "/healthz" | "/readyz" | "/console/ready") => {
+            responses["503"] = json!({"description": "The node is failing, or not ready.", "content": content});
+        }
+        (_, "/v1/ota/files/{file}") => {
+            responses["206"] = json!({"description": "The range that was requested.", "content": content});
+        }
+        (_, path) if path.starts_with("/prometheus/") => {
+            let forms = json!([{"$ref": "#/components/schemas/Prometheus"}, {"$ref": "#/components/schemas/Problem"}]);
+            responses["default"] = json!({
+                "description": "The reason for the error. Errors of the query have the form of Prometheus.",
+                "content": {"application/json": {"schema": {"anyOf": forms}}},
+            });
+        }
+        _ => {}
+    }
 }
 
 /// `get_v1_devices_device_quarantine`.
@@ -175,7 +277,8 @@ fn schemas() -> Map<String, Value> {
             "type": "object",
             "description": "A response of Prometheus' HTTP API.",
             "properties": {"status": {"enum": ["success", "error"]}, "data": {}, "errorType": {"type": "string"},
-                "error": {"type": "string"}, "warnings": {"type": "array", "items": {"type": "string"}}},
+                "error": {"type": "string"}, "warnings": {"type": "array", "items": {"type": "string"}},
+                "infos": {"type": "array", "items": {"type": "string"}}},
             "required": ["status"],
         },
         "Health": {
@@ -188,20 +291,31 @@ fn schemas() -> Map<String, Value> {
             },
             "required": ["status", "ready", "reasons"],
         },
-        "Problem": {
-            "type": "object",
-            "properties": {
-                "code": {"type": "string", "description": "`millpond explain CODE` explains it."},
-                "error": {"type": "string"},
-                "hint": {"type": "string"},
-            },
-            "required": ["code", "error", "hint"],
-        },
+        "Problem": problem(),
     });
     match schemas {
         Value::Object(schemas) => schemas,
         _ => Map::new(),
     }
+}
+
+fn problem() -> Value {
+    let count = json!({"type": "integer", "minimum": 0, "description": "Only when all events were rejected."});
+    json!({
+        "type": "object",
+        "properties": {
+            "code": {"type": "string", "description": "`millpond explain CODE` explains it."},
+            "error": {"type": "string"},
+            "hint": {"type": "string"},
+            "message": {"type": "string", "description": "The same as `error`, for clients of InfluxDB."},
+            "reason": {"type": "string", "description": "Why a body with events cannot be decoded."},
+            "kept_as": {"type": "string", "description": "How the node has saved such a body."},
+            "accepted": count,
+            "duplicates": count,
+            "rejected": count,
+        },
+        "required": ["code", "error", "hint"],
+    })
 }
 
 fn codes() -> String {

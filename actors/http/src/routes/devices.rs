@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millpond_api::{
     Services,
-    devices::{Deleted, Device, DeviceFilter, DeviceQuery, Devices, Fields, Latest, LatestValue},
+    devices::{Deleted, Device, DeviceFilter, DeviceQuery, DeviceResponse, Devices, Fields, Latest, LatestValue},
     instructions::{Action, WithInstruction},
     sources::SourceState,
 };
@@ -64,7 +64,7 @@ pub(super) fn routes() -> Vec<Route> {
         .of_tenants()
         .of_places(),
         endpoint("get", "/v1/devices/{device}", Viewer, "Returns the state of a device.", |call| async move {
-            Ok(find(call.node(), call.scope.site.as_deref(), call.path("device")).await?)
+            Ok(DeviceResponse::from(find(call.node(), call.scope.site.as_deref(), call.path("device")).await?))
         })
         .params(const { &[SITE] })
         .of_other_sites(),
@@ -134,30 +134,30 @@ async fn list(call: Call) -> Result<Devices, Problem> {
         asked.only.found.extend(listed.items.iter().map(|device| device.name().to_owned()));
         listed = call.node().devices.devices(asked).await?;
     }
-    let Listed { items: mut devices, warnings } = listed;
+    let mut devices = Vec::from_iter(listed.items.into_iter().map(DeviceResponse::from));
     if sources && call.scope.site.is_none() {
         for source in
             super::sources::list(call).await?.sources.iter().filter(|source| source.state == SourceState::Down)
         {
-            if let Ok(at) = devices.binary_search_by(|device| device.name().cmp(&source.name)) {
-                devices[at].0.insert("source_down".into(), true.into());
+            if let Ok(at) = devices.binary_search_by(|device| device.device_id.cmp(&source.name)) {
+                devices[at].source_down = Some(true);
             }
         }
     }
-    Ok(Devices { devices, warnings })
+    Ok(Devices { devices, warnings: listed.warnings })
 }
 
-async fn register(call: Call, JsonBody(fields): JsonBody<Fields>) -> Result<WithInstruction<Device>, Problem> {
-    let response = call.site().register_device(call.path("device"), fields.clone()).await?;
+async fn register(call: Call, JsonBody(fields): JsonBody<Fields>) -> Result<WithInstruction<DeviceResponse>, Problem> {
+    let response = call.site().register_device(call.path("device"), fields.clone()).await?.into();
     Ok(pass_on(&call, Action::Register { device: call.path("device").to_owned(), fields }, response).await)
 }
 
-async fn set_quarantine(call: Call, is_on: bool) -> Result<WithInstruction<Device>, Problem> {
+async fn set_quarantine(call: Call, is_on: bool) -> Result<WithInstruction<DeviceResponse>, Problem> {
     let (devices, device) = (&call.node().devices, call.path("device"));
     let Some(target) = Target::of(&call, device)? else {
-        return Ok(WithInstruction { response: devices.quarantine(device, is_on).await?, instruction: None });
+        return Ok(WithInstruction { response: devices.quarantine(device, is_on).await?.into(), instruction: None });
     };
-    let response = devices.device(device).await?;
+    let response = devices.device(device).await?.into();
     Ok(WithInstruction {
         response,
         instruction: Some(target.instruct(Action::Quarantine { device: device.to_owned(), is_on }).await?),
