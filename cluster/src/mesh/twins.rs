@@ -183,15 +183,22 @@ impl Mesh {
     }
 
     pub(super) fn twin(&self, device: &str) -> Result<api::Twin, ApiError> {
+        let twin = self.twin_or_empty(device)?;
+        let is_empty = twin.home.is_none() && twin.reported_at.is_none() && twin.desired == json!({});
+        if is_empty && self.core.documents().is_unknown(device) {
+            return Err(ApiError::NotFound(format!("no device is named `{device}`")));
+        }
+        Ok(twin)
+    }
+
+    /// Also for a device that the mesh does not know.
+    fn twin_or_empty(&self, device: &str) -> Result<api::Twin, ApiError> {
         let (documents, twins) = (self.core.documents(), self.core.twins());
         if documents.is_deleted(device) {
             return Err(ApiError::NotFound(format!("{device} was deleted")));
         }
         let (desired, reported) = (documents.desired(device), twins.reported(device));
         let (home, latest) = (self.core.devices().home(device), twins.latest(device));
-        if home.is_none() && latest.is_none() && desired == json!({}) && documents.is_unknown(device) {
-            return Err(ApiError::NotFound(format!("no device is named `{device}`")));
-        }
         let conflicts = self.core.conflicts();
         let conflicts = conflicts.iter().filter(|conflict| conflict.kind == Kind::Desired && conflict.name == device);
         let conflicts = conflicts.map(|conflict| self.conflict(conflict)).collect();
@@ -214,7 +221,7 @@ impl Mesh {
         if edited.is_ok() {
             self.twin_charges.weigh(&self.core, Part::Desired, device, Some(login));
         }
-        let answer = edited.and_then(|()| self.twin(device));
+        let answer = edited.and_then(|()| self.twin_or_empty(device));
         self.answer_when_saved((Kind::Desired, device), answer, reply);
     }
 }

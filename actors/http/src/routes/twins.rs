@@ -1,12 +1,12 @@
 //! Routes: desired and reported state of devices.
 
 use millpond_api::{
-    devices::Fields,
+    devices::{DeviceResponse, Fields},
     instructions::{Action, WithInstruction},
     twins::Twin,
 };
 use millpond_query::ApiError;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::instructions::{AT_SITE, Target};
 use crate::{
@@ -21,8 +21,31 @@ async fn twin(call: Call) -> Result<Twin, Problem> {
     let target = if call.who.may(Viewer) { Target::of(&call, device)? } else { None };
     match target {
         Some(target) => Ok(target.cloud.twin(&target.site, device)),
-        None => Ok(call.site().twin(device).await?),
+        None => Ok(twin_here(&call, device).await?),
     }
+}
+
+/// The site has no twin of a device that it knows only by its events: a node without peers records no home nodes, and a
+/// cloud gets none from a site that shares no state. Such a device has an empty twin.
+async fn twin_here(call: &Call, device: &str) -> Result<Twin, ApiError> {
+    let found = call.site().twin(device).await;
+    // The login of a device must not learn which devices the sites of a cloud have.
+    if !matches!(found, Err(ApiError::NotFound(_))) || !call.who.may(Viewer) {
+        return found;
+    }
+    let known = DeviceResponse::from(call.node().devices.device(device).await?);
+    if known.deleted == Some(true) {
+        return found;
+    }
+    Ok(Twin {
+        device_id: known.device_id,
+        home: None,
+        desired: json!({}),
+        reported: json!({}),
+        delta: json!({}),
+        reported_at: None,
+        conflicts: Vec::new(),
+    })
 }
 
 /// For the audit trail.
