@@ -208,6 +208,14 @@ export const t = {
     title: 'Topics that are not stored',
     help: 'Devices publish on these topics, but no entry of the configuration stores the messages.',
     rate: (perMinute: string) => `${perMinute} per minute`,
+    devices: 'Devices from these topics',
+    noMatch: 'This entry matches no topic whose messages are not stored yet.',
+    namedByMessage: 'Each message must name its device',
+    merges: (topics: string) => `${topics} topics become one device`,
+    mergeHelp:
+      'Several topics would become one device. If they are different machines, their values would be mixed: put {device} at the level that tells them apart.',
+    exists: 'Adds to an existing device',
+    more: (devices: string) => `And ${devices} more.`,
   },
   untimed: {
     title: 'Times that are not used',

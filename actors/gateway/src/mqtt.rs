@@ -53,7 +53,7 @@ use server::Server;
 pub use settings::MqttSettings;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-pub use topics::{Address, TopicSettings, Topics, entry_for};
+pub use topics::{Address, PreviewedDevice, TopicSettings, Topics, devices_of, entry_for, tell_devices_apart};
 
 use crate::{
     auth::Auth,

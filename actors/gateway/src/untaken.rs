@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::mqtt::entry_for;
 
 /// Maximum number of topics in the list. Beyond it, the half that was silent for longest is removed.
-const TOPICS_MAX: usize = 1000;
+pub const TOPICS_MAX: usize = 1000;
 /// Bytes of a payload that are shown.
 const PAYLOAD_BYTES_MAX: usize = 200;
 /// Up to this size a payload is kept whole, to propose paths for it.

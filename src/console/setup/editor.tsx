@@ -19,6 +19,7 @@ import { Form } from './form';
 import { hintOf, type Root, variantsOf } from './schema';
 import { Suggestions } from './suggestions';
 import { tidy, withAddress, withName } from './tidy';
+import { TopicDevices } from './topic-devices';
 import { preview, TESTS } from './trials';
 
 interface Props {
@@ -129,6 +130,7 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
           problems={problems.fields}
           fixed={isSaved ? (kind === 'topics' ? ['pattern', 'preset'] : ['name']) : []}
         />
+        {kind === 'topics' && !isSaved && <TopicDevices entry={value} />}
         {kind === 'users' && (
           <Field class="short" label={t.setup.newPassword} hint={t.setup.passwordHint}>
             <input

@@ -2,16 +2,20 @@
 
 mod pattern;
 mod preset;
+mod preview;
+mod proposal;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{problem::SpecProblem, zone};
-use millpond_payload::{Delivery, NamePart, Paths, Zone};
+use millpond_payload::{Delivery, Paths, Zone};
 use pattern::{Names, Pattern, Template};
-use preset::{Known, Preset};
+use preset::Preset;
+pub use preview::{PreviewedDevice, devices_of};
+pub(super) use proposal::setting_for;
+pub use proposal::{entry_for, tell_devices_apart};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::ingest::{Route, route};
 
@@ -246,51 +250,6 @@ impl Topics {
     }
 }
 
-/// The configuration entry that would store messages such as `payload` on `topic`.
-pub fn entry_for(topic: &str, payload: &[u8]) -> String {
-    format!("[[mqtt.topics]]\n{}\n", setting_for(topic, payload))
-}
-
-/// The keys of that entry: the preset of a known product, or a pattern in which `{device}` replaces the level that looks
-/// like a device's name.
-pub(super) fn setting_for(topic: &str, payload: &[u8]) -> String {
-    let takes = |known: &Known| Pattern::new(known.pattern).is_ok_and(|pattern| pattern.matches(topic).is_some());
-    if let Some(preset) = Preset::ALL.iter().copied().find(|preset| preset.patterns().iter().any(takes)) {
-        return format!("preset = {}", json!(preset));
-    }
-    let mut levels: Vec<&str> =
-        topic.split('/').map(|level| if level.contains(['{', '}']) { "+" } else { level }).collect();
-    // When each topic carries a single value, the last level is the metric.
-    let is_single = !matches!(payload, [b'{' | b'[' | 0x80.., ..]) && levels.len() > 1;
-    let names = levels.len() - usize::from(is_single);
-    let has_digit = |level: &&str| level.bytes().any(|byte| byte.is_ascii_digit());
-    let device = levels[..names].iter().position(has_digit);
-    let Paths { device: parts, time, rows, name, value } = Paths::proposed(payload);
-    let in_payload = match &parts[..] {
-        [NamePart::Path(path)] if (device.is_none() || rows.is_some()) && !path.contains(['{', '}']) => {
-            Some(format!("{{payload.{path}}}"))
-        }
-        _ => None,
-    };
-    let device = device.unwrap_or(if is_single { names - 1 } else { names.saturating_sub(2) });
-    if in_payload.is_none() {
-        levels[device] = "{device}";
-    }
-    if is_single {
-        levels[names] = "{metric}";
-    }
-    let keys = [
-        ("pattern", Some(levels.join("/"))),
-        ("device", in_payload),
-        ("time", time),
-        ("rows", rows),
-        ("name", name),
-        ("value", value),
-    ];
-    // TOML uses the same escapes as JSON.
-    Vec::from_iter(keys.into_iter().filter_map(|(key, text)| Some(format!("{key} = {}", json!(text?))))).join("\n")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -376,30 +335,5 @@ mod tests {
         let entry = TopicSettings { preset: Some(Preset::Tasmota), ..TopicSettings::default() };
         let address = Topics::new(&[entry]).address("tele/press-cooling/SENSOR", "u", "c").expect("a topic of Tasmota");
         assert_eq!(address.device.as_deref(), Some("press-cooling"));
-    }
-
-    #[test]
-    fn an_entry_is_proposed_for_a_topic_that_has_none() {
-        let check = |topic: &str, payload: &str, expected: &str| {
-            let setting = setting_for(topic, payload.as_bytes());
-            assert_eq!(setting, expected);
-            let entry: TopicSettings = toml::from_str(&setting).expect("settings");
-            assert_eq!(entry.problems("topics[0]"), []);
-            let topics = Topics::new(&[entry]);
-            assert!(topics.address(topic, "u", "c").is_some(), "{setting} does not take {topic}");
-        };
-        check("factory/saw-4/readings", "{}", "pattern = \"factory/{device}/readings\"");
-        check("hall/press/data", "{}", "pattern = \"hall/{device}/data\"");
-        check(
-            "radio/up",
-            r#"{"mac":"a4","at":1772439300}"#,
-            "pattern = \"radio/up\"\ndevice = \"{payload.mac}\"\ntime = \"at\"",
-        );
-        check("oven", "{}", "pattern = \"{device}\"");
-        check("oven", "21.5", "pattern = \"{device}\"");
-        check("hall/press/temperature", "21.5", "pattern = \"hall/{device}/{metric}\"");
-        check("line-3/press/temperature-2", "21.5", "pattern = \"{device}/press/{metric}\"");
-        check("a/\"{x}\"/b", "{}", "pattern = \"a/{device}/b\"");
-        check("tele/plug-7/SENSOR", "{}", "preset = \"tasmota\"");
     }
 }
