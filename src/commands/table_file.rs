@@ -31,7 +31,7 @@ pub struct FileForm {
     /// Sheet to read from a workbook
     #[arg(long, value_name = "NAME")]
     pub sheet: Option<String>,
-    /// Maximum size of a workbook when it is unpacked. Default: 268435456 (256 MiB)
+    /// Maximum size of a workbook when it is unpacked. Default: 268435456 (256 MiB), and 32 MiB for a list of registers
     #[arg(long, value_name = "BYTES")]
     pub workbook_bytes_max: Option<u64>,
 }
@@ -46,6 +46,7 @@ impl FileForm {
             zone: self.time_zone.clone(),
             sheet: self.sheet.clone(),
             workbook_bytes_max: self.workbook_bytes_max,
+            text_bytes_max: None,
         }
     }
 }

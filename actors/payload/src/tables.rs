@@ -45,6 +45,8 @@ pub struct Form {
     pub sheet: Option<String>,
     /// Maximum size of a workbook: packed, unpacked, and as cells in memory.
     pub workbook_bytes_max: Option<u64>,
+    /// Maximum size of a text file when it is unpacked. With a limit the file is read whole, and without one it is streamed.
+    pub text_bytes_max: Option<u64>,
 }
 
 /// Text has no blanks around it, and is never empty.
@@ -119,15 +121,21 @@ pub struct Problem {
     pub hint: String,
     /// The file is ambiguous, and an option would resolve that for all rows.
     pub undecided: bool,
+    /// The file exceeds a limit of the [`Form`].
+    pub is_too_large: bool,
 }
 
 impl Problem {
     pub fn new(message: impl Into<String>, hint: impl Into<String>) -> Problem {
-        Problem { line: None, message: message.into(), hint: hint.into(), undecided: false }
+        Problem { line: None, message: message.into(), hint: hint.into(), undecided: false, is_too_large: false }
     }
 
     fn undecided(message: impl Into<String>, hint: impl Into<String>) -> Problem {
         Problem { undecided: true, ..Problem::new(message, hint) }
+    }
+
+    fn too_large(message: impl Into<String>, hint: impl Into<String>) -> Problem {
+        Problem { is_too_large: true, ..Problem::new(message, hint) }
     }
 
     pub fn at(mut self, line: u64) -> Problem {
@@ -173,7 +181,10 @@ impl Table {
     pub fn open(input: Input, form: &Form, columns: usize) -> Result<Table, Problem> {
         let bytes_max = form.workbook_bytes_max.unwrap_or(unpack::WORKBOOK_BYTES_MAX);
         let rows = match unpack::unpack(input, bytes_max)? {
-            unpack::Unpacked::Text(input) => {
+            unpack::Unpacked::Text(mut input) => {
+                if let Some(bytes_max) = form.text_bytes_max {
+                    input = unpack::whole_text(input, bytes_max)?;
+                }
                 Rows::Text(Box::new(csv::Rows::open(text::Lines::new(input, form)?, form, columns)?))
             }
             unpack::Unpacked::Workbook(bytes) => {

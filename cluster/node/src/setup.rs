@@ -18,7 +18,7 @@ use millpond_connectors::sources::{browse::Browse, modbus::list};
 use millpond_core::{erased::Erased, ids::Incarnation, time::Span};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
-use millpond_payload::tables::{Form, Problem, Table};
+use millpond_payload::tables::{Form, Problem};
 use millpond_query::{ApiError, Json};
 use rustls::crypto::CryptoProvider;
 use serde::de::DeserializeOwned;
@@ -34,7 +34,6 @@ const OPCUA: &str = "opc.tcp://";
 const ADDRESSES: u16 = 20;
 const INVITATION_LASTS: Span = Span::from_secs(3600);
 const PORT_OPENS_WITHIN: Span = Span::from_secs(10);
-const WORKBOOK_BYTES_MAX: u64 = 32 << 20;
 
 pub struct Setup {
     pub plane: DataPlaneHandle,
@@ -141,8 +140,8 @@ impl SetupApi for Setup {
         };
         let decimal = all("decimal").next().map(str::parse).transpose().map_err(invalid)?;
         let sheet = all("sheet").next().map(str::to_owned);
-        let form = Form { decimal, sheet, workbook_bytes_max: Some(WORKBOOK_BYTES_MAX), ..Form::default() };
-        let work = move || list::read(Table::open(Box::new(Cursor::new(file)), &form, 2)?, &form, &options);
+        let form = Form { decimal, sheet, ..Form::default() };
+        let work = move || list::read(list::open(Box::new(Cursor::new(file)), &form)?, &form, &options);
         let found = self.plane.env.unblock(work).await.ok_or(ApiError::Unavailable)?;
         let found = found.map_err(|Problem { message, hint, .. }| invalid(format!("{message} ({hint})")))?;
         let found = found

@@ -19,7 +19,8 @@ use crate::{
 /// Print the `registers` of a Modbus source, from the manufacturer's list as CSV or xlsx
 ///
 /// The header shows which columns have name, address, type, scale, unit and so on. Rows that cannot be read, or whose values would depend on
-/// a guess, are listed with the option that decides it, and the exit code is 65.
+/// a guess, are listed with the option that decides it, and the exit code is 65. A list may have 20,000 rows and 500,000 cells, and 4 MiB as
+/// unpacked text.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond import registers meter.csv --numbering prefixed >> edge.toml
@@ -47,7 +48,11 @@ pub struct Args {
 
 pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let (name, form) = (args.file.display().to_string(), args.form.form());
-    let table = table_file::open(&name, table_file::input(&args.file)?, &form, 2)?;
+    let table =
+        list::open(table_file::input(&args.file)?, &form).map_err(|problem| table_file::told(&name, problem))?;
+    if let Some(note) = table.note() {
+        table_file::note_on(&name, note);
+    }
     let options = Options {
         numbering: args.numbering,
         table: args.table,

@@ -104,7 +104,7 @@ pub(super) fn routes() -> Vec<Route> {
             "post",
             "/v1/setup/registers",
             Admin,
-            "Reads a manufacturer's list of Modbus registers, as CSV or xlsx.",
+            "Reads a manufacturer's list of Modbus registers, as CSV or xlsx, with up to 20,000 rows.",
             |call, file: Bytes| async move { Ok(call.node().setup.read_registers(file, call.params()?).await?) },
         )
         .changes_nothing()

@@ -38,6 +38,8 @@ impl fmt::Display for Separator {
 
 /// The number of lines from which the separator is inferred.
 const LINES_SEEN: usize = 200;
+/// No further line is read for that after so many bytes, because each byte can become a cell.
+const BYTES_SEEN: usize = 512 << 10;
 /// The maximum number of lines in one row. A quoted cell may have several.
 const ROW_LINES_MAX: usize = 1000;
 const ROW_BYTES_MAX: usize = 1 << 20;
@@ -53,9 +55,13 @@ pub(super) struct Rows {
 impl Rows {
     pub fn open(mut lines: Lines, form: &Form, columns: usize) -> Result<Rows, Problem> {
         let (mut ahead, mut failed) = (VecDeque::new(), None);
-        while ahead.len() < LINES_SEEN && failed.is_none() {
+        let mut bytes = 0;
+        while ahead.len() < LINES_SEEN && bytes < BYTES_SEEN && failed.is_none() {
             match lines.next() {
-                Ok(Some(line)) => ahead.push_back(line),
+                Ok(Some((number, line))) => {
+                    bytes += line.len();
+                    ahead.push_back((number, line));
+                }
                 Ok(None) => break,
                 Err(problem) => failed = Some(problem),
             }

@@ -70,6 +70,19 @@ pub(super) fn unpack(mut input: Input, workbook_bytes_max: u64) -> Result<Unpack
     Ok(Unpacked::Workbook(bytes))
 }
 
+/// Reads a text into memory, unless it has more than `bytes_max`.
+pub(super) fn whole_text(input: Input, bytes_max: u64) -> Result<Input, Problem> {
+    let mut bytes = Vec::new();
+    input.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes).map_err(|error| unreadable(&error))?;
+    if bytes.len() as u64 > bytes_max {
+        return Err(Problem::too_large(
+            format!("the unpacked text is larger than {bytes_max} bytes"),
+            "split the file",
+        ));
+    }
+    Ok(Box::new(Cursor::new(bytes)))
+}
+
 /// Counts the content of a ZIP archive, because the sizes in its directory may be wrong. Damage is reported when the
 /// workbook is read.
 fn unpacks_to_more(archive: &[u8], bytes_max: u64) -> bool {
@@ -89,7 +102,7 @@ fn unpacks_to_more(archive: &[u8], bytes_max: u64) -> bool {
 
 pub(super) fn too_large(bytes_max: u64) -> Problem {
     let message = format!("the unpacked workbook is larger than {bytes_max} bytes");
-    Problem::new(message, "save it as CSV, which is read in pieces, or raise --workbook-bytes-max")
+    Problem::too_large(message, "save it as CSV, which is read in pieces, or raise --workbook-bytes-max")
 }
 
 /// Up to 512 bytes: a pipe may return fewer per read.

@@ -1,5 +1,6 @@
 //! Reads a manufacturer's list of registers. A row whose values would depend on a guess is left out.
 
+mod limits;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,8 +9,16 @@ use millpond_payload::tables::{Cell, Form, Numbers, Problem, Row, Table};
 use toml::Value;
 
 use self::words::plain;
-pub use self::words::{Column, Numbering};
+pub use self::{
+    limits::open,
+    words::{Column, Numbering},
+};
 use super::RegisterTable;
+
+/// The maximum number of characters of a title in a message. Each row can have such a message.
+const TITLE_CHARS_MAX: usize = 100;
+/// The maximum number of rows with the same name and address. A value has up to so many bits.
+const NAMESAKES_MAX: usize = 64;
 
 /// What the list does not say.
 pub struct Options {
@@ -42,10 +51,10 @@ pub fn meaning(text: &str) -> Result<(Column, String), String> {
 /// `None` when no row has the titles of a name and an address.
 ///
 /// # Errors
-/// When the file is damaged.
+/// When the file is damaged, or has too many rows or cells.
 pub fn read(mut table: Table, form: &Form, options: &Options) -> Result<Option<Found>, Problem> {
     let (mut numbers, mut header, mut rows, mut found) = (table.numbers(form), None, Vec::new(), Found::default());
-    while let Some(row) = table.next_row()? {
+    for row in limits::all_rows(&mut table)? {
         match &header {
             None => header = Header::of(options, &row, &mut found.notes),
             // The title of a group of registers, or the header on the next page.
@@ -69,6 +78,8 @@ pub fn read(mut table: Table, form: &Form, options: &Options) -> Result<Option<F
 
 struct Header {
     titles: Vec<Cell>,
+    /// The titles as messages show them.
+    labels: Vec<String>,
     columns: BTreeMap<Column, usize>,
     /// Columns that seem to change the values in an unknown way.
     unclear: Vec<usize>,
@@ -76,10 +87,10 @@ struct Header {
 
 impl Header {
     fn of(options: &Options, row: &Row, notes: &mut Vec<String>) -> Option<Header> {
-        let mut free = BTreeMap::from_iter(row.cells.iter().map(ToString::to_string).enumerate());
+        let titles = Vec::from_iter(row.cells.iter().map(ToString::to_string));
+        let mut free = BTreeMap::from_iter(titles.iter().map(|title| Title::new(title)).enumerate());
         let mut take = |known: &str, has_remark: bool| {
-            let fits =
-                |title: &str| plain(title.split(|c| has_remark && "([".contains(c)).next().unwrap_or(title)) == known;
+            let fits = |title: &Title| known == if has_remark { &title.without_remark } else { &title.whole };
             let at = *free.iter().find(|(_, title)| fits(title))?.0;
             free.remove(&at).map(|_| at)
         };
@@ -93,15 +104,16 @@ impl Header {
             }
         }
         columns.get(&Column::Name).and(columns.get(&Column::Address))?;
-        for title in free.values().filter(|title| !title.is_empty()) {
-            notes.push(format!("the column {title:?} is ignored"));
+        let labels = Vec::from_iter(titles.iter().map(|title| String::from_iter(title.chars().take(TITLE_CHARS_MAX))));
+        for at in free.keys().filter(|at| !labels[**at].is_empty()) {
+            notes.push(format!("the column {:?} is ignored", labels[*at]));
         }
-        free.retain(|_, title| words::changes_values(&plain(title)));
-        Some(Header { titles: row.cells.clone(), columns, unclear: free.into_keys().collect() })
+        free.retain(|_, title| words::changes_values(&title.whole));
+        Some(Header { titles: row.cells.clone(), labels, columns, unclear: free.into_keys().collect() })
     }
 
     fn title(&self, column: Column) -> String {
-        self.columns.get(&column).map(|at| self.titles[*at].to_string()).unwrap_or_default()
+        self.columns.get(&column).map(|at| self.labels[*at].clone()).unwrap_or_default()
     }
 
     fn cell<'r>(&self, row: &'r Row, column: Column) -> Option<&'r Cell> {
@@ -123,6 +135,30 @@ impl Header {
         };
         number.map(Some).ok_or(format!("{:?} in `{}` is not a number", cell.to_string(), self.title(column)))
     }
+}
+
+/// The [`plain`] forms of a column's title.
+struct Title {
+    whole: String,
+    /// Up to the first bracket.
+    without_remark: String,
+}
+
+impl Title {
+    fn new(text: &str) -> Title {
+        Title { whole: plain(text), without_remark: plain(text.split(['(', '[']).next().unwrap_or(text)) }
+    }
+}
+
+/// Adds the address to a name until it is not among the `taken` ones.
+fn unique_name(mut name: String, address: u16, taken: &mut BTreeSet<String>) -> Result<String, String> {
+    for _ in 0..NAMESAKES_MAX {
+        if !name.is_empty() && taken.insert(name.clone()) {
+            return Ok(name);
+        }
+        name = format!("{name}_{address}");
+    }
+    Err("too many rows have this name and this address".to_owned())
 }
 
 fn is_filled(cell: &Cell) -> bool {
@@ -195,10 +231,7 @@ impl<'a> List<'a> {
             return Err("the type does not have this bit".to_owned());
         }
         let (scale, exponent, unit) = self.scaling(row, numbers)?;
-        let mut name = words::metric(&text(Column::Name));
-        while name.is_empty() || !names.insert(name.clone()) {
-            name = format!("{name}_{}", place.address);
-        }
+        let name = unique_name(words::metric(&text(Column::Name)), place.address, names)?;
         let keys: [(&str, Option<Value>); 11] = [
             ("name", Some(name.into())),
             ("address", Some(i64::from(place.address).into())),
@@ -241,10 +274,9 @@ impl<'a> List<'a> {
                 "`{title}` has several meanings; choose --column 'scale={title}' to multiply by it, or divisor=, exponent= or ignore="
             )
         };
-        if let Some(at) =
-            header.unclear.iter().find(|at| is_filled(row.cell(**at)) && row.cell(**at).to_string() != "1")
-        {
-            return Err(undecided(header.titles[*at].to_string()));
+        let mut unclear = header.unclear.iter().take_while(|at| **at < row.cells.len());
+        if let Some(at) = unclear.find(|at| is_filled(row.cell(**at)) && row.cell(**at).to_string() != "1") {
+            return Err(undecided(header.labels[*at].clone()));
         }
         let (mut scale, mut exponent, power) = (1.0, None, |n: f64| format!("1e{n}").parse().unwrap_or(f64::NAN));
         for column in [Column::Scale, Column::Factor, Column::Divisor, Column::Exponent, Column::Decimals] {
