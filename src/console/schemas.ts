@@ -1,7 +1,7 @@
 // Generated from the OpenAPI document by schemas.mjs. Do not edit.
 export type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
 export type Acceptance = {
-  policy: SharingPolicy | null;
+  policy?: SharingPolicyRequest;
   token: string;
 }
 export type Aggregates = {
@@ -115,10 +115,10 @@ export type Base = {
   step: string;
 }
 export type Browsing = {
-  below: string | null;
-  first: number;
+  below?: string;
+  first?: number;
   source: Json;
-  table: string | null;
+  table?: string;
 }
 export type Budgets = {
   aggregates: ResolutionBudget[];
@@ -138,7 +138,7 @@ export type Certificates = {
 export type Change = {
   kind: string;
   name: string;
-  value: Json;
+  value?: Json;
 }
 export type Changed = {
   head: string;
@@ -151,20 +151,20 @@ export type ChangedFigure = {
   name: string;
 }
 export type Changes = {
-  changes: Change[];
-  dry_run: boolean;
-  prune: boolean;
+  changes?: Change[];
+  dry_run?: boolean;
+  prune?: boolean;
 }
 export type Choice = {
   kind: string;
   name: string;
-  path: string;
-  stamp: string | null;
+  path?: string;
+  stamp?: string;
   version: number;
 }
 export type Claim = {
   code: string;
-  secret: string | null;
+  secret?: string;
 }
 export type ClaimCode = {
   code: string;
@@ -336,10 +336,10 @@ export type Corrections = {
   truncated: boolean;
 }
 export type Credentials = {
-  pass: string | null;
-  password: string | null;
-  token: string | null;
-  user: string | null;
+  pass?: string;
+  password?: string;
+  token?: string;
+  user?: string;
 }
 export type DashboardSpec = {
   label?: string;
@@ -418,7 +418,35 @@ export type Deleted = {
   deleted: boolean;
   device_id: string;
 }
-export type Device = Known;
+export type Device = {
+  accepted?: number;
+  clock_skew_ms?: number;
+  connected?: boolean;
+  connected_at?: number;
+  deleted?: boolean;
+  device_id: string;
+  disconnected_at?: number;
+  duplicates?: number;
+  first_seen?: number;
+  has_clock?: boolean;
+  home?: string;
+  last_seen?: number;
+  last_time?: number;
+  login_expires?: number;
+  quarantine_reason?: string;
+  quarantined?: boolean;
+  registered?: boolean;
+  registry?: {
+    [k: string]: Json;
+  };
+  rejected?: number;
+  sessions?: number;
+  sites?: string[];
+  source_down?: boolean;
+  tenant?: string;
+  type?: string;
+  warnings?: Warnings;
+}
 export type DeviceCount = {
   connected: number;
   known: number;
@@ -456,9 +484,9 @@ export type Diagnostics = {
     }
 );
 export type Disconnect = {
-  client: string | null;
-  end_sessions: boolean;
-  user: string | null;
+  client?: string;
+  end_sessions?: boolean;
+  user?: string;
 }
 export type Disconnected = {
   connections: number;
@@ -620,12 +648,25 @@ export type FirmwarePolicy = {
   waves: number[];
   when: string | null;
 }
+export type FirmwarePolicyRequest = {
+  devices?: string[];
+  failures_max?: number;
+  healthy_for?: Duration;
+  hours?: string;
+  min_battery?: number;
+  patience?: Duration;
+  sites?: string[];
+  tenant?: string;
+  time_zone?: string;
+  waves?: number[];
+  when?: string;
+}
 export type FirmwareReport = {
-  reason: string;
-  state: {
+  reason?: string;
+  state?: {
     [k: string]: Json;
   };
-  step: FirmwareStep | null;
+  step?: FirmwareStep;
   type: string;
   version: string;
 }
@@ -730,9 +771,36 @@ export type InstructedAlert = {
   state: State;
   value: number;
 }
-export type InstructedDevice = Known & {
+export type InstructedDevice = {
+  accepted?: number;
+  clock_skew_ms?: number;
+  connected?: boolean;
+  connected_at?: number;
+  deleted?: boolean;
+  device_id: string;
+  disconnected_at?: number;
+  duplicates?: number;
+  first_seen?: number;
+  has_clock?: boolean;
+  home?: string;
   instruction?: Instructed;
-};
+  last_seen?: number;
+  last_time?: number;
+  login_expires?: number;
+  quarantine_reason?: string;
+  quarantined?: boolean;
+  registered?: boolean;
+  registry?: {
+    [k: string]: Json;
+  };
+  rejected?: number;
+  sessions?: number;
+  sites?: string[];
+  source_down?: boolean;
+  tenant?: string;
+  type?: string;
+  warnings?: Warnings;
+}
 export type InstructedMute = {
   by: string;
   device: string | null;
@@ -799,35 +867,6 @@ export type JournalLedger = {
   origin: string;
   quarantined: number;
   records: number;
-}
-export type Known = {
-  accepted?: number;
-  clock_skew_ms?: number;
-  connected?: boolean;
-  connected_at?: number;
-  deleted?: boolean;
-  device_id: string;
-  disconnected_at?: number;
-  duplicates?: number;
-  first_seen?: number;
-  has_clock?: boolean;
-  home?: string;
-  last_seen?: number;
-  last_time?: number;
-  login_expires?: number;
-  quarantine_reason?: string;
-  quarantined?: boolean;
-  registered?: boolean;
-  registry?: {
-    [k: string]: Json;
-  };
-  rejected?: number;
-  sessions?: number;
-  sites?: string[];
-  source_down?: boolean;
-  tenant?: string;
-  type?: string;
-  warnings: Warnings | null;
 }
 export type Lack = {
   after: number | null;
@@ -1014,23 +1053,23 @@ export type NewAlert = {
   device_id: string;
   message: string;
   rule: string;
-  severity: Severity;
+  severity?: Severity;
 }
 export type NewBackup = {
-  files: {
+  files?: {
     [k: string]: string;
   };
-  keep: number | null;
+  keep?: number;
   target: string;
 }
 export type NewClaimCode = {
-  code_lasts: Duration | null;
-  token_lasts: Duration | null;
+  code_lasts?: Duration;
+  token_lasts?: Duration;
 }
 export type NewCommand = {
-  body: Json;
-  deadline_s: number | null;
-  id: string | null;
+  body?: Json;
+  deadline_s?: number;
+  id?: string;
   name: string;
 }
 export type NewCorrection = {
@@ -1041,19 +1080,19 @@ export type NewCorrection = {
   id?: string;
   metric: string;
   offset?: number;
-  reason: string;
+  reason?: string;
   start: CorrectionTime;
   unit?: string;
   values?: [CorrectionTime, Json][];
 }
 export type NewDiagnostics = {
   kind: Diagnosis;
-  node: string | null;
+  node?: string;
 }
 export type NewFirmwareRollout = {
   firmware_version: string;
-  policy: FirmwarePolicy;
-  type: string | null;
+  policy?: FirmwarePolicyRequest;
+  type?: string;
 }
 export type NewImage = {
   pieces: string[];
@@ -1061,36 +1100,36 @@ export type NewImage = {
   signed: Signed;
 }
 export type NewInvitation = {
-  address: string | null;
-  expires: Duration | null;
-  for_site: boolean;
-  policy: SharingPolicy | null;
-  replaces: string | null;
-  tenant: string | null;
+  address?: string;
+  expires?: Duration;
+  for_site?: boolean;
+  policy?: SharingPolicyRequest;
+  replaces?: string;
+  tenant?: string;
 }
 export type NewMute = {
-  device: string | null;
+  device?: string;
   for: Duration;
-  note: string | null;
-  place: string | null;
-  rule: string | null;
+  note?: string;
+  place?: string;
+  rule?: string;
 }
 export type NewPassword = {
   old_password: string;
   password: string;
 }
 export type NewRollout = {
-  canary: string | null;
-  dry_run: boolean;
-  max_alert_rate: number | null;
-  patience: Duration;
-  sites: string[];
-  tenant: string | null;
+  canary?: string;
+  dry_run?: boolean;
+  max_alert_rate?: number;
+  patience?: Duration;
+  sites?: string[];
+  tenant?: string;
   texts: CloudDefinition[];
-  watch: Duration;
+  watch?: Duration;
 }
 export type NewSecret = {
-  password: string | null;
+  password?: string;
 }
 export type NewTenant = {
   tenant: string;
@@ -1117,7 +1156,7 @@ export type NodeHealth = {
   warnings?: Warnings;
 }
 export type NoteBody = {
-  note: string | null;
+  note?: string;
 }
 export type Offered = {
   delta?: string;
@@ -1233,23 +1272,40 @@ export type PreviewedAlert = {
   resolved: number | null;
   since: number;
 }
+export type PreviewedDevice = {
+  device_id: string | null;
+  exists: boolean;
+  merges_topics: boolean;
+  topics: string[];
+}
 export type PreviewedFigure = {
   is_doubted: boolean;
   value: number | null;
 }
 export type Problem = {
+  accepted?: number;
   code: string;
+  duplicates?: number;
   error: string;
   hint: string;
+  kept_as?: string;
+  message?: string;
+  reason?: string;
+  rejected?: number;
 }
 export type ProductChoice = {
   at: number | null;
+  product: string;
+}
+export type ProductChoiceRequest = {
+  at?: number;
   product: string;
 }
 export type Prometheus = {
   data?: Json;
   error?: string;
   errorType?: string;
+  infos?: string[];
   status: 'success' | 'error';
   warnings?: string[];
 }
@@ -1375,7 +1431,7 @@ export type RefusedItems = {
   warnings?: Warnings;
 }
 export type RefusedKeys = {
-  keys: string[];
+  keys?: string[];
 }
 export type RegisterList = {
   notes: string[];
@@ -1407,19 +1463,19 @@ export type RemovedSite = {
   site: string;
 }
 export type Rename = {
-  reason: string;
+  reason?: string;
   to: string;
 }
 export type Repair = {
-  accept_loss: boolean;
+  accept_loss?: boolean;
 }
 export type Repaired = {
   changes: string[];
   problems: string[];
 }
 export type Replay = {
-  ids: number[] | null;
-  reason: string | null;
+  ids?: number[];
+  reason?: string;
 }
 export type ReplayedInSite = {
   events: number;
@@ -1491,7 +1547,7 @@ export type Revised = {
   start: number;
 }
 export type RevokeCertificates = {
-  keep: string[];
+  keep?: string[];
 }
 export type Revoked = {
   issued_until: number;
@@ -1539,6 +1595,10 @@ export type ScrapEntry = {
   at: number | null;
   pieces: number;
 }
+export type ScrapEntryRequest = {
+  at?: number;
+  pieces: number;
+}
 export type Sealed = {
   bytes: number;
   events: number;
@@ -1550,9 +1610,9 @@ export type Secret = {
   token_hash?: string;
 }
 export type SeenLosses = {
-  revisions: {
+  revisions?: {
     [k: string]: number;
-  } | null;
+  };
 }
 export type ServerCertificate = {
   fingerprint: string;
@@ -1581,6 +1641,11 @@ export type SharingPolicy = {
   classes: Class[];
   devices: string[];
   masks: string[];
+}
+export type SharingPolicyRequest = {
+  classes: Class[];
+  devices: string[];
+  masks?: string[];
 }
 export type ShiftSpec = {
   breaks: string[];
@@ -1630,7 +1695,7 @@ export type SinkRewind = {
   to: string;
 }
 export type SinkSkip = {
-  only_waiting_topics: boolean;
+  only_waiting_topics?: boolean;
 }
 export type SinkState = ('up' | 'down') | 'behind' | 'partial';
 export type Sinks = {
@@ -1712,9 +1777,9 @@ export type SqlColumn = {
   type: string;
 }
 export type SqlQuery = {
-  limit: number | null;
+  limit?: number;
   sql: string;
-  tenant: string | null;
+  tenant?: string;
 }
 export type State = 'pending' | 'firing' | 'resolved';
 export type State2 = {
@@ -1797,6 +1862,10 @@ export type Timeline = {
   thinned: boolean;
   warnings?: Warnings;
 }
+export type TopicPreview = {
+  devices: PreviewedDevice[];
+  warnings?: Warnings;
+}
 export type TopicSettings = {
   device?: string;
   metric?: string;
@@ -1822,7 +1891,7 @@ export type Twin = {
   reported_at: number | null;
 }
 export type Undo = {
-  reason: string;
+  reason?: string;
 }
 export type Unreachable = {
   node: string;
