@@ -140,7 +140,7 @@ impl OpenJournal {
             let args = root::Arguments {
                 duties: Arc::new(DutyBoard::new(progress.is_alone())),
                 supervisor: Supervisor::new(env.clone(), health.clone(), metrics.restarts.clone()),
-                current: Current::new(settings.clone()).with_names(site.rows.names.clone()),
+                current: Current::new(settings.clone()).of_site(&site.rows),
                 site,
                 store: Arc::new(Mutex::new(store)),
                 reader: reader.clone(),

@@ -15,7 +15,7 @@ use millpond_core::{
     time::Span,
     window::WindowSpec,
 };
-use millpond_payload::{Conventions, names::Names};
+use millpond_payload::Conventions;
 use millpond_store::history;
 use parking_lot::RwLock;
 use schemars::JsonSchema;
@@ -27,6 +27,7 @@ pub use crate::notifier::{
     settings::{MailSettings, MailTls, Method, WebhookSettings},
     trial::{send_mail, test as test_receiver},
 };
+use crate::site::rows::SharedRows;
 
 /// All settings of a node except those of its listeners.
 #[derive(Clone, Debug)]
@@ -60,6 +61,10 @@ impl CurrentPlant {
     pub fn now(&self) -> Arc<Plant> {
         self.0.read().clone()
     }
+
+    fn set(&self, plant: Arc<Plant>) {
+        *self.0.write() = plant;
+    }
 }
 
 /// The present settings: a site may change definitions, receivers and the time zone while the node runs.
@@ -68,13 +73,14 @@ pub struct Current(Arc<RwLock<(Arc<Settings>, Arc<Conventions>, Arc<Importances>
 
 impl Current {
     pub fn new(settings: Arc<Settings>) -> Current {
+        settings.plant.set(settings.plant.now().retyped(&settings.device_types, &settings.schemas));
         let (conventions, importances) = (Arc::new(settings.conventions()), Arc::new(settings.importances()));
         Current(Arc::new(RwLock::new((settings, conventions, importances))))
     }
 
-    /// The same, with the names that the site has reserved.
-    pub(crate) fn with_names(self, names: Arc<Names>) -> Current {
-        let conventions = self.now().conventions().with_names(names);
+    /// The same, with the names that the site has reserved, and with its guesses.
+    pub(crate) fn of_site(self, rows: &SharedRows) -> Current {
+        let conventions = self.now().conventions().with_names(rows.names.clone()).with_guesses(rows.guesses.clone());
         self.0.write().1 = Arc::new(conventions);
         self
     }
@@ -92,15 +98,24 @@ impl Current {
         self.0.read().2.clone()
     }
 
-    /// Changes what the data plane can use without being rebuilt.
+    /// Changes what the data plane can use without being rebuilt. What the plant means for windows and for the types of
+    /// devices follows with [`DataPlaneHandle::follow_plant`](crate::DataPlaneHandle::follow_plant).
     pub fn configure(&self, receivers: Vec<Receiver>, time_zone: Option<String>, plant: PlantSpec) {
-        *self.now().plant.0.write() = Arc::new(Plant::new(plant, time_zone.clone()));
-        self.change(|settings| (settings.webhooks, settings.ingest.time_zone) = (receivers, time_zone));
+        self.change(|settings| {
+            let Settings { device_types, schemas, .. } = settings;
+            let plant = Plant::with_types(plant, time_zone.clone(), device_types, schemas);
+            settings.plant.set(Arc::new(plant));
+            settings.webhooks = receivers;
+            settings.ingest.time_zone = time_zone;
+        });
     }
 
     pub(crate) fn define(&self, from: &Settings) {
         let Settings { device_types, schemas, windows, rules, .. } = from.clone();
-        self.change(|settings| *settings = Settings { device_types, schemas, windows, rules, ..settings.clone() });
+        self.change(|settings| {
+            settings.plant.set(settings.plant.now().retyped(&device_types, &schemas));
+            *settings = Settings { device_types, schemas, windows, rules, ..settings.clone() };
+        });
     }
 
     fn change(&self, change: impl FnOnce(&mut Settings)) {
@@ -114,9 +129,16 @@ impl Current {
 }
 
 impl Settings {
+    /// With definitions that are applied to the present plant.
     pub(crate) fn with_definitions(&self, definitions: DefinitionSet) -> Settings {
-        let DefinitionSet { schemas, device_types, windows, rules, .. } = definitions;
+        let plant = self.plant.now().retyped(&definitions.device_types, &definitions.schemas);
+        let DefinitionSet { schemas, device_types, windows, rules, .. } = definitions.applied_to(&plant);
         Settings { schemas, device_types, windows, rules, ..self.clone() }
+    }
+
+    pub(crate) fn definitions(&self) -> DefinitionSet {
+        let Settings { ingest, schemas, device_types, windows, rules, .. } = self.clone();
+        DefinitionSet { ingest, schemas, device_types, windows, rules }
     }
 
     pub(crate) fn has_definitions_of(&self, other: &Settings) -> bool {
@@ -144,7 +166,7 @@ impl Settings {
     }
 
     fn conventions(&self) -> Conventions {
-        Conventions::new(&self.ingest, &self.device_types, &self.schemas)
+        Conventions::of_plant(&self.ingest, self.plant.now())
     }
 }
 

@@ -1,6 +1,7 @@
 //! What the mesh and the data plane tell each other about the site, without waiting for each other.
 
 mod corrections;
+pub mod descriptions;
 pub mod lacks;
 mod ledger;
 pub mod logbook;
@@ -54,6 +55,7 @@ pub struct Site {
     pub rows: SharedRows,
     pub tenants: Arc<Tenants>,
     pub lacks: Lacks,
+    pub trials: descriptions::Trials,
 }
 
 impl Site {
@@ -72,6 +74,7 @@ impl Site {
             rows: SharedRows::open(env, reader)?,
             tenants: Arc::default(),
             lacks: Lacks::default(),
+            trials: descriptions::Trials::default(),
         })
     }
 

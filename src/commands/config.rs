@@ -1,8 +1,12 @@
 //! `millpond config`.
 
+mod history;
+mod machines;
 mod site;
 
 use std::{path::PathBuf, process::ExitCode};
+
+use millpond_api::configuration::Changes;
 
 use crate::{
     commands::{entries, out, remote::Remote},
@@ -18,6 +22,9 @@ use crate::{
   millpond config list
   millpond config export > site.toml
   millpond config apply site.toml --prune --dry-run
+  millpond config make-type press-1 press
+  millpond config machines presses.xlsx --type press --dry-run
+  millpond config history machines press-1
   millpond config set ingest.time_zone Europe/Berlin
   millpond config reference")]
 pub struct Args {
@@ -50,9 +57,25 @@ enum What {
         /// Only check the file, and show what would change
         #[arg(long)]
         dry_run: bool,
+        /// For a metric that becomes an amount or ceases to be one: `true` if it has always been so, `false` if from now on
+        #[arg(long, value_name = "BOOL")]
+        covers_past: Option<bool>,
         #[command(flatten)]
         remote: Remote,
     },
+    /// Make a device type of a machine, so that others can be like it
+    MakeType(machines::MakeType),
+    /// Add or change machines from a CSV file or a spreadsheet
+    Machines(machines::Import),
+    /// Show what the schemas on trial would have rejected
+    Trials {
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Show who has changed what in an entry or a definition
+    History(history::Entry),
+    /// Make an entry what it was after an edit of its history
+    Restore(history::Restore),
     /// Change a setting of the site
     Set {
         /// `ingest.time_zone`, `site.address` or `site.authorities`
@@ -94,7 +117,14 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
         What::List { remote } => entries::list(&remote, None).await?,
         What::Export { files, remote } => site::export(&remote, files).await?,
-        What::Apply { file, prune, dry_run, remote } => site::apply(&remote, &file, prune, dry_run).await?,
+        What::Apply { file, prune, dry_run, covers_past, remote } => {
+            site::apply(&remote, &file, Changes { changes: Vec::new(), prune, dry_run, covers_past }).await?;
+        }
+        What::MakeType(args) => machines::make_type(args).await?,
+        What::Machines(args) => machines::import(args).await?,
+        What::Trials { remote } => machines::trials(&remote).await?,
+        What::History(args) => history::show(args).await?,
+        What::Restore(args) => history::restore(args).await?,
         What::Set { key, value, remote } => site::set(&remote, key, Some(&value)).await?,
         What::Unset { key, remote } => site::set(&remote, key, None).await?,
         What::Reference => out(config::reference_page())?,

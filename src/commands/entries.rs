@@ -115,7 +115,7 @@ pub async fn run<O: Options>(noun: &str, args: Args<O>) -> anyhow::Result<ExitCo
                 return Err(told.hint(format!("change it with `millpond {noun} set`, or add --replace")).into());
             }
             let secrets = options.apply(&mut value, true)?;
-            write(&remote, Change { kind: kind.clone(), name, value: Some(value) }, &secrets).await?;
+            write(&remote, Change::new(kind.clone(), name, Some(value)), &secrets).await?;
         }
         What::Set { name, keys, unset, options, remote } => {
             let mut value = one(&remote, kind, &name).await?.value;
@@ -126,12 +126,12 @@ pub async fn run<O: Options>(noun: &str, args: Args<O>) -> anyhow::Result<ExitCo
             if value == before {
                 eprintln!("Nothing has changed.");
             } else {
-                write(&remote, Change { kind: kind.clone(), name, value: Some(value) }, &secrets).await?;
+                write(&remote, Change::new(kind.clone(), name, Some(value)), &secrets).await?;
             }
         }
         What::List { remote } => list(&remote, Some(kind)).await?,
         What::Show { name, remote } => show(&remote, &one(&remote, kind, &name).await?)?,
-        What::Remove { name, remote } => write(&remote, Change { kind: kind.clone(), name, value: None }, &[]).await?,
+        What::Remove { name, remote } => write(&remote, Change::new(kind.clone(), name, None), &[]).await?,
     }
     Ok(exit::OK)
 }
@@ -226,7 +226,7 @@ pub async fn write(remote: &Remote, change: Change, secrets: &[(&str, String)]) 
 }
 
 /// The node's own hint for a bad entry is meant for programs.
-fn refusal(remote: &Remote, error: HttpError) -> anyhow::Error {
+pub fn refusal(remote: &Remote, error: HttpError) -> anyhow::Error {
     let hint = match &error {
         HttpError::Refused { status: StatusCode::BAD_REQUEST, .. } => "`millpond config reference` describes every key",
         HttpError::Refused { status: StatusCode::NOT_FOUND, .. } => "`millpond config list` shows all entries",
@@ -237,16 +237,36 @@ fn refusal(remote: &Remote, error: HttpError) -> anyhow::Error {
 
 /// Makes changes, and tells what they did. Returns the response.
 pub async fn send(remote: &Remote, changes: &Changes) -> anyhow::Result<Value> {
-    let answer = remote.client()?.post(ROUTE, &json!(changes)).await.map_err(|error| refusal(remote, error))?;
-    let Applied { added, changed, removed, warnings } = serde_json::from_value(answer.clone())?;
+    post(remote, ROUTE, &json!(changes), changes.dry_run).await
+}
+
+/// The same for another route that changes entries.
+pub async fn post(remote: &Remote, route: &str, request: &Value, is_dry_run: bool) -> anyhow::Result<Value> {
+    let answer = remote.client()?.post(route, request).await.map_err(|error| refusal(remote, error))?;
+    tell(&answer, is_dry_run)?;
+    Ok(answer)
+}
+
+/// Prints what changes did.
+pub fn tell(answer: &Value, is_dry_run: bool) -> anyhow::Result<()> {
+    let Applied { added, changed, removed, mut affected, warnings, .. } = serde_json::from_value(answer.clone())?;
     let verbs =
-        if changes.dry_run { ["would add", "would change", "would remove"] } else { ["added", "changed", "removed"] };
+        if is_dry_run { ["would add", "would change", "would remove"] } else { ["added", "changed", "removed"] };
+    affected.retain(|one| {
+        let own = format!("machines/{}", one.machine);
+        !added.contains(&own) && !removed.contains(&own) && (is_dry_run || !changed.contains(&own))
+    });
     if added.is_empty() && changed.is_empty() && removed.is_empty() {
         eprintln!("Nothing has changed.");
     }
     for (verb, names) in verbs.into_iter().zip([added, changed, removed]) {
         names.into_iter().for_each(|name| eprintln!("{verb} {}", table::show(&name.into())));
     }
+    for one in affected {
+        let overrides = one.overrides.iter().map(|key| format!("keeps its own {key}"));
+        let words = Vec::from_iter(one.changes.into_iter().chain(overrides)).join("; ");
+        eprintln!("  {}", table::show(&format!("{}: {words}", one.machine).into()));
+    }
     warnings.iter().for_each(|warning| warn(&warning.message));
-    Ok(answer)
+    Ok(())
 }

@@ -73,6 +73,10 @@ pub struct Changes {
     pub prune: bool,
     /// Only checks the changes. Default: false.
     pub dry_run: bool,
+    /// For metrics that become amounts or cease to be: true if they have always been so, false if from now on. It sets their
+    /// key `from`. Default: unset, which only warns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub covers_past: Option<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -82,6 +86,62 @@ pub struct Change {
     pub name: String,
     /// The keys of the entry; `null` removes it.
     pub value: Option<Value>,
+    /// The keys as they were read before this edit. What others have changed since then is kept, and the edit is refused if
+    /// they have changed the same key. Default: unset, which replaces the entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<Value>,
+}
+
+impl Change {
+    /// It replaces whatever the entry has.
+    pub fn new(kind: impl Into<String>, name: impl Into<String>, value: Option<Value>) -> Change {
+        Change { kind: kind.into(), name: name.into(), value, base: None }
+    }
+}
+
+/// A machine that changes, also through its type or its place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "AffectedMachine")]
+pub struct Affected {
+    /// Its name, or the patterns of a type.
+    pub machine: String,
+    /// In words.
+    pub changes: Vec<String>,
+    /// The changed keys of its type that it overrides.
+    pub overrides: Vec<String>,
+}
+
+/// The edits of an entry that the audit trail has, the newest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "EntryHistory")]
+pub struct History {
+    pub edits: Vec<PastEdit>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PastEdit {
+    pub id: String,
+    /// In epoch milliseconds.
+    pub time: i64,
+    pub login: String,
+    /// In words.
+    pub changes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "EntryRestore")]
+pub struct Restore {
+    /// Of an edit in the history. The entry becomes what it was after that, but keeps its present secrets.
+    pub id: String,
+    /// Takes what it was before that edit. Default: false.
+    #[serde(default)]
+    pub before: bool,
+    /// Only checks the change. Default: false.
+    #[serde(default)]
+    pub dry_run: bool,
 }
 
 /// Entries as `KIND/NAME`.
@@ -90,6 +150,12 @@ pub struct Applied {
     pub added: Vec<String>,
     pub changed: Vec<String>,
     pub removed: Vec<String>,
+    /// The machines that change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub affected: Vec<Affected>,
+    /// The metrics that become amounts or cease to be, without a date. `covers_past` gives them one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undated: Vec<String>,
     /// Nodes that do not apply the changes yet.
     #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
@@ -125,8 +191,15 @@ pub trait ConfigurationApi: Send + Sync {
     /// Returns when the changes are on disk, and in effect at this node. With `by`, each gets a record in the audit trail.
     async fn change(&self, changes: Changes, by: Option<Author>) -> Result<Applied, ApiError>;
 
+    async fn history(&self, kind: &str, name: &str) -> Result<History, ApiError>;
+
+    async fn restore(&self, kind: &str, name: &str, wanted: Restore, by: Author) -> Result<Applied, ApiError>;
+
     /// Reads the configuration file again.
     async fn reload(&self, by: Author) -> Result<Reloaded, ApiError>;
+
+    /// Why a definition cannot be written or removed by itself: what it does to machines, or the format level.
+    async fn check_definition(&self, kind: &str, name: &str, text: Option<&str>) -> Result<(), ApiError>;
 
     /// Everything that keeps a text from being a definition of this kind and name.
     fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String>;

@@ -21,6 +21,7 @@ pub mod fleet;
 pub mod ingest;
 pub mod instructions;
 pub mod journal;
+pub mod machines;
 pub mod members;
 pub mod notifications;
 pub mod other_sites;
@@ -66,6 +67,7 @@ pub struct Services {
     pub sinks: Arc<dyn sinks::SinkApi>,
     pub sources: Arc<dyn sources::SourceApi>,
     pub plant: Arc<dyn plant::PlantApi>,
+    pub machines: Arc<dyn machines::MachineApi>,
     pub setup: Arc<dyn setup::SetupApi>,
     pub peers: Arc<dyn peers::PeerApi>,
     pub site: Arc<dyn SiteApi>,

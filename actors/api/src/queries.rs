@@ -1,11 +1,13 @@
 //! Stored events.
 
-use millpond_core::time::Timestamp;
+use std::sync::Arc;
+
+use millpond_core::{description::Description, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, MetricUnits,
     read::Pages,
-    scope::Scope,
+    scope::{DeviceId, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -20,6 +22,12 @@ pub trait QueryApi: Pages {
 
     /// The device types in their order. A device has the first type with a matching pattern.
     fn device_types(&self) -> Vec<TypePatterns>;
+
+    /// One for each device. That of a device of another site is what the site has shared.
+    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError>;
+
+    /// Whether another site has shared any description.
+    fn has_descriptions_of_sites(&self) -> bool;
 
     /// The metrics that devices send, with their units, as far as they are known without reading all
     /// events.

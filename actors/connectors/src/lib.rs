@@ -44,7 +44,7 @@ use self::{models::ModelSettings, problems::Problems, sinks::SinkSpec, sources::
 use crate::supervisor::{Plan, Started};
 
 /// What connectors use of the configuration, where the keys are described.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Settings {
     /// The name of the node, and its data directory.
     pub node: String,
@@ -92,7 +92,7 @@ struct Node {
     progress: Arc<JournalProgress>,
     journal: millpond_store::Reader,
     site_name: String,
-    tenants: Arc<millpond_actors::site::tenants::Tenants>,
+    of_site: Arc<millpond_actors::site::Site>,
     #[cfg(feature = "modbus")]
     buses: sources::modbus::bus::Buses,
     #[cfg(feature = "sparkplug")]
@@ -101,7 +101,7 @@ struct Node {
 
 impl Node {
     fn site(&self, name: &str) -> SiteOfCloud {
-        self.tenants.site(name)
+        self.of_site.tenants.site(name)
     }
 }
 
@@ -115,7 +115,8 @@ pub struct Cloud {
 
 pub fn problems(settings: &Settings) -> Vec<SpecProblem> {
     let mut check = Problems::default();
-    settings.sources.problems(&mut check);
+    check.found.extend(settings.sources.conflicts());
+    check.found.extend(settings.sources.problems());
     check.each("sinks", &settings.sinks, SinkSpec::problems);
     check.each("cloud.sinks", &settings.cloud_sinks, SinkSpec::problems);
     check.each("models", &settings.models, ModelSettings::problems);
@@ -147,7 +148,7 @@ pub fn start(running: &DataPlaneHandle, config: &Settings, parts: Parts) -> Resu
         progress: running.progress.clone(),
         journal: running.reader.clone(),
         site_name: site.clone(),
-        tenants: running.site.tenants.clone(),
+        of_site: running.site.clone(),
         #[cfg(feature = "modbus")]
         buses: Default::default(),
         #[cfg(feature = "sparkplug")]

@@ -110,7 +110,10 @@ impl ModelSettings {
         let [sites, tenants, regions] = [all(), all(), all()];
         let settings = SelectionSettings {
             places: Vec::new(),
+            attributes: Default::default(),
+            near: None,
             plant: false,
+            enrich: Vec::new(),
             classes: None,
             sites,
             tenants,

@@ -20,7 +20,7 @@ mod stored;
 use std::sync::Arc;
 
 pub use board::Board;
-use millpond_core::{duty::Duty, ids::device_hash};
+use millpond_core::{duty::Duty, ids::device_hash, problem::SpecProblem};
 use millpond_env::Mono;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -53,8 +53,30 @@ pub struct Sources {
 }
 
 impl Sources {
-    pub(crate) fn problems(&self, check: &mut Problems) {
-        check.each("sources.modbus", &self.modbus, |source, check| source.problems(&self.modbus, check));
+    pub fn append(&mut self, more: &Sources) {
+        let Sources { modbus, opcua, s7, sparkplug, mqtt, prometheus, http, coap } = more.clone();
+        self.modbus.extend(modbus);
+        self.opcua.extend(opcua);
+        self.s7.extend(s7);
+        self.sparkplug.extend(sparkplug);
+        self.mqtt.extend(mqtt);
+        self.prometheus.extend(prometheus);
+        self.http.extend(http);
+        self.coap.extend(coap);
+    }
+
+    /// The problems that sources have with each other.
+    pub fn conflicts(&self) -> Vec<SpecProblem> {
+        let mut check = Problems::default();
+        check.each("sources.modbus", &self.modbus, |source, check| source.conflicts(&self.modbus, check));
+        check.found
+    }
+
+    /// The problems that each has alone, and names that are used twice.
+    pub fn problems(&self) -> Vec<SpecProblem> {
+        let mut problems = Problems::default();
+        let check = &mut problems;
+        check.each("sources.modbus", &self.modbus, modbus::Settings::problems);
         check.each("sources.opcua", &self.opcua, opcua::Settings::problems);
         check.each("sources.s7", &self.s7, s7::Settings::problems);
         check.each("sources.sparkplug", &self.sparkplug, sparkplug::Settings::problems);
@@ -62,6 +84,7 @@ impl Sources {
         check.each("sources.prometheus", &self.prometheus, |source, check| source.problems(true, check));
         check.each("sources.http", &self.http, |source, check| source.problems(false, check));
         check.each("sources.coap", &self.coap, coap::Settings::problems);
+        problems.found
     }
 }
 

@@ -80,8 +80,8 @@ impl Role {
 pub(crate) struct Plan {
     pub role: Role,
     pub name: String,
-    /// A connector is replaced when these change.
-    pub settings: Json,
+    /// A connector is replaced when its settings change.
+    pub settings: blake3::Hash,
     /// With a duty, it runs only while this node holds that.
     pub duty: Option<Duty>,
     /// Runs while another node holds the duty.
@@ -99,7 +99,7 @@ impl Plan {
         Plan {
             role,
             name: name.to_owned(),
-            settings,
+            settings: blake3::hash(settings.to_string().as_bytes()),
             duty: None,
             probe: None,
             open: Box::new(move || Box::new(open())),
@@ -115,7 +115,7 @@ pub(crate) struct Started {
 }
 
 struct Running {
-    settings: Json,
+    settings: blake3::Hash,
     stop: CancellationToken,
     ended: oneshot::Receiver<()>,
 }

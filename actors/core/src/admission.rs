@@ -42,7 +42,7 @@ use crate::{
     limits::DEVICE_NAME_BYTES_MAX,
     planted::{self, Bug},
     problem::SpecProblem,
-    schema::{DeviceTypeSpec, Pattern, SchemaSpec},
+    schema::{DeviceTypeSpec, SchemaSpec, TypeIndex},
     time::{Span, Timestamp},
 };
 
@@ -61,6 +61,7 @@ mod spec;
 mod stored;
 #[cfg(test)]
 mod tests;
+pub mod trial;
 
 pub use admitted::{Admitted, RowVerdict};
 use check::{NO_SCHEMA, SchemaIndex, Schemas};
@@ -109,6 +110,7 @@ pub enum LoadError {
 pub struct Gate {
     policy: Policy,
     types: Vec<DeviceType>,
+    type_index: TypeIndex,
     schemas: Schemas,
     names: Names,
     /// By index: the data that every run uses, in one cache line per device.
@@ -154,8 +156,8 @@ impl Turns {
 
 #[derive(Clone, Debug)]
 struct DeviceType {
-    patterns: Vec<Pattern>,
     schema: SchemaIndex,
+    trial: Option<SchemaIndex>,
     dedup: Option<Dedup>,
 }
 
@@ -200,14 +202,27 @@ impl Gate {
         }
         let schemas = Schemas::new(schemas);
         let device_type = |spec: &DeviceTypeSpec| DeviceType {
-            patterns: spec.devices.iter().map(|pattern| Pattern::new(pattern)).collect(),
+            trial: spec.trial.as_ref().and_then(|name| schemas.position(name)),
             schema: spec.schema.as_ref().and_then(|name| schemas.position(name)).unwrap_or(NO_SCHEMA),
             dedup: spec.dedup,
         };
+        let type_index = TypeIndex::new(&types);
         let types = types.iter().map(device_type).collect();
         let (names, slots, cold, hashes) = (Names::default(), Vec::new(), Vec::new(), Vec::new());
         let turns = Turns::default();
-        Ok(Gate { policy, types, schemas, names, slots, cold, hashes, turns, met_clockless: false, dates: None })
+        Ok(Gate {
+            policy,
+            types,
+            type_index,
+            schemas,
+            names,
+            slots,
+            cold,
+            hashes,
+            turns,
+            met_clockless: false,
+            dates: None,
+        })
     }
 
     /// Checks every row of `batch`, fills in missing times, and remembers the accepted events.
@@ -365,8 +380,7 @@ impl Gate {
     }
 
     fn type_of(&self, name: &str) -> u16 {
-        let matches = |of: &DeviceType| of.patterns.iter().any(|pattern| pattern.matches(name));
-        self.types.iter().position(matches).map_or(NO_TYPE, |at| at as u16)
+        self.type_index.position(name).map_or(NO_TYPE, |at| at as u16)
     }
 
     fn register(&mut self, name: &str, received: Timestamp) -> Option<u32> {

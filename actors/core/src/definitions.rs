@@ -10,10 +10,11 @@ use crate::{
     admission::{Gate, Policy},
     erased::Erased,
     expr::Expr,
+    plant::Plant,
     problem::SpecProblem,
     rule::{self, RuleSpec},
     schema::{DeviceTypeSpec, SchemaSpec, compatible},
-    window::WindowSpec,
+    window::{Roster, WindowSpec},
     zone,
 };
 
@@ -68,6 +69,29 @@ impl DefinitionSet {
             DefinitionKind::DeviceTypes => place(&mut self.device_types, named(value, name)?, |spec| &spec.name),
         }
         Ok(())
+    }
+
+    /// What a data plane runs: each type has its machines, each window its roster, and the rules of types are among the
+    /// others. The plant must have these types. It can be repeated for another plant.
+    #[must_use]
+    pub fn applied_to(mut self, plant: &Plant) -> DefinitionSet {
+        self.device_types = plant.device_types().to_vec();
+        for window in &mut self.windows {
+            window.roster = Roster::of(window, plant);
+        }
+        self.rules = self.all_rules();
+        self
+    }
+
+    /// Those of types come last.
+    fn all_rules(&self) -> Vec<RuleSpec> {
+        let mut rules = Vec::from_iter(self.rules.iter().filter(|rule| !rule.is_of_type).cloned());
+        for of in &self.device_types {
+            let copy =
+                |rule: &RuleSpec| RuleSpec { device_types: vec![of.name.clone()], is_of_type: true, ..rule.clone() };
+            rules.extend(of.rules.iter().map(copy));
+        }
+        rules
     }
 
     pub fn contains(&self, kind: DefinitionKind, name: &str) -> bool {
@@ -181,8 +205,22 @@ impl DefinitionSet {
                 found.push(SpecProblem::new(place("filter"), error.to_string()));
             }
         }
-        found.extend(rule::problems(&self.rules, &types, &self.windows));
+        for (at, of) in self.device_types.iter().enumerate() {
+            found.extend(of.problems_of_machines(&format!("device_types[{at}]")));
+        }
+        let problems = rule::problems(&self.all_rules(), &types, &self.windows);
+        found.extend(problems.into_iter().map(|problem| self.within_type(problem)));
         found
+    }
+
+    /// Moves the problem of a type's rule to the place at which that is written.
+    fn within_type(&self, problem: SpecProblem) -> SpecProblem {
+        let own = self.rules.iter().filter(|rule| !rule.is_of_type).count();
+        let of_types = self.device_types.iter().enumerate();
+        let mut places = of_types.flat_map(|(at, of)| (0..of.rules.len()).map(move |rule| (at, rule)));
+        let found = problem.entry().and_then(|(_, number, _)| places.nth(number.checked_sub(own)?));
+        let Some(((at, rule), (_, key))) = found.zip(problem.place.split_once(']')) else { return problem };
+        SpecProblem { place: format!("device_types[{at}].rules[{rule}]{key}"), ..problem.clone() }
     }
 
     /// The definition that has a problem.
@@ -229,5 +267,45 @@ fn place<T>(all: &mut Vec<T>, new: T, name: impl Fn(&T) -> &String) {
     match all.iter().position(|old| name(old) == name(&new)) {
         Some(at) => all[at] = new,
         None => all.push(new),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOT: &str = "{ name = 'hot', when = { type = 'threshold', metric = 'oil', op = '>', value = 80.0 } }";
+
+    fn with_press(keys: &str) -> DefinitionSet {
+        let mut set = DefinitionSet::default();
+        set.add(DefinitionKind::DeviceTypes, "press", keys).unwrap();
+        set
+    }
+
+    #[test]
+    fn the_rules_of_a_type_are_for_its_devices() {
+        let set = with_press(&format!("rules = [{HOT}]"));
+        let machines = crate::toml_text::parse("machines = [{ name = 'big', type = 'press' }]").unwrap();
+        let plant = Plant::with_types(machines, None, &set.device_types, &[]);
+        let applied = set.applied_to(&plant);
+        assert_eq!(
+            (&applied.rules[0].device_types[..], &applied.device_types[0].members[..]),
+            (&["press".into()][..], &["big".into()][..])
+        );
+        assert_eq!(applied.clone().applied_to(&plant), applied);
+    }
+
+    #[test]
+    fn a_problem_within_a_type_names_the_type() {
+        for (keys, place) in [
+            (format!("rules = [{HOT}, {HOT}]"), "device_types[0].rules[1].name"),
+            ("machine.cycle = '5s'".to_owned(), "device_types[0].machine.cycle"),
+            ("machine.attributes.place = 'hall'".to_owned(), "device_types[0].machine.attributes.place"),
+            ("computed = [{ metric = 'a', expr = 'a + 1' }]".to_owned(), "device_types[0].computed[0].expr"),
+            ("dashboard = [{ kind = 'chart' }]".to_owned(), "device_types[0].dashboard[0].device"),
+            ("trial = 'next'".to_owned(), "device_types[0].trial"),
+        ] {
+            assert_eq!(Vec::from_iter(with_press(&keys).problems().into_iter().map(|problem| problem.place)), [place]);
+        }
     }
 }

@@ -34,6 +34,12 @@ pub fn of_window(spec: &WindowSpec) -> String {
         quality,
         calendar,
         time_zone,
+        attribute: _,
+        places: _,
+        attributes: _,
+        near: _,
+        // A device that moves counts for its new key from then on.
+        roster: _,
     } = spec;
     let mut fields = vec![
         ("name", name.written()),
@@ -57,7 +63,15 @@ pub fn of_window(spec: &WindowSpec) -> String {
         fields.push(("calendar", calendar.written()));
         fields.push(("time_zone", time_zone.written()));
     }
+    fields.extend(of_selection(spec).map(|selection| ("described", selection)));
     with_fields("WindowSpec", &fields)
+}
+
+/// The keys of a window that are about the descriptions of devices. `None` when it has none.
+pub(crate) fn of_selection(spec: &WindowSpec) -> Option<String> {
+    let near = spec.near.map(|circle| [circle.latitude, circle.longitude, circle.meters]);
+    let keys = (&spec.attribute, &spec.places, &spec.attributes, near);
+    spec.needs_descriptions().then(|| serde_json::json!(keys).to_string())
 }
 
 pub fn of_condition(condition: &Condition) -> String {
@@ -182,6 +196,11 @@ impl Written for GroupBy {
             GroupBy::Type => "Type",
             GroupBy::Node => "Node",
             GroupBy::Site => "Site",
+            GroupBy::Place => "Place",
+            GroupBy::Line => "Line",
+            GroupBy::Area => "Area",
+            GroupBy::Location => "Location",
+            GroupBy::Attribute => "Attribute",
         };
         name.to_owned()
     }

@@ -4,6 +4,8 @@
 //! would misread needs the next level, and is listed in [`LEVELS`]. Code that only serves the level before is in modules
 //! named `earlier`.
 
+mod keys;
+
 use serde::{Deserialize, Serialize};
 
 use crate::time::Span;
@@ -40,6 +42,7 @@ pub const LEVELS: [Described; 2] = [
             "sharing the alerts of removed rules by device",
             "forgetting a device of one site",
             "tickets between sites, and copies of their records",
+            "machine types, attributes, locations and contacts",
         ],
     },
 ];
@@ -56,6 +59,9 @@ impl Level {
     pub const TOMBSTONES_OF_SITES: Level = Level(5);
     /// From it on, a trust file can be `mutual`.
     pub const NEIGHBORS: Level = Level(5);
+
+    /// From it on, entries and definitions can have the keys of descriptions.
+    pub const DESCRIPTIONS: Level = Level(5);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

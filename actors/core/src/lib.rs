@@ -16,6 +16,7 @@ pub mod content;
 pub mod correction;
 pub mod dead_letter;
 pub mod definitions;
+pub mod description;
 pub mod disk;
 pub mod downsample;
 pub mod duty;

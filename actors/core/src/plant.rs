@@ -20,46 +20,147 @@ pub mod totals;
 pub mod week;
 pub mod worked;
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 pub use spec::*;
 
 use self::{clock::Clock, computed::Formula};
-use crate::{problem::did_you_mean, signal::Meaning};
+use crate::{
+    description::{Description, Inputs},
+    problem::did_you_mean,
+    schema::{DeviceTypeSpec, SchemaSpec, TypeIndex},
+    signal::Meaning,
+};
 
 /// Also ends a walk through places that are within each other.
 const DEPTH_MAX: usize = 8;
 
-/// A [`PlantSpec`] for looking things up. Entries with problems are ignored.
+/// A [`PlantSpec`] with the device types, for looking things up. Entries with problems are ignored.
 #[derive(Debug, Default)]
 pub struct Plant {
+    /// Its machines have the keys of their types.
     pub spec: PlantSpec,
     pub clock: Clock,
     pub time_zone: Option<String>,
+    /// Those that have a type, as they were written.
+    written: BTreeMap<usize, MachineSpec>,
     machines: BTreeMap<String, usize>,
     places: BTreeMap<String, usize>,
+    /// With their members.
+    types: Vec<DeviceTypeSpec>,
+    type_index: TypeIndex,
+    schemas: Vec<SchemaSpec>,
+    /// By position of the machine, and of the type. Each is made when it is first needed.
+    of_machines: Vec<OnceLock<Arc<Description>>>,
+    of_types: Vec<OnceLock<Arc<Description>>>,
+    undescribed: Arc<Description>,
     /// Each after those that it reads.
     formulas: Vec<Formula>,
 }
 
 impl Plant {
     pub fn new(spec: PlantSpec, time_zone: Option<String>) -> Plant {
+        Plant::with_types(spec, time_zone, &[], &[])
+    }
+
+    pub fn with_types(
+        mut spec: PlantSpec,
+        time_zone: Option<String>,
+        types: &[DeviceTypeSpec],
+        schemas: &[SchemaSpec],
+    ) -> Plant {
+        let types = spec.with_members(types);
+        let type_index = TypeIndex::new(&types);
+        let mut written = BTreeMap::new();
+        for (at, machine) in spec.machines.iter_mut().enumerate() {
+            let of_type = type_index.position(&machine.name).map(|of| &types[of]).filter(|of| of.machine.is_some());
+            if let Some(whole) = of_type.map(|of| of.completed(machine)) {
+                written.insert(at, std::mem::replace(machine, whole));
+            }
+        }
         Plant {
             clock: Clock::new(time_zone.as_deref()),
+            written,
             machines: spec.machines.iter().map(|machine| machine.name.clone()).zip(0..).collect(),
             places: spec.places.iter().map(|place| place.name.clone()).zip(0..).collect(),
-            formulas: computed::in_order(&spec.computed),
+            formulas: computed::in_order(&spec.computed, &types),
+            of_machines: vec![OnceLock::new(); spec.machines.len()],
+            of_types: vec![OnceLock::new(); types.len()],
+            undescribed: Arc::default(),
+            schemas: schemas.to_vec(),
+            types,
+            type_index,
             time_zone,
             spec,
         }
+    }
+
+    /// The same plant with other types and schemas.
+    pub fn retyped(self: &Arc<Self>, types: &[DeviceTypeSpec], schemas: &[SchemaSpec]) -> Arc<Plant> {
+        if self.schemas == schemas && self.types == self.spec.with_members(types) {
+            return self.clone();
+        }
+        let mut spec = self.spec.clone();
+        for (at, machine) in &self.written {
+            spec.machines[*at] = machine.clone();
+        }
+        Arc::new(Plant::with_types(spec, self.time_zone.clone(), types, schemas))
     }
 
     pub fn machine(&self, device: &str) -> Option<&MachineSpec> {
         Some(&self.spec.machines[*self.machines.get(device)?])
     }
 
+    /// With the machines that name them.
+    pub fn device_types(&self) -> &[DeviceTypeSpec] {
+        &self.types
+    }
+
+    pub fn type_index(&self) -> &TypeIndex {
+        &self.type_index
+    }
+
+    pub fn schemas(&self) -> &[SchemaSpec] {
+        &self.schemas
+    }
+
+    pub fn schema_of(&self, device: &str) -> Option<&SchemaSpec> {
+        self.schema_of_type(self.type_of(device)?)
+    }
+
+    fn schema_of_type(&self, of: &DeviceTypeSpec) -> Option<&SchemaSpec> {
+        self.schemas.iter().find(|spec| Some(&spec.name) == of.schema.as_ref())
+    }
+
+    pub fn type_of(&self, device: &str) -> Option<&DeviceTypeSpec> {
+        Some(&self.types[self.type_index.position(device)?])
+    }
+
+    /// Any name has one, which may be empty.
+    pub fn description(&self, device: &str) -> &Arc<Description> {
+        let Some(at) = self.machines.get(device) else {
+            return self.type_index.position(device).map_or(&self.undescribed, |at| self.description_of_type(at));
+        };
+        let machine = &self.spec.machines[*at];
+        self.of_machines[*at].get_or_init(|| self.describe(self.type_of(device), machine))
+    }
+
+    /// That of the type's devices which have no entry.
+    pub fn description_of_type(&self, position: usize) -> &Arc<Description> {
+        let spec = &self.types[position];
+        self.of_types[position].get_or_init(|| self.describe(Some(spec), &spec.completed(&MachineSpec::default())))
+    }
+
+    fn describe(&self, device_type: Option<&DeviceTypeSpec>, machine: &MachineSpec) -> Arc<Description> {
+        let schema = device_type.and_then(|of| self.schema_of_type(of));
+        Arc::new(Description::of(Inputs { device_type, schema, machine, places: self.around(&machine.name).collect() }))
+    }
+
     pub fn meaning(&self, device: &str, metric: &str) -> Meaning {
-        self.machine(device).map(|machine| machine.meaning_of(metric)).unwrap_or_default()
+        self.description(device).meaning(metric)
     }
 
     pub fn place(&self, name: &str) -> Option<&PlaceSpec> {
@@ -134,5 +235,16 @@ impl Plant {
         part.holidays.retain_mut(|holiday| narrow(&mut holiday.places));
         part.reasons.retain_mut(|reason| narrow(&mut reason.places));
         part
+    }
+}
+
+impl PlantSpec {
+    /// The types with the machines that name them.
+    pub fn with_members(&self, types: &[DeviceTypeSpec]) -> Vec<DeviceTypeSpec> {
+        let with_members = |spec: &DeviceTypeSpec| {
+            let machines = self.machines.iter().filter(|machine| machine.device_type.as_ref() == Some(&spec.name));
+            DeviceTypeSpec { members: machines.map(|machine| machine.name.clone()).collect(), ..spec.clone() }
+        };
+        types.iter().map(with_members).collect()
     }
 }

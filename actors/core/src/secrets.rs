@@ -5,7 +5,8 @@
 
 use serde_json::Value;
 
-const MASK: &str = "(masked)";
+/// What stands in the place of a secret.
+pub const MASK: &str = "(masked)";
 const CUT: &str = "… (cut)";
 /// Maximum size of a value as JSON.
 const VALUE_BYTES_MAX: usize = 32 << 10;

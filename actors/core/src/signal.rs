@@ -45,7 +45,7 @@ pub use self::{
     sample::{Datum, Remains, Sample, Total, unit_hash},
     stays::{Stay, Stays},
 };
-use crate::time::Span;
+use crate::time::{Span, Timestamp};
 
 /// A value is known for at least this time, unless its meaning has a shorter `gap_max`.
 pub const KNOWN_MIN: Span = Span::from_secs(300);
@@ -55,10 +55,13 @@ pub const SAMPLES: usize = 5;
 const KNOWN_INTERVALS: i64 = 3;
 
 /// What a user has declared about a metric. The default needs no declaration.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Meaning {
     /// Without it, text and booleans are states, and numbers are what their reader takes them for.
     pub kind: Option<Kind>,
+    /// Before this time, an amount was a counter, and a counter an amount.
+    pub since: Option<Timestamp>,
     /// A value ends after this time.
     pub gap_max: Option<Span>,
     pub rate_max: RateLimit,
@@ -80,9 +83,16 @@ pub enum Kind {
 pub enum Purpose {
     Stays,
     Steps,
+    /// Earlier versions do not know it, so it crosses no link.
+    Amounts,
 }
 
 impl Meaning {
+    pub fn is_amount_at(&self, time: Timestamp) -> bool {
+        let is_earlier = self.since.is_some_and(|since| time < since);
+        self.kind == Some(if is_earlier { Kind::Counter } else { Kind::Amount })
+    }
+
     /// After this time without a reading, a gap begins.
     fn known_for(&self, usual_interval: Option<Span>) -> Span {
         let guessed = usual_interval.map_or(KNOWN_MIN, |usual| Span(usual.0.saturating_mul(KNOWN_INTERVALS)));

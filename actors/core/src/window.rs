@@ -38,6 +38,7 @@ mod panes;
 mod plan;
 #[cfg(test)]
 mod reference;
+mod roster;
 mod run;
 mod site;
 mod sketch;
@@ -58,6 +59,7 @@ pub(crate) use grid::slice_length;
 pub use packed::{Packer, decode_panes, encode_panes, is_packed, window_of};
 pub use pane::{LateEvent, Pane, PaneMetric, Whose, WindowEffect};
 pub use panes::Panes;
+pub use roster::Roster;
 pub use site::{merge_into_share, merge_shares, of_site};
 pub use slicer::Slicer;
 pub use spec::{Aggregate, Emit, GroupBy, WindowKind, WindowSpec};

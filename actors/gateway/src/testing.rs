@@ -10,7 +10,7 @@ use millpond_api::{
     backup::{BackupApi, BackupState, NewBackup},
     calls::{Answer, CallError, Handler},
     commands::{CommandApi, CommandStatus, Commands, NewCommand},
-    configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
+    configuration::{self, Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     corrections::{Correction, CorrectionApi, CorrectionPreview, NewCorrection, Rename, Undo},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, MaySend, Replay, Replayed},
     definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
@@ -22,6 +22,7 @@ use millpond_api::{
     },
     ingest::IngestApi,
     journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi},
+    machines,
     members::{Ledger, MemberApi, Members, Removal},
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
     other_sites::{OtherSiteApi, Question, Uplinks},
@@ -38,6 +39,7 @@ use millpond_api::{
     windows::{LateEvent, Pane, PaneQuery, WindowApi},
 };
 use millpond_core::{
+    description::Description,
     ids::Origin,
     plant::{ComputedSpec, Plant},
     time::{Span, Timestamp},
@@ -47,7 +49,7 @@ use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     budget::Meter,
     read::Pages,
-    scope::{Directory, Scope},
+    scope::{DeviceId, Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -79,6 +81,7 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
         sources: none(),
         peers: none(),
         plant: none(),
+        machines: none(),
         setup: none(),
         site: none(),
         cloud: None,
@@ -121,6 +124,25 @@ impl PlantApi for Unavailable {
     }
 
     async fn preview(&self, _: ComputedSpec, _: &str, _: Meter) -> Result<ComputedPreview, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[boxed_async]
+impl machines::MachineApi for Unavailable {
+    async fn describe(&self, _: &Scope, _: &str) -> Result<machines::Described, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn import(&self, _: bytes::Bytes, _: machines::Import, _: Author) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn make_type(&self, _: machines::NewType, _: Author) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn trials(&self) -> Result<machines::Trials, ApiError> {
         Err(ApiError::Unavailable)
     }
 }
@@ -198,6 +220,14 @@ impl Pages for Unavailable {
 impl QueryApi for Unavailable {
     async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         Err(ApiError::Unavailable)
+    }
+
+    async fn descriptions(&self, _: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
+        Ok(vec![Arc::default(); devices.len()])
+    }
+
+    fn has_descriptions_of_sites(&self) -> bool {
+        false
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
@@ -377,6 +407,18 @@ impl ConfigurationApi for Unavailable {
 
     async fn reload(&self, _: Author) -> Result<Reloaded, ApiError> {
         Err(ApiError::Unavailable)
+    }
+
+    async fn history(&self, _: &str, _: &str) -> Result<configuration::History, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn restore(&self, _: &str, _: &str, _: configuration::Restore, _: Author) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn check_definition(&self, _: &str, _: &str, _: Option<&str>) -> Result<(), ApiError> {
+        Ok(())
     }
 
     fn definition_problems(&self, _: &str, _: &str, _: &str) -> Vec<String> {

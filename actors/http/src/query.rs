@@ -41,8 +41,9 @@ pub(super) async fn query(
     let format = *asked.format.get_or_insert_with(|| Format::accepted(&headers));
     let (metrics, zone, meter) = (asked.metric_names()?, asked.zone()?, server.meter(&who)?);
     let mut plan = request::plan(&server, &asked, &uri, &zone, metrics.len(), meter.clone())?;
-    let devices = many::within(many::named(&server, &asked).await?, &server, &who, &asked)?;
-    let (mut series, mut warnings) = (Vec::new(), Warnings::default());
+    let mut warnings = Warnings::default();
+    let devices = many::selected(&server, &who, &mut asked, &plan, &mut warnings).await?;
+    let mut series = Vec::new();
     for metric in &metrics {
         plan.query.metric.clone_from(metric);
         for mut one in plan.read(&devices).await?.noting(&mut warnings) {

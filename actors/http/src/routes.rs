@@ -20,6 +20,7 @@ mod fleet;
 mod instructions;
 mod journal;
 pub(crate) mod losses;
+mod machines;
 mod members;
 mod notifications;
 mod other_sites;
@@ -145,6 +146,7 @@ pub(super) fn routes() -> Vec<Route> {
         audit::routes,
         plant::routes,
         setup::routes,
+        machines::routes,
     ];
     routes.extend(subjects.into_iter().flat_map(|routes| routes()));
     routes.extend(grafana().into_iter().map(Route::changes_nothing));
@@ -261,9 +263,12 @@ fn data() -> Vec<Route> {
                     param("cursor", "Continues a truncated response to the same request, which has this field."),
                     param("type", "Only devices of this type."),
                     crate::places::PLACE,
+                    param("attribute", "Only devices with these attributes, such as vendor:Acme,year:201*."),
+                    param("near", "Only devices within so many meters of a latitude and a longitude, such as 52.52,13.41,500."),
                     param(
                         "by",
-                        "For many devices, one series for: none (all together), site, type or device. Default: device for a list.",
+                        "For many devices, one series for: none (all together), device, site, type, place, line, area, location \
+                         or attribute.NAME. Default: device for a list.",
                     ),
                     param(
                         "tz",

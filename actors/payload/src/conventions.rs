@@ -7,14 +7,16 @@ use std::{hash::BuildHasher, sync::Arc};
 
 use millpond_core::{
     admission::Policy,
+    description::Quoted,
     map::FixedMap,
-    schema::{DeviceTypeSpec, Pattern, SchemaSpec},
+    plant::{Plant, PlantSpec},
+    schema::{DeviceTypeSpec, SchemaSpec},
     time::Timestamp,
-    value::ValueType,
 };
 use parking_lot::Mutex;
 
 use crate::{
+    guesses::Guesses,
     names::Names,
     time::{
         Zone,
@@ -28,46 +30,38 @@ const REMEMBERED_MAX: usize = 65_536;
 #[derive(Debug, Default)]
 pub struct Conventions {
     zone: Option<Zone>,
-    types: Vec<DeviceType>,
-    schemas: Vec<SchemaSpec>,
-    memory: Arc<Memory>,
+    plant: Arc<Plant>,
+    /// By position of the device type.
+    zones: Vec<Option<Zone>>,
+    /// What earlier payloads have shown since the start, by hashes of device and path.
+    times: Arc<Mutex<FixedMap<u64, Pace>>>,
+    guesses: Arc<Guesses>,
     names: Arc<Names>,
 }
 
-#[derive(Debug)]
-struct DeviceType {
-    patterns: Vec<Pattern>,
-    schema: Option<usize>,
-    zone: Option<Zone>,
-}
-
-/// What earlier payloads have shown since the start, by hashes of device and key.
-#[derive(Debug, Default)]
-struct Memory {
-    texts: Mutex<FixedMap<u64, ()>>,
-    times: Mutex<FixedMap<u64, Pace>>,
-}
-
 impl Conventions {
-    /// Unknown time zones and schemas are ignored: the configuration was checked before.
+    /// For a site without machines.
     pub fn new(policy: &Policy, types: &[DeviceTypeSpec], schemas: &[SchemaSpec]) -> Conventions {
+        Conventions::of_plant(policy, Arc::new(Plant::with_types(PlantSpec::default(), None, types, schemas)))
+    }
+
+    /// Unknown time zones and schemas are ignored: the configuration was checked before.
+    pub fn of_plant(policy: &Policy, plant: Arc<Plant>) -> Conventions {
         let zone = |name: &Option<String>| name.as_deref().and_then(Zone::named);
-        let device_type = |spec: &DeviceTypeSpec| DeviceType {
-            patterns: spec.devices.iter().map(|pattern| Pattern::new(pattern)).collect(),
-            schema: schemas.iter().position(|schema| Some(&schema.name) == spec.schema.as_ref()),
-            zone: zone(&spec.time_zone),
-        };
         Conventions {
             zone: zone(&policy.time_zone),
-            types: types.iter().map(device_type).collect(),
-            schemas: schemas.to_vec(),
-            memory: Arc::default(),
-            names: Arc::default(),
+            zones: plant.device_types().iter().map(|spec| zone(&spec.time_zone)).collect(),
+            plant,
+            ..Conventions::default()
         }
     }
 
     pub fn with_names(self, names: Arc<Names>) -> Conventions {
         Conventions { names, ..self }
+    }
+
+    pub fn with_guesses(self, guesses: Arc<Guesses>) -> Conventions {
+        Conventions { guesses, ..self }
     }
 
     pub(super) fn names(&self) -> &Names {
@@ -76,16 +70,21 @@ impl Conventions {
 
     /// Takes the remembered decisions over from the conventions that these replace.
     pub fn remembering(self, before: &Conventions) -> Conventions {
-        Conventions { memory: before.memory.clone(), names: before.names.clone(), ..self }
+        Conventions {
+            times: before.times.clone(),
+            guesses: before.guesses.clone(),
+            names: before.names.clone(),
+            ..self
+        }
     }
 
     /// Whether local times may be in another zone than UTC.
     pub(super) fn knows_zones(&self) -> bool {
-        self.zone.is_some() || self.types.iter().any(|of| of.zone.is_some())
+        self.zone.is_some() || self.zones.iter().any(Option::is_some)
     }
 
     pub(super) fn zone_of(&self, device: &str) -> Option<Zone> {
-        self.type_of(device).and_then(|of| of.zone.clone()).or_else(|| self.zone.clone())
+        self.plant.type_index().position(device).and_then(|at| self.zones[at].clone()).or_else(|| self.zone.clone())
     }
 
     /// Corrects local times that were read as UTC, if the device's present zone makes the newest one the time of receipt.
@@ -103,41 +102,43 @@ impl Conventions {
         }
     }
 
-    /// Whether digits in quotes are text for this metric: its schema defines it, or it was text before.
+    /// Whether a metric is text: it is declared so, or it was text before.
     pub(super) fn is_text(&self, device: &str, metric: &str) -> bool {
-        let schema = self.type_of(device).and_then(|of| self.schemas.get(of.schema?));
-        match schema.and_then(|schema| schema.metrics.get(metric)) {
-            Some(metric) => matches!(metric.value_type, ValueType::Text | ValueType::Bytes),
-            // The process data of IO-Link is hexadecimal.
-            None if metric.contains("/iolinkdevice/pd") => true,
-            None => self.memory.texts.lock().contains_key(&hash(&[device, metric])),
-        }
+        self.declared(device, metric).map_or_else(|| self.guesses.is_text(device, metric), |of| of == Quoted::Text)
+    }
+
+    /// What digits in quotes are. Without a declaration it is a guess, which is remembered.
+    pub(super) fn quoted(&self, device: &str, metric: &str, digits: &str) -> Quoted {
+        self.declared(device, metric).unwrap_or_else(|| self.guesses.of_digits(device, metric, digits))
+    }
+
+    fn declared(&self, device: &str, metric: &str) -> Option<Quoted> {
+        let declared = self.plant.description(device).metrics.get(metric).and_then(|metric| metric.quoted);
+        // The process data of IO-Link is hexadecimal.
+        declared.or_else(|| metric.contains("/iolinkdevice/pd").then_some(Quoted::Text))
     }
 
     /// The unit that the schema of a device names for a metric.
     pub fn unit_of(&self, device: &str, metric: &str) -> Option<&str> {
-        let schema = self.type_of(device).and_then(|of| self.schemas.get(of.schema?))?;
+        let schema = self.plant.schema_of(device)?;
         schema.metrics.get(metric)?.unit.as_deref()
     }
 
     /// Whether any schema names another unit for a metric of this name.
     pub(super) fn knows_other_unit(&self, metric: &str, unit: &str) -> bool {
-        let units = self.schemas.iter().filter_map(|schema| schema.metrics.get(metric)?.unit.as_deref());
+        let units = self.plant.schemas().iter().filter_map(|schema| schema.metrics.get(metric)?.unit.as_deref());
         units.into_iter().any(|known| known != unit)
     }
 
     /// Remembers that a metric of a device is text, so that digits in quotes also count as text.
     pub(super) fn met_text(&self, device: &str, metric: &str, text: &str) {
-        let mut texts = self.memory.texts.lock();
-        if texts.len() < REMEMBERED_MAX && !is_placeholder(text) {
-            texts.insert(hash(&[device, metric]), ());
-        }
+        self.guesses.met_text(device, metric, text);
     }
 
     /// Notes a value that looks like a time, and returns whether it is that of its event.
     pub(super) fn gives_time(&self, device: &str, path: &str, seen: Sighting, form: Form) -> bool {
         let name = hash(&[device, path]);
-        let mut times = self.memory.times.lock();
+        let mut times = self.times.lock();
         let mut pace = times.get(&name).copied().unwrap_or(Pace::new(seen));
         let gives_time = pace.gives_time(seen, form);
         if times.len() < REMEMBERED_MAX || times.contains_key(&name) {
@@ -148,38 +149,12 @@ impl Conventions {
 
     /// Whether the schema of a device lists a metric, or rejects it. `None` when it does neither.
     pub(super) fn declares(&self, device: &str, metric: &str) -> Option<bool> {
-        let schema = self.type_of(device).and_then(|of| self.schemas.get(of.schema?))?;
+        let schema = self.plant.schema_of(device)?;
         let is_listed = schema.metrics.contains_key(metric);
         (is_listed || !schema.additional).then_some(is_listed)
-    }
-
-    fn type_of(&self, device: &str) -> Option<&DeviceType> {
-        self.types.iter().find(|of| of.patterns.iter().any(|pattern| pattern.matches(device)))
     }
 }
 
 fn hash(parts: &[&str]) -> u64 {
     FixedMap::<u64, ()>::default().hasher().hash_one(parts)
-}
-
-/// Whether a sensor writes this instead of a missing number.
-fn is_placeholder(text: &str) -> bool {
-    const WORDS: [&str; 13] = [
-        "nan",
-        "inf",
-        "null",
-        "none",
-        "n/a",
-        "na",
-        "error",
-        "err",
-        "invalid",
-        "unavailable",
-        "unknown",
-        "undefined",
-        "bad",
-    ];
-    let text = text.trim();
-    !text.bytes().any(|byte| byte.is_ascii_alphanumeric() || byte >= 0x80)
-        || WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
 }

@@ -19,6 +19,7 @@ mod cbor;
 mod conventions;
 mod documents;
 mod forms;
+pub mod guesses;
 mod json;
 mod lenient;
 mod lines;

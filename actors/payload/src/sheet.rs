@@ -8,6 +8,7 @@ use std::{borrow::Cow, collections::BTreeSet, ops::Range};
 use millpond_core::{
     batch::{BatchBuilder, UNTIMED},
     dead_letter::Reason,
+    description,
     limits::{EVENTS_PER_BATCH_MAX, METRICS_PER_EVENT_MAX, SHAPES_PER_PAYLOAD_MAX, VALUE_BYTES_MAX},
     time::Timestamp,
     value::{Quality, Value},
@@ -376,9 +377,11 @@ impl Event<'_, '_, '_> {
 
     /// A number in quotes is a number, unless the metric is text.
     fn meant<'v>(&self, name: &str, value: Field<'v>) -> Field<'v> {
+        let Sheet { delivery, device, .. } = self.sheet;
+        let is_number = |digits| delivery.conventions.quoted(device, name, digits) == description::Quoted::Number;
         match value {
             Field::Text(text) if number::may_be(text) => match number::quoted(text) {
-                Quoted::Number(number) if !self.sheet.delivery.conventions.is_text(&self.sheet.device, name) => number,
+                Quoted::Number(number) if is_number(text) => number,
                 _ => value,
             },
             value => value,

@@ -6,6 +6,7 @@
 
 mod chart;
 mod cursor;
+mod described;
 mod devices;
 mod folds;
 mod parts;
@@ -16,9 +17,10 @@ mod values;
 
 use std::sync::Arc;
 
-use millpond_core::{correction::Added, limits::QUERY_POINTS_MAX, signal::Meaning, time::Span};
+use millpond_core::{correction::Added, description::Description, limits::QUERY_POINTS_MAX, time::Span};
 use millpond_macros::boxed_async;
 
+pub use self::described::Wanted;
 use self::positions::{Position, Positions};
 pub use self::{
     chart::{Chart, Downsample},
@@ -58,8 +60,8 @@ pub trait Source: Pages {
 
     fn device_types(&self) -> Vec<TypePatterns>;
 
-    /// What the metric of a query means for its device.
-    fn meaning(&self, query: &Query) -> Meaning;
+    /// One for each device.
+    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError>;
 
     async fn sleep(&self, pause: Span);
 }

@@ -53,6 +53,9 @@ pub struct Query {
     /// Single values come as [`QueryAnswer::samples`], with what remains of deleted ones. Version 0.3 ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purpose: Option<Purpose>,
+    /// The readings add up, so sums serve best in the place of deleted ones. Version 0.4 ignores it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_amount: bool,
     /// Single values and whole events come in reverse order. [`QueryAnswer::next`] is then the end of the next page.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub newest_first: bool,
@@ -79,6 +82,12 @@ fn is_outdated() -> bool {
 }
 
 impl Query {
+    /// For the steps of a counter with this meaning.
+    #[must_use]
+    pub fn counting(self, meaning: &millpond_core::signal::Meaning) -> Query {
+        Query { is_amount: meaning.is_amount_at(self.start) && meaning.is_amount_at(self.end), ..self }
+    }
+
     /// The [newest values](NEWEST_VALUES) of a device, without corrections.
     pub fn newest_as_sent(device: &str) -> Query {
         Query {

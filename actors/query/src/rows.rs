@@ -191,6 +191,13 @@ impl Row {
         self.cut_at(self.cells.get(steps_max).map(|cell| cell.step));
     }
 
+    fn join(&mut self, aggregate: QueryAggregate, more: &Row) {
+        self.merge(aggregate, &more.cells, usize::MAX);
+        self.cut_at(more.cut);
+        self.omit(more.omitted);
+        more.units.iter().for_each(|unit| self.add_unit(&unit.name, (unit.first, unit.last)));
+    }
+
     #[inline]
     fn cut_at(&mut self, step: Option<i64>) {
         self.cut = self.cut.into_iter().chain(step).min();
@@ -224,18 +231,26 @@ impl Rows {
         Rows::of(self.aggregate, self.rows.extract_if(.., |row| is_taken(&row.name)).collect())
     }
 
+    /// Merges the rows of each group, and drops those without one.
+    pub(crate) fn regrouped<'a>(self, group_of: impl Fn(&str) -> Option<&'a String>) -> Rows {
+        let mut groups = BTreeMap::<&String, Row>::new();
+        for row in &self.rows {
+            let Some(name) = group_of(&row.name) else { continue };
+            groups
+                .entry(name)
+                .or_insert_with(|| Row { name: name.clone(), ..Row::default() })
+                .join(self.aggregate, row);
+        }
+        Rows::of(self.aggregate, groups.into_values().collect())
+    }
+
     pub fn merge(&mut self, more: Rows) {
         let places: FixedMap<&str, usize> = self.rows.iter().enumerate().map(|(at, row)| (&*row.name, at)).collect();
         let places: Vec<_> = more.rows.iter().map(|row| places.get(&*row.name).copied()).collect();
         for (row, place) in more.rows.into_iter().zip(places) {
             match place {
                 None => self.rows.push(row),
-                Some(at) => {
-                    self.rows[at].merge(self.aggregate, &row.cells, usize::MAX);
-                    self.rows[at].cut_at(row.cut);
-                    self.rows[at].omit(row.omitted);
-                    row.units.iter().for_each(|unit| self.rows[at].add_unit(&unit.name, (unit.first, unit.last)));
-                }
+                Some(at) => self.rows[at].join(self.aggregate, &row),
             }
         }
     }

@@ -3,7 +3,12 @@
 //! A node asks its peers with an ordinary [`Query`], whose field `many` is a [`Sought`] as JSON. Nodes that do not know
 //! this field find no device, and respond with steps instead of [`Rows`].
 
-use millpond_core::{map::FixedSet, schema::Pattern};
+use std::{collections::BTreeMap, sync::Arc};
+
+use millpond_core::{
+    map::FixedSet,
+    schema::{Pattern, TypeIndex},
+};
 use serde::{Deserialize, Serialize};
 
 pub use crate::rows::Rows;
@@ -24,7 +29,12 @@ pub struct Sought {
 
 /// The query that a peer gets.
 pub fn question(asked: &SeriesQuery, types: Vec<TypePatterns>) -> Query {
-    let SeriesQuery { mut selection, query, series_max, values_max } = asked.clone();
+    let SeriesQuery { mut selection, query, mut series_max, values_max } = asked.clone();
+    // The node that is asked forms the groups.
+    if selection.groups.take().is_some() {
+        selection.by = By::Device;
+        series_max = usize::MAX;
+    }
     // A search is about one site.
     if selection.by == By::Site {
         selection.by = By::None;
@@ -62,7 +72,7 @@ impl Sought {
 
     /// Finds the series of devices.
     pub fn classes(&self) -> Classes {
-        let Selection { devices, device_type, by } = self.selection.clone();
+        let Selection { devices, device_type, by, .. } = self.selection.clone();
         Classes {
             is_all: by == By::None
                 && device_type.is_none()
@@ -123,6 +133,29 @@ pub struct Selection {
     pub devices: Vec<String>,
     pub device_type: Option<String>,
     pub by: By,
+    /// With them, `devices` has their names, and `by` only says how the series are named.
+    #[serde(skip)]
+    pub groups: Option<Arc<Groups>>,
+}
+
+/// Devices that their descriptions have selected. Namesakes can be in different groups.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Groups {
+    /// A name for all of them.
+    pub title: String,
+    /// The name of each one's series.
+    pub series: BTreeMap<DeviceId, String>,
+}
+
+impl Groups {
+    pub fn has_sites(&self) -> bool {
+        self.series.keys().any(|device| device.site.is_some())
+    }
+
+    fn series_of(&self, site: &str, name: &str) -> Option<&String> {
+        let at_site = DeviceId { name: name.to_owned(), site: Some(site.to_owned()) };
+        self.series.get(&at_site).or_else(|| self.series.get(&DeviceId { site: None, ..at_site }))
+    }
 }
 
 impl Selection {
@@ -196,7 +229,12 @@ pub fn of_sites(
     let mut together: Option<Rows> = None;
     for (site, found) in found {
         let PartialResult::Rows(mut rows) = found else { return Err(ApiError::Unavailable) };
-        let apart = rows.split_off(|name| by == By::Site || by == By::Device && directory.is_ambiguous(name));
+        let groups = asked.selection.groups.as_ref();
+        if let Some(groups) = groups {
+            rows = rows.regrouped(|name| groups.series_of(&site, name));
+        }
+        let is_apart = |name: &str| by == By::Site || by == By::Device && directory.is_ambiguous(name);
+        let apart = rows.split_off(|name| groups.is_none() && is_apart(name));
         listed.warnings.add(apart.warnings(question));
         for series in apart.answer(question, asked.series_max)? {
             listed.items.push(match by {
@@ -229,17 +267,21 @@ pub struct TypePatterns {
 
 /// Finds the types of devices.
 #[derive(Debug, Default)]
-pub struct DeviceTypes(Vec<(String, Vec<Pattern>)>);
+pub struct DeviceTypes {
+    names: Vec<String>,
+    index: TypeIndex,
+}
 
 impl DeviceTypes {
     pub fn new(types: &[TypePatterns]) -> DeviceTypes {
-        let patterns = |of: &TypePatterns| of.devices.iter().map(|pattern| Pattern::new(pattern)).collect();
-        DeviceTypes(types.iter().map(|of| (of.name.clone(), patterns(of))).collect())
+        DeviceTypes {
+            names: types.iter().map(|of| of.name.clone()).collect(),
+            index: TypeIndex::of_patterns(types.iter().map(|of| &of.devices[..])),
+        }
     }
 
     /// The first type with a pattern that matches.
     pub fn of(&self, device: &str) -> Option<&str> {
-        let is_of = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches(device));
-        self.0.iter().find(|(_, patterns)| is_of(patterns)).map(|(name, _)| name.as_str())
+        Some(&self.names[self.index.position(device)?])
     }
 }

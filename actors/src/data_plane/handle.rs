@@ -176,6 +176,13 @@ impl DataPlaneHandle {
         done
     }
 
+    /// Rebuilds the data plane if a change of the plant concerns its device types or windows.
+    pub async fn follow_plant(&self) {
+        let (reply, done) = oneshot::channel();
+        let _ = self.root.cast(RootMsg::FollowPlant(reply));
+        let _ = done.await;
+    }
+
     /// The node has opened its port for peers. From now on it compares events with them, and acknowledges as `site.ack` says.
     pub fn expect_peers(&self) {
         self.settings.now().membership.iter().for_each(|membership| self.acks.wait(membership.ack != Ack::Local));

@@ -92,6 +92,8 @@ pub enum RootMsg {
     Rebuild(oneshot::Sender<()>),
     /// The same with the windows, rules, device types and schemas of these settings.
     Reconfigure(Box<Settings>, oneshot::Sender<Result<(), Vec<SpecProblem>>>),
+    /// The same if the plant has changed what the present definitions mean.
+    FollowPlant(oneshot::Sender<()>),
     /// The node cannot continue, for this reason.
     End(String),
     /// Stops the data plane, makes a last checkpoint, and lets the journal finish its queue.
@@ -181,6 +183,16 @@ impl Actor for Root {
             RootMsg::Reconfigure(settings, reply) => {
                 let _ = reply.send(state.reconfigure(&me, *settings).await);
             }
+            RootMsg::FollowPlant(reply) => {
+                // The site's first definitions are applied to the plant of their time.
+                if state.has_resumed {
+                    let same = Settings::clone(&state.args.settings);
+                    if let Err(problems) = state.reconfigure(&me, same).await {
+                        tracing::error!(?problems, "the definitions do not fit the changed plant");
+                    }
+                }
+                let _ = reply.send(());
+            }
             RootMsg::Refs(reply) => {
                 let _ = reply.send(Refs {
                     journal: state.journal.clone(),
@@ -231,6 +243,8 @@ impl State {
     /// New windows and rules start with the next event, unchanged ones continue. When a node starts, the first
     /// definitions that its site agreed on are not new: they continue from the checkpoint.
     async fn reconfigure(&mut self, me: &ActorRef<RootMsg>, wanted: Settings) -> Result<(), Vec<SpecProblem>> {
+        // The plant may have changed since they were sent.
+        let wanted = wanted.with_definitions(wanted.definitions());
         if self.args.settings.has_definitions_of(&wanted) {
             self.has_resumed = true;
             return Ok(());

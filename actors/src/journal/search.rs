@@ -116,6 +116,7 @@ fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError>
     if query.metric == WHOLE_EVENTS {
         search.events(&mut collector).map_err(unreadable)?;
     } else if let Some(purpose) = query.purpose.filter(|_| query.aggregate.is_none()) {
+        let purpose = if query.is_amount { millpond_core::signal::Purpose::Amounts } else { purpose };
         summaries.feed_samples(query, &mut collector)?;
         search.samples(&query.metric, purpose, &mut collector).map_err(unreadable)?;
     } else {

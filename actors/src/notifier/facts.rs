@@ -1,7 +1,10 @@
 //! What a notification says, in words and numbers for people.
 
+use std::sync::Arc;
+
 use millpond_core::{
     alert::{self, LocalTime, Notification, NotificationKind},
+    description::{Description, Enrichment},
     rule::{Operator, Severity},
     time::Timestamp,
 };
@@ -25,6 +28,8 @@ pub struct About {
     pub unit: String,
     /// The labels of the machine and its places.
     pub machine: Option<String>,
+    /// Of the alert's device. It is empty in a digest.
+    pub description: Arc<Description>,
 }
 
 /// The contents of a notification.
@@ -57,10 +62,30 @@ pub struct Facts {
 
 impl Facts {
     /// The placeholders of templates.
-    pub const NAMES: [&str; 15] = [
-        "message", "device", "rule", "severity", "value", "peak", "limit", "unit", "metric", "since", "kind", "node",
-        "site", "link", "id",
+    pub const NAMES: [&str; 19] = [
+        "message",
+        "device",
+        "rule",
+        "severity",
+        "value",
+        "peak",
+        "limit",
+        "unit",
+        "metric",
+        "since",
+        "kind",
+        "node",
+        "site",
+        "link",
+        "id",
+        "type",
+        "place",
+        "latitude",
+        "longitude",
     ];
+
+    /// The name of an attribute follows.
+    pub const ATTRIBUTES: &str = "attributes.";
 
     pub fn new(notification: &Notification, about: About) -> Facts {
         let first = notification.alerts.first();
@@ -147,7 +172,12 @@ impl Facts {
             "site" => self.about.site.clone().into(),
             "link" => self.link().unwrap_or_default().into(),
             "id" => self.id.clone().into(),
-            _ => return None,
+            "type" | "place" | "latitude" | "longitude" => {
+                let mut facts =
+                    self.about.description.facts(&[Enrichment::Type, Enrichment::Place, Enrichment::Location]);
+                facts.remove(name).into()
+            }
+            _ => self.about.description.attributes.get(name.strip_prefix(Facts::ATTRIBUTES)?).cloned().into(),
         })
     }
 
@@ -155,6 +185,7 @@ impl Facts {
     pub fn text(&self, name: &str) -> Option<String> {
         Some(match self.get(name)? {
             Value::String(text) => text,
+            Value::Number(degrees) if ["latitude", "longitude"].contains(&name) => degrees.to_string(),
             Value::Number(number) => alert::number(number.as_f64().unwrap_or_default()),
             _ => String::new(),
         })

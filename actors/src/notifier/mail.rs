@@ -30,7 +30,13 @@ pub async fn deliver(
     notification: &Notification,
     facts: &Facts,
 ) -> Outcome {
-    send(env, settings, &facts.about.node, &mail(&settings.from, to, notification, facts)).await
+    let mut mail = mail(&settings.from, to, notification, facts);
+    let added = facts.about.description.facts(&settings.selection.enrich);
+    if !added.is_empty() {
+        mail.text.push_str("\n\nAbout the device:\n");
+        mail.text.extend(added.iter().map(|(name, fact)| format!("\n- {name}: {fact}")));
+    }
+    send(env, settings, &facts.about.node, &mail).await
 }
 
 pub async fn send(env: &Env, settings: &MailSettings, node: &str, mail: &Mail) -> Outcome {

@@ -84,6 +84,14 @@ impl<'a> Merge<'a> {
                 }
                 self.puts.extend(names::put_if_new(self.reader, theirs.0)?);
             }
+            Kind::Description => {
+                let Some(theirs) = self.decode::<millpond_core::description::rows::Row>(value) else { return Ok(()) };
+                if theirs.key() != key || !theirs.is_valid() {
+                    self.malformed += 1;
+                    return Ok(());
+                }
+                self.puts.extend(crate::site::descriptions::put_if_new(self.reader, theirs)?);
+            }
             Kind::Wish => {
                 let Some(theirs) = self.decode::<millpond_proto::uplink::wishes::Row>(value) else { return Ok(()) };
                 if theirs.key() != key {

@@ -1,8 +1,9 @@
 //! Receivers of notifications, and how a notification gets to one.
 
+use std::sync::Arc;
+
 use millpond_core::{
-    alert::{self, Audience, LocalTime, Notification, NotificationKind},
-    schema::{DeviceTypeSpec, Pattern},
+    alert::{self, Alert, Audience, LocalTime, Notification, NotificationKind},
     time::Span,
 };
 use millpond_env::Env;
@@ -81,9 +82,18 @@ impl Receiver {
 
     /// Whether it wants this notification. Waiting is left to the notifier.
     pub fn wants(&self, notification: &Notification, settings: &Settings) -> bool {
-        let (types, plant, places) = (&settings.device_types, settings.plant.now(), &self.audience.places);
-        (places.is_empty() || notification.alerts.iter().any(|alert| plant.is_in(&alert.key, places)))
-            && self.audience.wants(notification, |device| Some(type_of(device, types)?.name.as_str()))
+        let plant = settings.plant.now();
+        let contacts = |alert: &Alert| &plant.description(&alert.key).contacts;
+        if notification.alerts.iter().any(|alert| contacts(alert).contains(&self.name)) {
+            return self.audience.wants_of_any_device(notification);
+        }
+        // Contacts that do not exist must not silence a device.
+        let has_others = |alert: &Alert| settings.webhooks.iter().any(|other| contacts(alert).contains(&other.name));
+        let is_for_others = !notification.alerts.is_empty() && notification.alerts.iter().all(has_others);
+        let places = &self.audience.places;
+        (self.audience.every_device || !is_for_others)
+            && (places.is_empty() || notification.alerts.iter().any(|alert| plant.is_in(&alert.key, places)))
+            && self.audience.wants(notification, |device| Some(plant.type_of(device)?.name.as_str()))
     }
 
     /// `webhook` or `mail`.
@@ -153,6 +163,7 @@ impl Sender {
             limit: rule.and_then(|rule| alert::limit(&rule.when)),
             unit: String::new(),
             machine: None,
+            description: Arc::default(),
         };
         if !receiver.needs_facts() {
             return about;
@@ -161,16 +172,15 @@ impl Sender {
         if let Some(alert) = notification.alerts.first().filter(|_| notification.kind != NotificationKind::Digest) {
             let plant = settings.plant.now();
             about.machine = plant.machine(&alert.key).map(|machine| plant.address(&machine.name));
+            about.description = plant.description(&alert.key).clone();
             about.unit = self.unit(&settings, &alert.key, &alert.metric).await;
         }
         about
     }
 
-    /// The unit of a metric: that of the device's schema, or else the one that it sends.
+    /// The unit of a metric: that of the device's description, or else the one that it sends.
     async fn unit(&self, settings: &Settings, device: &str, metric: &str) -> String {
-        let schema = type_of(device, &settings.device_types).and_then(|of| of.schema.as_deref());
-        let schema = settings.schemas.iter().find(|spec| Some(spec.name.as_str()) == schema);
-        let unit = schema.and_then(|schema| schema.metrics.get(metric)?.unit.clone());
+        let unit = settings.plant.now().description(device).metrics.get(metric).and_then(|metric| metric.unit.clone());
         let sent = match (&self.reader, metric) {
             (Some(reader), metric) if unit.is_none() && !metric.is_empty() => {
                 let (reader, device, metric) = (reader.clone(), device.to_owned(), metric.to_owned());
@@ -181,9 +191,4 @@ impl Sender {
         let unit = unit.or(sent).unwrap_or_default();
         sign_of(&unit).to_owned()
     }
-}
-
-/// The type of a device: the first whose patterns match.
-fn type_of<'a>(device: &str, types: &'a [DeviceTypeSpec]) -> Option<&'a DeviceTypeSpec> {
-    types.iter().find(|of| of.devices.iter().any(|pattern| Pattern::new(pattern).matches(device)))
 }

@@ -28,6 +28,13 @@ pub struct Selection {
     /// Areas, lines and machines whose alerts are sent. Default: empty, which means all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub places: Vec<String>,
+    /// Also sends the alerts of devices whose `contacts` name only other receivers. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub every_device: bool,
+    /// Adds `type`, `place`, `location` or `attributes` of the device to a mail, and as `device` to the JSON of a webhook
+    /// without `format` and `body`. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub enrich: Vec<millpond_core::description::Enrichment>,
     /// Hours in which notifications are sent, such as `Mon-Fri 06:00-18:00` or `Sat,Sun`; `;` separates several. An alert
     /// that fires at another time is sent when the hours begin, if it still fires then and no one has acknowledged it.
     /// Default: always.
@@ -60,6 +67,7 @@ impl Selection {
             devices: self.devices.iter().map(|pattern| Pattern::new(pattern)).collect(),
             device_types: self.device_types.clone(),
             places: self.places.clone(),
+            every_device: self.every_device,
             hours: self.hours.as_deref().and_then(|hours| Hours::new(hours, time.clone()).ok()),
             after: self.after,
         }

@@ -29,7 +29,13 @@ fn pieces(mut template: &str) -> Vec<Piece<'_>> {
     let (mut pieces, mut from) = (Vec::new(), 0);
     while let Some(open) = template[from..].find('{').map(|at| from + at) {
         let rest = &template[open + 1..];
-        let length = rest.bytes().take_while(|byte| byte.is_ascii_lowercase() || *byte == b'_').count();
+        let length = match rest.strip_prefix(Facts::ATTRIBUTES) {
+            Some(name) => {
+                let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
+                Facts::ATTRIBUTES.len() + name.bytes().take_while(is_of_name).count()
+            }
+            None => rest.bytes().take_while(|byte| byte.is_ascii_lowercase() || *byte == b'_').count(),
+        };
         if length == 0 || rest.as_bytes().get(length) != Some(&b'}') {
             from = open + 1;
             continue;
@@ -98,7 +104,7 @@ pub fn fill_header(template: &str, facts: &Facts) -> String {
 /// The unknown placeholders of a template, each with a hint.
 pub fn unknown(template: &str) -> Vec<(String, String)> {
     let names = pieces(template).into_iter().filter_map(|piece| match piece {
-        Piece::Placeholder(name) if !Facts::NAMES.contains(&name) => Some(name),
+        Piece::Placeholder(name) if !Facts::NAMES.contains(&name) && !name.starts_with(Facts::ATTRIBUTES) => Some(name),
         _ => None,
     });
     let hint = |name| did_you_mean(name, Facts::NAMES).unwrap_or_else(|| format!("use {}", Facts::NAMES.join(", ")));

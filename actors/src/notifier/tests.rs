@@ -173,6 +173,7 @@ fn notification(kind: NotificationKind) -> Notification {
 
 fn facts(notification: &Notification) -> Facts {
     let about = About {
+        description: Default::default(),
         machine: None,
         node: "hall-2".into(),
         site: "north".into(),

@@ -30,7 +30,10 @@ const JSON: &str = "application/json";
 impl WebhookSettings {
     /// Whether the request needs more than the notification itself.
     pub fn needs_facts(&self) -> bool {
-        self.format.is_some() || self.body.is_some() || self.headers.values().any(|value| value.contains('{'))
+        !self.selection.enrich.is_empty()
+            || self.format.is_some()
+            || self.body.is_some()
+            || self.headers.values().any(|value| value.contains('{'))
     }
 
     /// The request about a notification. `token` is the secret, or empty.
@@ -54,7 +57,7 @@ impl WebhookSettings {
 
     fn plain(&self, notification: &Notification, facts: &Facts, account: &Account<'_>) -> Formatted {
         let (body, kind) = match &self.body {
-            None => (serde_json::to_string(&api::alerts::Notification::from(notification)).unwrap_or_default(), JSON),
+            None => (self.document(notification, facts), JSON),
             Some(Value::String(template)) => {
                 let encoding = self.encoding(template);
                 let kind = if encoding == Encoding::Json { JSON } else { "text/plain; charset=utf-8" };
@@ -64,6 +67,16 @@ impl WebhookSettings {
         };
         let headers = formats::login(account.user, account.token).into_iter();
         Formatted { url: self.url.clone(), headers: headers.chain([("content-type", kind.to_owned())]).collect(), body }
+    }
+
+    fn document(&self, notification: &Notification, facts: &Facts) -> String {
+        let document = api::alerts::Notification::from(notification);
+        if self.selection.enrich.is_empty() {
+            return serde_json::to_string(&document).unwrap_or_default();
+        }
+        let mut document = serde_json::json!(document);
+        document["device"] = serde_json::json!(facts.about.description.facts(&self.selection.enrich));
+        document.to_string()
     }
 
     fn encoding(&self, template: &str) -> Encoding {
@@ -94,6 +107,7 @@ pub fn check_body(settings: &WebhookSettings) -> Result<(), serde_json::Error> {
 fn example() -> Facts {
     let about = About {
         machine: None,
+        description: Default::default(),
         node: "edge".into(),
         site: String::new(),
         url: None,

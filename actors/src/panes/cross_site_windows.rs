@@ -524,7 +524,9 @@ impl Known {
 
 /// Whether a pane of this window has the devices of several sites.
 pub fn is_of_groups(spec: &WindowSpec) -> bool {
-    window::of_site(spec) && spec.by != window::GroupBy::Device
+    use window::GroupBy::{Area, Device, Line, Place};
+    // Two sites can have a line of the same name, as they can have a device.
+    window::of_site(spec) && !matches!(spec.by, Device | Place | Line | Area)
 }
 
 /// The key of the merged pane, without its tenant.

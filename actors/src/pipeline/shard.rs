@@ -20,6 +20,7 @@ mod doubted;
 pub mod gather;
 mod late;
 mod noisy;
+mod observed;
 
 use std::{
     collections::VecDeque,
@@ -155,6 +156,7 @@ pub struct State {
     doubted: Doubted,
     gather: Gather,
     late: late::LateMarks,
+    observer: observed::Observer,
     flush_sent: bool,
     /// Until then the journal would let a small unit wait, and later events would miss its commit.
     holds_until: Mono,
@@ -201,6 +203,7 @@ impl Actor for Shard {
             doubted: Doubted::default(),
             gather: Gather::default(),
             late: late::LateMarks::default(),
+            observer: observed::Observer::default(),
             flush_sent: false,
             holds_until: Mono(0),
             due: None,
@@ -411,6 +414,9 @@ impl State {
     /// Adds a checked part to the current unit.
     fn events(&mut self, part: Part, admissions: Vec<Admitted>) {
         let Part { batches, dead_letters, source, received, ticket, traces } = part;
+        for (inbound, admitted) in batches.iter().zip(&admissions) {
+            self.observer.look_at(&inbound.batch, admitted, received, &mut self.args);
+        }
         let mut counts = Counts { rejected: dead_letters.len() as u64, ..Counts::default() };
         self.gather.bytes += dead_letters.iter().map(|letter| letter.payload.len()).sum::<usize>();
         self.args.metrics.rejected(&dead_letters);
@@ -516,7 +522,8 @@ impl State {
         }
         let records: Vec<Append> = gather.pieces.iter().map(append_of).collect();
         let letters = gather.dead_letters.iter().map(|letter| Bytes::from(record::encode(letter))).collect();
-        let puts = self.late.of(&gather.pieces, &self.args);
+        let mut puts = self.late.of(&gather.pieces, &self.args);
+        puts.extend(observed::guesses(&self.args));
         let work = Work { records, puts, dead_letters: letters, traces: gather.traces, ..Work::default() };
         if planted::is(Bug::AckBeforeCommit) {
             gather.tickets.drain(..).for_each(|(ticket, counts)| ticket.stored(counts));

@@ -9,12 +9,13 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 use bytes::Bytes;
 use millpond_core::{
     correction::{self, Books},
+    description::rows::{self as descriptions, Catalog},
     plant::ledger::{self, Ledger},
     record,
     time::Span,
 };
 use millpond_env::Env;
-use millpond_payload::names::Names;
+use millpond_payload::{guesses::Guesses, names::Names};
 use millpond_proto::{
     joined::{Births, Change, Join, Key, Kind, LinkId, Table},
     uplink::wishes,
@@ -38,6 +39,8 @@ pub const CORRECTIONS: Rows<correction::Row> = Rows::new(RowKind::Correction);
 /// Write them with [`put_plant`], which encodes by position.
 pub const PLANT: Rows<ledger::Row> = Rows::new(RowKind::Plant);
 
+pub const DESCRIPTIONS: Rows<descriptions::Row> = Rows::new(RowKind::Description);
+
 pub struct SharedRows {
     env: Env,
     table: Mutex<Table>,
@@ -45,7 +48,9 @@ pub struct SharedRows {
     corrections: RwLock<Books>,
     ledger: RwLock<Ledger>,
     wishes: RwLock<wishes::Book>,
+    catalog: RwLock<Catalog>,
     pub names: Arc<Names>,
+    pub guesses: Arc<Guesses>,
     /// What clouds and other sites do not take, and why. By their names and the kind of rows.
     refusals: Mutex<BTreeMap<(String, Kind), String>>,
     changed: Notify,
@@ -86,8 +91,10 @@ impl SharedRows {
             names.add(row.0);
             ControlFlow::Continue(())
         })?;
-        Ok(SharedRows {
+        let rows = SharedRows {
             names,
+            catalog: RwLock::default(),
+            guesses: Arc::default(),
             env: env.clone(),
             table: Mutex::new(table),
             corrections: RwLock::new(corrections),
@@ -96,7 +103,24 @@ impl SharedRows {
             refusals: Mutex::default(),
             changed: Notify::new(),
             confirmed: Notify::new(),
-        })
+        };
+        DESCRIPTIONS.range(reader, b"", |_, row| {
+            rows.add_description(row);
+            ControlFlow::Continue(())
+        })?;
+        Ok(rows)
+    }
+
+    fn add_description(&self, row: descriptions::Row) {
+        if let descriptions::Row::Guess(guess) = &row {
+            self.guesses.saved(guess);
+        }
+        self.catalog.write().add(row);
+    }
+
+    /// The descriptions and guesses that are on disk.
+    pub fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
+        self.catalog.read()
     }
 
     /// The corrections that are on disk.
@@ -166,6 +190,11 @@ impl SharedRows {
                 {
                     self.names.add(reservation);
                 }
+                if let Change::Row(Key { kind: Kind::Description, .. }, Some(value)) = change
+                    && let Ok(row) = record::decode(value)
+                {
+                    self.add_description(row);
+                }
                 if let Change::Row(Key { kind: Kind::Wish, .. }, Some(value)) = change
                     && let Ok(row) = record::decode(value)
                 {
@@ -233,6 +262,7 @@ fn stored_as(kind: Kind) -> RowKind {
         Kind::Plant => RowKind::Plant,
         Kind::Reservation => RowKind::Reservation,
         Kind::Wish => RowKind::Wish,
+        Kind::Description => RowKind::Description,
     }
 }
 

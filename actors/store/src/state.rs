@@ -37,6 +37,8 @@ pub enum RowKind {
     Definitions,
     /// How much of the journal the cloud has.
     Delivered,
+    /// What is declared or guessed about a device.
+    Description,
     Device,
     /// The site to which the documents belong.
     DocumentsOf,
@@ -107,6 +109,7 @@ impl RowKind {
             RowKind::DeadLetter => (Table::DeadLetters, b""),
             RowKind::Definitions => (Table::Meta, b"definitions"),
             RowKind::Delivered => (Table::Meta, b"delivered"),
+            RowKind::Description => (Table::Meta, b"description/"),
             RowKind::Device => (Table::Devices, b""),
             RowKind::DocumentsOf => (Table::Meta, b"documents of"),
             RowKind::Ended => (Table::Meta, b"ended/"),

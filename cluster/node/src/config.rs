@@ -78,7 +78,7 @@ pub struct Config {
     pub retention: RetentionSettings,
     /// How often the node saves the state of windows.
     pub checkpoint: CheckpointSettings,
-    /// Device types, recognized by the names of devices.
+    /// Kinds of devices, and what their machines have in common.
     pub device_types: Vec<DeviceTypeSpec>,
     /// Metrics that devices of a type may send.
     pub schemas: Vec<SchemaSpec>,
@@ -167,16 +167,14 @@ impl Config {
     }
 
     pub fn connectors(&self) -> millpond_connectors::Settings {
-        let Config { node, sources, sinks, models, cloud, .. } = self.clone();
-        let CloudSettings { sinks: cloud_sinks, iceberg, .. } = cloud;
         millpond_connectors::Settings {
-            node: node.name,
-            data: node.data,
-            sources,
-            sinks,
-            models,
-            cloud_sinks,
-            iceberg,
+            node: self.node.name.clone(),
+            data: self.node.data.clone(),
+            sources: self.sources.clone(),
+            sinks: self.sinks.clone(),
+            models: self.models.clone(),
+            cloud_sinks: self.cloud.sinks.clone(),
+            iceberg: self.cloud.iceberg.clone(),
             ..Default::default()
         }
     }

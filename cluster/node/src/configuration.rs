@@ -11,13 +11,20 @@
 //!    └─ change ── routes, carried
 //! ```
 //!
-//! The mesh applies definitions and trust itself.
+//! The mesh applies definitions and trust itself. Device types also [make](made) entries for their machines.
 
+mod affected;
 mod binding;
 mod change;
+mod descriptions;
+mod edits;
+mod history;
 mod logins;
+pub(crate) mod made;
+mod meanings;
 mod merged;
 mod parsed;
+pub(crate) mod read;
 mod reload;
 mod trial;
 mod versions;
@@ -31,25 +38,42 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     audit::{APPLY, AuditApi, AuditRecord, Author},
     calls::{Call, Handlers},
-    configuration::{self as api, Applied, Changes, ConfigurationApi, Provenance, Reloaded},
+    configuration::{self as api, Applied, Change, Changes, ConfigurationApi, History, Provenance, Reloaded, Restore},
+    definitions::DefinitionApi,
     peers::PeerApi,
 };
 use millpond_cluster::mesh::MeshApi;
-use millpond_core::{definitions::DefinitionKind, time::Span};
+use millpond_core::{
+    definitions::{self, DefinitionKind},
+    level::Level,
+    time::Span,
+};
 use millpond_gateway::{auth::Auth, broker::Broker};
 use millpond_macros::boxed_async;
 use millpond_proto::{
     mesh::DefinitionEdits,
     shared::{self, QUARANTINE},
 };
-use millpond_query::ApiError;
-use serde_json::{Value, json};
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning},
+};
+use serde_json::Value;
 use tokio::sync::{Mutex, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use self::change::Site;
-pub(crate) use self::merged::{Merged, live};
+#[cfg(test)]
+pub(crate) use self::merged::tests::site as site_of;
 pub use self::trial::entries_without_effect;
+pub(crate) use self::{
+    change::Site,
+    merged::{Merged, problems_of_made},
+    parsed::Parsed,
+};
+use self::{
+    change::{Checked, Present},
+    read::{DEVICE_TYPES, MACHINES, Read},
+};
 use crate::{
     ReadConfig,
     address::SiteAddress,
@@ -71,6 +95,7 @@ pub fn handlers() -> Handlers<Arc<Configuration>> {
 
 /// How often something that could not be done is tried again.
 const RETRY: Span = Span::from_secs(1);
+const DEFINED_WITHIN: Span = Span::from_secs(5);
 
 pub struct Configuration {
     pub read: Option<ReadConfig>,
@@ -83,7 +108,8 @@ pub struct Configuration {
     pub opcua: Arc<crate::opcua::Certificates>,
     pub connectors: mpsc::UnboundedSender<millpond_connectors::Settings>,
     pub state: Mutex<State>,
-    pub parsed: parking_lot::Mutex<parsed::Parsed>,
+    pub parsed: parking_lot::Mutex<Parsed>,
+    pub described: parking_lot::Mutex<descriptions::Described>,
     /// Why entries are not in effect, for health.
     pub problems: parking_lot::Mutex<Vec<String>>,
     /// Those in force.
@@ -95,7 +121,7 @@ pub struct State {
     file: Config,
     merged: Arc<Merged>,
     /// The entries that `merged` has. `None` until the mesh has given any.
-    merged_from: Option<Arc<shared::Entries>>,
+    merged_from: Option<Site>,
     carried: Carried,
     /// The entries about quarantine that the data plane has got.
     quarantine: BTreeMap<String, bool>,
@@ -147,23 +173,28 @@ impl Configuration {
     /// With `is_reload`, the files that the settings of logins name are read again.
     async fn apply(&self, state: &mut State, is_reload: bool) -> bool {
         let entries = self.mesh.entries();
-        let is_known = !is_reload && state.merged_from.as_ref().is_some_and(|known| Arc::ptr_eq(known, &entries));
-        let merged = if is_known {
+        let Ok(site) = self.site().await else { return false };
+        let is_known = state.merged_from.as_ref().is_some_and(|known| change::differences(known, &site).is_empty());
+        let merged = if is_known && !is_reload {
             state.merged.clone()
         } else {
-            let site = self.parsed.lock().entries(&entries).values().cloned().collect();
-            Arc::new(Merged::for_node(&state.file, site, Some(&state.merged)))
+            Arc::new(Merged::for_node(&state.file, &site, Some(&state.merged)))
         };
         let (before, config) = (&state.merged.config, &merged.config);
         let mut problems: Vec<String> = merged.problems.values().flatten().cloned().collect();
         let logins =
             self.apply_logins(&mut state.withdrawals, &config.auth, &entries, is_reload || before.auth != config.auth);
         problems.extend(logins.await.err().iter().flatten().map(ToString::to_string));
-        if before != config {
+        if !Arc::ptr_eq(&merged, &state.merged) && before != config {
             self.broker.set_topics(&config.mqtt.topics);
             self.models.lock().clone_from(&config.models);
             self.plane.settings.configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());
-            let _ = self.connectors.send(merged.connectors());
+            if before.plant != config.plant {
+                self.plane.follow_plant().await;
+            }
+            if merged.connectors() != state.merged.connectors() {
+                let _ = self.connectors.send(merged.connectors());
+            }
             let _ = self.mesh.set_authorities(config.site.authorities.clone()).await;
         }
         self.address.configure(config);
@@ -173,8 +204,9 @@ impl Configuration {
             tracing::error!(problem, "an entry of the configuration is not in effect");
         }
         state.merged = merged;
-        state.merged_from = Some(entries.clone());
-        let is_written = self.write_versions(|_| false).await.is_ok();
+        state.merged_from = Some(site);
+        let is_dated = self.write_versions(|_| false).await.is_ok();
+        let is_written = self.write_descriptions(false).await.is_ok() && is_dated;
         self.quarantine(&mut state.quarantine, &entries).await.is_ok() && is_written
     }
 
@@ -235,7 +267,7 @@ impl Configuration {
         let with = |site: &Site, more: &[&Entry]| {
             let mut site = site.clone();
             for entry in more {
-                site.entry(entry.key()).or_insert_with(|| Arc::new(Entry::clone(entry)));
+                site.entry(entry.key()).or_insert_with(|| Arc::new(Read::new(Entry::clone(entry))));
             }
             site
         };
@@ -245,7 +277,7 @@ impl Configuration {
         let do_all_fit = change::problems_after(file, merged, &site, &with(&site, &new)).is_empty();
         for (entry, text) in all {
             let problems = match site.get(&entry.key()) {
-                Some(there) if there.named_value() == entry.named_value() => continue,
+                Some(there) if there.entry().named_value() == entry.named_value() => continue,
                 Some(_) => vec!["the site has another one with this name".to_owned()],
                 None if self.plane.progress.is_alone() => Vec::new(),
                 None if logins::was_taken_away(&self.mesh.entries(), &entry) => {
@@ -270,13 +302,13 @@ impl Configuration {
                 Some(kind) => drop(definitions.insert((kind, entry.name.clone()), Some(text.clone()))),
                 None => drop(entries.insert(entry.key(), Some(text.clone()))),
             }
-            site.insert(entry.key(), Arc::new(entry));
+            site.insert(entry.key(), Arc::new(Read::new(entry)));
         }
         entries.extend(logins::carried(carried, &site));
         self.mesh.share(entries, definitions).await.map(|()| left_out)
     }
 
-    async fn site(&self) -> Result<Site, ApiError> {
+    pub(crate) async fn site(&self) -> Result<Site, ApiError> {
         let definitions = self.mesh.definition_texts().await?;
         Ok(self.parsed.lock().site(&self.mesh.entries(), definitions))
     }
@@ -287,21 +319,48 @@ impl Configuration {
             .site()
             .await?
             .remove(&(entries::SOURCES.to_owned(), source["name"].as_str().unwrap_or_default().to_owned()));
-        let stored = stored.filter(|stored| stored.shown()["url"] == source["url"]).map(|stored| stored.value.clone());
+        let stored = stored.map(|stored| stored.entry().into_owned());
+        let stored = stored.filter(|stored| stored.shown()["url"] == source["url"]).map(|stored| stored.value);
         let missing = entries::restore_secrets(source, &stored.unwrap_or_default());
         missing.map_or(Ok(()), |key| Err(ApiError::Invalid(format!("enter `{key}` again"))))
     }
 
     async fn entries_of_file(&self) -> Vec<api::Entry> {
         let state = self.state.lock().await;
-        entries::of_tree(&json!(state.file)).iter().map(|entry| state.shown(entry, Provenance::File)).collect()
+        state.merged.file().entries.iter().map(|entry| state.shown(entry, Provenance::File)).collect()
+    }
+
+    /// Those that apply at this node: the site's, and the others of its file.
+    pub(crate) async fn site_and_file(&self) -> Result<(Site, Site), ApiError> {
+        let site = self.site().await?;
+        let state = self.state.lock().await;
+        let of_file = state.merged.file().entries.iter().filter(|entry| !site.contains_key(&entry.key));
+        let of_file = of_file.map(|entry| (entry.key.clone(), entry.clone())).collect();
+        Ok((site, of_file))
+    }
+
+    /// A machine must not be applied before its type.
+    async fn await_device_types(&self) {
+        let applied = async {
+            while let Ok(found) = self.mesh.definitions(DEVICE_TYPES).await
+                && found.status.applied != found.status.newest
+                && found.status.problems.is_empty()
+            {
+                self.plane.env.sleep(Span::from_millis(10)).await;
+            }
+        };
+        let _ = self.plane.env.timeout(DEFINED_WITHIN, applied).await;
     }
 }
 
 impl State {
-    fn shown(&self, entry: &Entry, from: Provenance) -> api::Entry {
+    fn shown(&self, entry: &Read, from: Provenance) -> api::Entry {
+        let entry = entry.entry();
         let nodes = Vec::from_iter((from == Provenance::File).then(|| self.file.node.name.clone()));
         let mut problem = self.merged.problems.get(&entry.key()).map(|problems| problems.join("; "));
+        if entry.kind == MACHINES && problem.is_none() {
+            problem = self.merged.problems_of_machine(&entry.name).next().cloned();
+        }
         if entry.kind == shared::USERS && self.withdrawals.users.contains(&entry.name) {
             problem = Some(logins::IS_WITHDRAWN.to_owned());
         }
@@ -316,7 +375,8 @@ impl ConfigurationApi for Configuration {
         let site = self.site().await?;
         let mut entries: Vec<api::Entry> = {
             let state = self.state.lock().await;
-            site.values().map(|entry| state.shown(entry, Provenance::Site)).collect()
+            let wanted = site.values().filter(|entry| kind.is_none_or(|kind| entry.kind() == kind));
+            wanted.map(|entry| state.shown(entry, Provenance::Site)).collect()
         };
         let answers = (&*self.mesh as &dyn PeerApi).ask(FILES, &()).await?;
         let (warnings, mut of_files) = (answers.warnings("the entries in the file"), BTreeMap::<_, api::Entry>::new());
@@ -343,12 +403,11 @@ impl ConfigurationApi for Configuration {
     async fn entry(&self, kind: &str, name: &str) -> Result<api::Entry, ApiError> {
         change::known_kind(kind)?;
         let (site, state) = (self.site().await?, self.state.lock().await);
-        let of_file = entries::of_tree(&json!(state.file));
         let all = site
             .values()
-            .map(|entry| (&**entry, Provenance::Site))
-            .chain(of_file.iter().map(|entry| (entry, Provenance::File)));
-        let found = all.clone().find(|(entry, _)| entry.kind == kind && entry.name == name);
+            .map(|entry| (entry, Provenance::Site))
+            .chain(state.merged.file().entries.iter().map(|entry| (entry, Provenance::File)));
+        let found = all.clone().find(|(entry, _)| entry.kind() == kind && entry.name() == name);
         found
             .map(|(entry, from)| state.shown(entry, from))
             .ok_or_else(|| change::not_found(kind, name, all.map(|(entry, _)| entry)))
@@ -359,12 +418,24 @@ impl ConfigurationApi for Configuration {
         let before = self.site().await?;
         let with_secrets = logins::with_secrets(&changes);
         binding::follow_ports(&mut changes, &before, &self.mesh.entries());
-        let after = change::checked(&state.file, &state.merged, &before, changes)?;
-        let (mut applied, mut records) = (Applied::default(), Vec::new());
+        let present = Present {
+            file: &state.file,
+            applied: &state.merged,
+            site: &before,
+            plant: &self.plane.settings.now().plant.now(),
+            level: self.plane.site.level(),
+            now: self.plane.env.wall(),
+        };
+        let Checked { site: after, merged, undated } = change::checked(&present, changes)?;
+        let mut applied =
+            Applied { affected: affected::between(&state.merged, &merged), undated, ..Applied::default() };
+        drop(merged);
+        let mut records = Vec::new();
         let (mut entries, mut definitions) = (shared::Entries::new(), DefinitionEdits::new());
         for key @ (kind, name) in change::differences(&before, &after) {
-            let (object, [old, new]) =
-                (format!("{kind}/{name}"), [&before, &after].map(|site| site.get(key).map(Arc::as_ref)));
+            let object = format!("{kind}/{name}");
+            let versions = [&before, &after].map(|site| site.get(key).map(|entry| entry.entry()));
+            let [old, new] = versions.each_ref().map(Option::as_deref);
             match (old.map(Entry::named_value), new.map(Entry::named_value)) {
                 (old, new) if old == new => continue,
                 (None, _) => applied.added.push(object.clone()),
@@ -383,16 +454,61 @@ impl ConfigurationApi for Configuration {
         let of_file = &state.file.auth.users;
         entries.extend(logins::of_change(&self.mesh.entries(), of_file, [&before, &after], &entries, &with_secrets)?);
         if !is_dry_run {
+            let has_types = definitions.keys().any(|(kind, _)| *kind == DefinitionKind::DeviceTypes);
             self.mesh.share(entries, definitions).await?;
+            if has_types {
+                self.await_device_types().await;
+            }
             self.apply(&mut state, false).await;
             let edited = applied.added.iter().chain(&applied.changed).chain(&applied.removed);
-            let edited = BTreeSet::from_iter(edited.map(String::as_str));
+            let affected = applied.affected.iter().map(|one| format!("{MACHINES}/{}", one.machine));
+            let edited = BTreeSet::from_iter(edited.cloned().chain(affected));
             if let Err(error) = self.write_versions(|object| edited.contains(object)).await {
                 tracing::warn!(%error, "an edit of the plant is not dated yet; the site will retry");
             }
             records.into_iter().for_each(|record| drop(self.audit.record(record, None)));
         }
-        Ok(Applied { warnings: self.mesh.lagging_members().await?, ..applied })
+        let mut warnings = self.mesh.lagging_members().await?;
+        if !applied.undated.is_empty() {
+            warnings.add([Warning::new(String::new(), Missing::Events, meanings::warning(&applied.undated))]);
+        }
+        if self.plane.site.level() < Level::DESCRIPTIONS {
+            // They cannot get a date yet.
+            applied.undated.clear();
+        }
+        Ok(Applied { warnings, ..applied })
+    }
+
+    async fn history(&self, kind: &str, name: &str) -> Result<History, ApiError> {
+        self.history_of(kind, name).await
+    }
+
+    async fn restore(&self, kind: &str, name: &str, wanted: Restore, by: Author) -> Result<Applied, ApiError> {
+        self.restore_to(kind, name, wanted, by).await
+    }
+
+    async fn check_definition(&self, kind: &str, name: &str, text: Option<&str>) -> Result<(), ApiError> {
+        // The mesh reports what it cannot read.
+        let Ok(value) = text.map(definitions::parse).transpose() else { return Ok(()) };
+        if value
+            .as_ref()
+            .is_some_and(|value| kind == DEVICE_TYPES && ["source", "topic"].iter().any(|key| value.get(key).is_some()))
+        {
+            return Err(ApiError::Invalid(format!(
+                "a type with a source or a topic makes entries of the site: write it to /v1/site/config/{kind}/{name}"
+            )));
+        }
+        let is_described = |value: &Value| Level::PREVIOUS.refusal_of(kind, value).is_some();
+        let stored = self.site().await?.remove(&(kind.to_owned(), name.to_owned()));
+        let plant = self.plane.settings.now().plant.now();
+        let has_members =
+            kind == DEVICE_TYPES && plant.device_types().iter().any(|of| of.name == name && !of.members.is_empty());
+        let concerns_machines = stored.is_some_and(|stored| has_members || is_described(&stored.entry().value));
+        if concerns_machines || value.as_ref().is_some_and(is_described) {
+            let changes = vec![Change::new(kind, name, value)];
+            self.change(Changes { changes, dry_run: true, ..Changes::default() }, None).await?;
+        }
+        Ok(())
     }
 
     async fn reload(&self, by: Author) -> Result<Reloaded, ApiError> {

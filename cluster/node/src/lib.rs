@@ -17,6 +17,7 @@ mod configuration;
 mod corrections;
 mod inventory;
 mod listeners;
+mod machines;
 mod opcua;
 mod own;
 mod plant;
@@ -314,7 +315,7 @@ impl Parts {
         plane: &DataPlaneHandle,
         file: Config,
         options: Options,
-        Standing { identity, known, is_saved, is_restored, merged, carried, level, .. }: Standing,
+        Standing { identity, known, is_saved, is_restored, merged, parsed, carried, level, .. }: Standing,
         broker: Arc<Broker>,
         mut users: Vec<UserSettings>,
     ) -> Result<(Arc<Services>, Addresses), OpenError> {
@@ -392,7 +393,8 @@ impl Parts {
             broker: broker.clone(),
             audit: audit.clone(),
             connectors,
-            parsed: Default::default(),
+            parsed: parsed.into(),
+            described: Default::default(),
             state: configuration::State::new(file, merged, carried).into(),
             problems: Default::default(),
             models: Default::default(),
@@ -457,6 +459,8 @@ impl Parts {
             data: config.node.data.clone(),
             cloud: cloud.clone(),
         });
+        let machines = Arc::new(machines::Machines { configuration: configuration.clone(), node: combined.clone() });
+        site.serve(machines::handlers().with(machines.clone()));
         let sources = Arc::new(millpond_connectors::sources::Board::default());
         let services = Arc::new(Services {
             ingest: Arc::new(plane.in_site(site.clone())),
@@ -469,6 +473,7 @@ impl Parts {
             dead_letters: own.clone(),
             journal: own,
             status: status.clone(),
+            machines,
             configuration,
             backups: Arc::new(backups.api()),
             definitions: site.clone(),

@@ -16,7 +16,7 @@ use crate::{
     OpenError,
     carried::{self, Carried},
     config::Config,
-    configuration::{Merged, live},
+    configuration::{Merged, Parsed},
     upgrade,
 };
 
@@ -28,6 +28,8 @@ pub struct Standing {
     pub is_restored: bool,
     pub known: Known,
     pub merged: Merged,
+    /// What `merged` was read from.
+    pub parsed: Parsed,
     /// The definitions of the site.
     pub definitions: Texts,
     pub carried: Carried,
@@ -72,7 +74,8 @@ impl Standing {
         }
         journal.site().tenants.set_file(&config.cloud.sites);
         journal.site().tenants.set_entries(&stored.entries);
-        let merged = Merged::for_node(config, live(&stored.entries), None);
+        let mut parsed = Parsed::default();
+        let merged = Merged::for_node(config, &parsed.of_stored(&stored), None);
         let me = JournalId { origin: opened.origin, incarnation: opened.incarnation };
         let has_peers = mesh::has_peers(&merged.config.site, &identity, &known, me);
         // An earlier program has started once.
@@ -87,6 +90,7 @@ impl Standing {
             is_restored,
             known,
             merged,
+            parsed,
             definitions: stored.definitions,
             carried: Carried::load(env).await,
             has_peers,

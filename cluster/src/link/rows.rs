@@ -63,10 +63,11 @@ pub(crate) struct WishesOfCloud {
     is_earlier: bool,
 }
 
-/// Starts the tasks that send corrections and shifts.
+/// Starts the tasks that send corrections, shifts and descriptions.
 pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken) -> Delivered {
     let corrections = Delivered::default();
-    for (kind, delivered) in [(Kind::Corrections, corrections.clone()), (Kind::Shifts, Delivered::default())] {
+    for kind in [Kind::Corrections, Kind::Shifts, Kind::Descriptions] {
+        let delivered = if kind == Kind::Corrections { corrections.clone() } else { Delivered::default() };
         let sender = Sender { line: line.clone(), kind, shelves: BTreeMap::new(), earlier: None };
         let sending = session.clone().run_until_cancelled_owned(sender.run(delivered));
         env.spawn(async { _ = sending.await });
@@ -103,6 +104,9 @@ impl Sender {
         // The corrections of an import travel together, and so do the shifts of all machines.
         let (stored_as, pause, effect) = match self.kind {
             Kind::Shifts => (joined::Kind::Plant, Span::from_secs(2), "lacks stored shifts"),
+            Kind::Descriptions => {
+                (joined::Kind::Description, Span::from_millis(200), "lacks the descriptions of devices")
+            }
             _ => (joined::Kind::Correction, Span::from_millis(200), "shows values without their corrections"),
         };
         loop {
@@ -122,7 +126,7 @@ impl Sender {
                     continue;
                 }
                 // It gets the shifts over the first connection after its upgrade.
-                Err(Failure::EarlierVersion) if self.kind == Kind::Shifts => return,
+                Err(Failure::EarlierVersion) if self.kind != Kind::Corrections => return,
                 Err(Failure::EarlierVersion) => Some("it runs an earlier version".to_owned()),
                 Err(Failure::Refused(why)) => Some(why),
             };
@@ -137,7 +141,8 @@ impl Sender {
     fn changed_shelves(&self) -> Vec<(String, u64)> {
         let site = &self.line.sites.own.node.site;
         let mut names = vec![String::new()];
-        if self.line.recipient == Recipient::Cloud && site.is_cloud() && self.earlier.is_none() {
+        let passes_on = self.line.recipient == Recipient::Cloud && site.is_cloud() && self.kind != Kind::Descriptions;
+        if passes_on && self.earlier.is_none() {
             names.extend(site.rows.ledger().sites().map(str::to_owned));
         }
         let versions = names.into_iter().map(|name| (rows_of(&self.line, self.kind, &name).version(), name));
@@ -264,7 +269,7 @@ async fn send(line: &Line, id: &ShelfId, settled: &Settled) -> Result<Settled, F
     let rows = rows_of(line, id.kind, &id.of);
     let mut comparison = rows.with(|shelf| Comparison::new(shelf, settled));
     while let Some(found) = differences(line, id, rows, &mut comparison).await? {
-        let mut batches = rows.batches(keys(found, Difference::is_newer_here));
+        let mut batches = rows.batches(keys(found, |difference| id.kind.is_due(difference)));
         loop {
             let batch = batches.next().await.map_err(|error| Failure::Refused(error.to_string()))?;
             if batch.is_empty() {
@@ -308,13 +313,13 @@ pub(super) async fn store_returned(line: &Line, rows: Vec<Row>) -> Result<(), Fa
                     days.extend(day.returned(&marks).map(ledger::Row::Day));
                 }
             }
-            Row::Correction(_) | Row::Wishes(..) => {}
+            Row::Correction(_) | Row::Wishes(..) | Row::Described(_) => {}
         }
     }
     node.store_corrections(corrections).await.map_err(|_| Failure::NoResponse)?;
     node.store_plant(days).await.map_err(|_| Failure::NoResponse)
 }
 
-fn keys(differences: Vec<Difference>, is_due: fn(&Difference) -> bool) -> Vec<Key> {
+fn keys(differences: Vec<Difference>, is_due: impl FnMut(&Difference) -> bool) -> Vec<Key> {
     differences.into_iter().filter(is_due).map(|difference| difference.key).collect()
 }

@@ -7,6 +7,7 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::calls::{Call, Handlers};
 use millpond_core::{
     correction::{self, Correction, Entry},
+    description::rows::{self as descriptions, Described, OF_SITE_MAX},
     plant::{clock::Date, ledger::Packed},
     record::Class,
     time::Timestamp,
@@ -16,7 +17,8 @@ use millpond_proto::{
     sites::{
         policy::{ByDevice, Filter, SharingPolicy},
         rows::{
-            BYTES_MAX, Compare, Corrections, Days, Differing, FETCHED_MAX, Key, Kind, Row, Shelf, ShelfId, WishesOf,
+            BYTES_MAX, Compare, Corrections, Days, Descriptions, Differing, FETCHED_MAX, Key, Kind, Row, Shelf,
+            ShelfId, WishesOf,
         },
     },
     uplink::wishes::{self, Wishes},
@@ -62,6 +64,7 @@ pub(super) struct Rows<'a> {
 pub(super) struct Batches<'a> {
     rows: Rows<'a>,
     corrections: Option<Corrections>,
+    descriptions: Option<Descriptions>,
     keys: VecDeque<Key>,
 }
 
@@ -71,6 +74,7 @@ impl<'a> Rows<'a> {
         match self.kind {
             Kind::Corrections => see(&self.corrections()),
             Kind::Shifts => see(&Days { stamps: shared.ledger().stamps(self.site), filter: self.filter().as_ref() }),
+            Kind::Descriptions => see(&self.descriptions()),
             Kind::Wishes => see(&WishesOf { book: &shared.wishes(), site: self.site }),
         }
     }
@@ -81,6 +85,7 @@ impl<'a> Rows<'a> {
         match self.kind {
             Kind::Corrections => shared.corrections().of(self.site).version(),
             Kind::Shifts => shared.ledger().stored(self.site),
+            Kind::Descriptions => shared.catalog().of(self.site).map_or(0, |site| site.version()),
             Kind::Wishes => shared.wishes().digest(self.site),
         }
     }
@@ -88,11 +93,23 @@ impl<'a> Rows<'a> {
     /// The keys must be of the shelf.
     pub fn batches(self, keys: Vec<Key>) -> Batches<'a> {
         let has_corrections = self.kind == Kind::Corrections && !keys.is_empty();
-        Batches { rows: self, corrections: has_corrections.then(|| self.corrections()), keys: keys.into() }
+        let descriptions = (self.kind == Kind::Descriptions).then(|| self.descriptions());
+        Batches {
+            rows: self,
+            corrections: has_corrections.then(|| self.corrections()),
+            descriptions,
+            keys: keys.into(),
+        }
     }
 
     fn filter(&self) -> Option<Filter> {
         self.policy.map(|policy| Filter::new(policy, &Class::ALL, ByDevice::default()))
+    }
+
+    fn descriptions(&self) -> Descriptions {
+        let catalog = self.plane.site.rows.catalog();
+        let rows = catalog.of(self.site);
+        self.policy.map_or_else(|| Descriptions::stored(rows), |policy| Descriptions::shared(rows, policy))
     }
 
     fn corrections(&self) -> Corrections {
@@ -116,6 +133,7 @@ impl Batches<'_> {
         {
             let row = match kind {
                 Kind::Corrections => self.corrections.as_ref().and_then(|shelf| shelf.row(&key)),
+                Kind::Descriptions => self.descriptions.as_ref().and_then(|shelf| shelf.row(&key)),
                 Kind::Shifts => {
                     let (machine, day) = key;
                     let found = plane.days(site, &machine, Date(day)..=Date(day), Meter::default()).await?;
@@ -158,16 +176,19 @@ impl Receiving {
         let forgotten_until = |name: &str| forgotten.get(name).copied();
         let mut entries = Vec::new();
         let mut days: Vec<Packed> = Vec::new();
+        let mut described = Vec::new();
         for row in rows {
             match row {
                 Row::Correction(entry) => entries.push(entry),
                 Row::Day(day) => days.push(day),
+                Row::Described(row) => described.push(row),
                 Row::Wishes(device, wishes) => self.store_wishes(&site, device, wishes).await?,
             }
         }
         match id.kind {
             Kind::Corrections => self.store_corrections(&site, entries, &forgotten_until).await,
             Kind::Shifts => store_days(self.plane(), &site, days, &forgotten_until).await,
+            Kind::Descriptions => self.store_descriptions(&site, described).await,
             Kind::Wishes => Ok(()),
         }
     }
@@ -187,6 +208,23 @@ impl Receiving {
         let mut batches = self.stored(kind, &caller.site).batches(keys);
         let rows = batches.next().await?;
         Ok((rows, asked - batches.keys.len()))
+    }
+
+    async fn store_descriptions(&self, site: &str, rows: Vec<Described>) -> Result<(), ApiError> {
+        let rows = {
+            let catalog = self.plane().site.rows.catalog();
+            let known = catalog.of(site);
+            let is_new = |row: &&Described| known.is_none_or(|known| !known.rows().contains_key(&row.subject));
+            if known.map_or(0, |known| known.rows().len()) + rows.iter().filter(is_new).count() > OF_SITE_MAX {
+                return Err(ApiError::TooLarge(format!("it keeps at most {OF_SITE_MAX} of one site")));
+            }
+            let received = |row| descriptions::Row::Described(Descriptions::received(known, site, row));
+            Vec::from_iter(rows.into_iter().map(received))
+        };
+        if !rows.iter().all(descriptions::Row::is_valid) {
+            return Err(ApiError::Invalid("one is too large, or has an invalid name".to_owned()));
+        }
+        self.plane().store_descriptions(rows).await
     }
 
     async fn store_wishes(&self, site: &str, device: String, wishes: Wishes) -> Result<(), ApiError> {

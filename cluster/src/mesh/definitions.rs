@@ -112,12 +112,14 @@ impl Mesh {
     /// Applies definitions to the data plane.
     pub(super) fn define(&mut self, heads: Heads, definitions: DefinitionSet) {
         let (outcome, actor) = (self.context.node.define(definitions), self.context.actor.clone());
+        let published = self.published.clone();
         self.context.env.spawn(async move {
             let problems = match outcome.await {
                 Ok(Ok(())) => Vec::new(),
                 Ok(Err(problems)) => problems.iter().map(ToString::to_string).collect(),
                 Err(_) => vec!["the node is shutting down".to_owned()],
             };
+            published.definitions_applied();
             let _ = actor.cast(MeshMsg::Input(Input::Defined { heads, problems }));
         });
     }

@@ -41,6 +41,11 @@ pub(super) struct Published {
 }
 
 impl Published {
+    /// Device types make entries, so their changes count too.
+    pub(super) fn definitions_applied(&self) {
+        self.changed.notify_one();
+    }
+
     pub(super) fn revoke(&self, revoked: &BTreeSet<Origin>) {
         self.revoked.write().clone_from(revoked);
         self.changed.notify_one();

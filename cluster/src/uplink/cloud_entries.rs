@@ -10,7 +10,12 @@ use millpond_api::{
     audit::Author,
     configuration::{Change, Changes},
 };
-use millpond_core::{definitions, ids::device_hash, schema::Pattern};
+use millpond_core::{
+    definitions::{self, DefinitionKind},
+    ids::device_hash,
+    level::Level,
+    schema::Pattern,
+};
 use millpond_proto::{
     shared::{Entries, QUARANTINE, TRUST},
     sites::policy::{ALL_DEVICES, SharingPolicy},
@@ -65,7 +70,8 @@ pub(super) async fn apply(
     define: impl Future<Output = Result<Vec<String>, ApiError>>,
 ) -> Result<Vec<String>, ApiError> {
     let site = entries(sites).await?;
-    if are_in_place(&site, &cloud.site, order) {
+    let has_descriptions = has_descriptions(cloud, order)?;
+    if are_in_place(&site, &cloud.site, order) && !has_descriptions {
         return define.await;
     }
     let wanted: Vec<Change> = order.entries().map(change_of).collect::<Result<_, _>>()?;
@@ -80,7 +86,7 @@ pub(super) async fn apply(
     } else if before.contains_key(&(TRUST.to_owned(), cloud.site.clone())) {
         return Err(ApiError::Invalid("it, because a cloud cannot change the trust in itself".into()));
     }
-    for Change { kind, name, value } in &wanted {
+    for Change { kind, name, value, .. } in &wanted {
         // The site's own entry ends when the cloud replaces it.
         let own = before[&(kind.clone(), name.clone())].as_ref().and_then(|text| definitions::parse(text).ok());
         if !value.iter().chain(&own).all(|value| keeps_to(&cloud.terms, kind, name, value)) {
@@ -94,13 +100,14 @@ pub(super) async fn apply(
     // When a permit is withdrawn, its entries stay, and are the site's own.
     for (key, own) in before.iter().filter(|(key, _)| !is_wanted(key) && cloud.may(&key.0)) {
         let ((kind, name), value) = (key.clone(), own.as_ref().and_then(|text| definitions::parse(text).ok()));
-        changes.extend((site.get(key).unwrap_or(&None) != own).then_some(Change { kind, name, value }));
+        changes.extend((site.get(key).unwrap_or(&None) != own).then(|| Change::new(kind, name, value)));
     }
     // Entries can name the order's device types, which can name its schemas.
     let is_new = async |text: &Text| node.definitions.definition(&text.kind, &text.name).await.is_err();
-    let mut trial = Changes { changes: changes.clone(), prune: false, dry_run: true };
-    for text in order.texts.iter().filter(|text| ["schemas", "device_types"].contains(&&*text.kind)) {
-        if is_new(text).await {
+    let mut trial = Changes { changes: changes.clone(), dry_run: true, ..Changes::default() };
+    for text in order.texts.iter().filter(|text| DefinitionKind::named(&text.kind).is_some()) {
+        let may_be_named = ["schemas", "device_types"].contains(&&*text.kind);
+        if has_descriptions || may_be_named && is_new(text).await {
             trial.changes.push(change_of(text)?);
         }
     }
@@ -118,6 +125,43 @@ pub(super) async fn apply(
         given.entries.iter().filter(|(_, own)| own.is_some()).map(|((kind, name), _)| format!("{kind} {name}")),
     );
     Ok(replaced)
+}
+
+/// Whether the order's definitions have keys of descriptions. Then they must fit the site's machines and its format level.
+///
+/// # Errors
+/// When a device type makes entries that the cloud may not write itself.
+fn has_descriptions(cloud: &Trusted, order: &Order) -> Result<bool, ApiError> {
+    const MADE: [(&str, &str); 5] = [
+        ("source", "sources"),
+        ("topic", "topics"),
+        ("machine", "machines"),
+        ("computed", "computed"),
+        ("dashboard", "dashboards"),
+    ];
+    let mut has_any = false;
+    for text in order.texts.iter().filter(|text| DefinitionKind::named(&text.kind).is_some()) {
+        let Ok(value) = definitions::parse(&text.text) else { continue };
+        if Level::PREVIOUS.refusal_of(&text.kind, &value).is_none() {
+            continue;
+        }
+        for (key, kind) in MADE.iter().filter(|(key, _)| text.kind == "device_types" && value.get(key).is_some()) {
+            let name = &text.name;
+            if !cloud.may(kind) {
+                return Err(ApiError::Invalid(format!(
+                    "it, because it does not permit `{kind}` for `{key}` of the type {name}"
+                )));
+            }
+            // Any machine can name the type.
+            if !cloud.terms.has_all_devices() {
+                return Err(ApiError::Invalid(format!(
+                    "it, because the type {name} can affect devices that it does not share (`millpond site trust --devices`)"
+                )));
+            }
+        }
+        has_any = true;
+    }
+    Ok(has_any)
 }
 
 /// Whether an entry reads and changes only devices that the site shares. Entries that concern no device do, and so do
@@ -147,7 +191,7 @@ async fn entries(sites: &Inner) -> Result<std::sync::Arc<Entries>, ApiError> {
 
 fn change_of(Text { kind, name, text }: &Text) -> Result<Change, ApiError> {
     let value = definitions::parse(text).map_err(|_| ApiError::Invalid(format!("{kind} {name}: it is not TOML")))?;
-    Ok(Change { kind: kind.clone(), name: name.clone(), value: Some(value) })
+    Ok(Change::new(kind, name, Some(value)))
 }
 
 #[cfg(test)]

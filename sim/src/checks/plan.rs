@@ -111,7 +111,7 @@ impl Plan {
             let name = match self.rules.by {
                 GroupBy::Device => batch.device(run),
                 GroupBy::Type => &types.names[device.device_type as usize],
-                GroupBy::Node | GroupBy::Site => self.rules.by.only_key().unwrap_or_default(),
+                _ => self.rules.by.only_key().unwrap_or_default(),
             };
             let key = names.enter(name);
             for row in run.rows() {

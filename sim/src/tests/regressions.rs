@@ -45,6 +45,36 @@ fn a_total_warns_while_one_node_of_a_site_cannot_reach_the_cloud() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn a_window_adds_up_a_declared_amount() {
+    check(include_str!("../../regressions/amount_in_a_window.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn the_cloud_adds_up_a_declared_amount() {
+    check(include_str!("../../regressions/amount_elsewhere.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn an_order_keeps_its_last_zero() {
+    check(include_str!("../../regressions/order_as_number.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_text_stays_text_after_a_restart() {
+    check(include_str!("../../regressions/text_forgotten.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_resent_order_counts_once() {
+    check(include_str!("../../regressions/resend_as_number.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn a_total_warns_until_a_site_delivers_to_a_restarted_cloud() {
     check(include_str!("../../regressions/total_after_return.toml"), &[]);
 }

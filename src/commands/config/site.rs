@@ -39,7 +39,8 @@ pub async fn export(remote: &Remote, with_files: bool) -> anyhow::Result<()> {
     out(text)
 }
 
-pub async fn apply(remote: &Remote, file: &Path, prune: bool, dry_run: bool) -> anyhow::Result<()> {
+/// `options` have no changes yet.
+pub async fn apply(remote: &Remote, file: &Path, options: Changes) -> anyhow::Result<()> {
     let (tree, schema) = (read(file)?, config::json_schema());
     let rest = entries::rest_of(&tree);
     if let Some(key) = rest.iter().find(|key| !is_known(&schema, key)) {
@@ -50,9 +51,9 @@ pub async fn apply(remote: &Remote, file: &Path, prune: bool, dry_run: bool) -> 
     if !rest.is_empty() {
         eprintln!("Skipped, because they configure a single node: {}.", rest.join(", "));
     }
-    let change = |entries::Entry { kind, name, value }| Change { kind, name, value: Some(value) };
+    let change = |entries::Entry { kind, name, value }| Change::new(kind, name, Some(value));
     let changes = entries::of_tree(&tree).into_iter().map(change).collect();
-    let applied = send(remote, &Changes { changes, prune, dry_run }).await?;
+    let applied = send(remote, &Changes { changes, ..options }).await?;
     if remote.json { out(format!("{applied}\n")) } else { Ok(()) }
 }
 
@@ -68,7 +69,7 @@ fn is_known(schema: &Value, key: &str) -> bool {
 /// `None` removes the setting.
 pub async fn set(remote: &Remote, name: String, text: Option<&str>) -> anyhow::Result<()> {
     let value = text.map(|text| json!({ "value": keys::value_of(text) }));
-    write(remote, Change { kind: "settings".to_owned(), name, value }, &[]).await
+    write(remote, Change::new("settings", name, value), &[]).await
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ const SECTIONS: [(&[&str], &[&str]); 5] = [
     (&["sinks"], SINK),
 ];
 const SINK: &[&str] =
-    &["name", "kind", "target", "classes", "sites", "format", "topic", "table", "batch_bytes", "batch_wait"];
+    &["name", "kind", "target", "classes", "sites", "format", "topic", "table", "batch_bytes", "batch_wait", "enrich"];
 const RECEIVER: &[&str] = &[
     "name",
     "url",
@@ -27,6 +27,7 @@ const RECEIVER: &[&str] = &[
     "rules",
     "devices",
     "device_types",
+    "enrich",
     "hours",
     "tz",
     "after",

@@ -172,8 +172,8 @@ impl Reader {
 
     /// Adds whole records until the load has `bytes`, and returns whether it has. Results go first. Blocks.
     pub fn read(&mut self, mut journals: Vec<Ready>, bytes: usize) -> Result<bool> {
-        let defined = self.node.definitions.now();
-        self.items.selection.define(&defined.device_types, defined.plant.now());
+        let cloud = (self.items.scope != Scope::Own).then(|| self.node.of_site.clone());
+        self.items.selection.define(self.node.definitions.now().plant.now(), cloud);
         journals.retain(|journal| self.wants(journal));
         self.turn = (self.turn + 1) % journals.len().max(1);
         journals.rotate_left(self.turn);
@@ -407,7 +407,7 @@ impl Items {
     }
 
     fn add_pane(&mut self, key: &str, site: &str, pane: &Pane) {
-        if let Some(pane) = self.selection.pane(pane.into()) {
+        if let Some(pane) = self.selection.pane(site, pane.into()) {
             self.add_document(key, site, Class::Pane, &pane.key, pane.start, &json!(pane));
         }
     }
@@ -417,7 +417,7 @@ impl Items {
         if self.scope == Scope::Own && millpond_api::alerts::is_passed_on(alert) {
             return;
         }
-        if let Some(alert) = self.selection.alert(alert.into()) {
+        if let Some(alert) = self.selection.alert(site, alert.into()) {
             self.add_document(key, site, Class::Alert, &alert.key, alert.changed, &json!(alert));
         }
     }
@@ -456,10 +456,13 @@ impl Items {
             columns.push((metric, column, selection.masks(&metric.name).then(|| tokens.collect::<Vec<_>>())));
         }
         columns.sort_by_key(|(metric, ..)| &metric.name);
+        let facts = Vec::from_iter(batch.runs().iter().map(|run| selection.facts(site, batch.device(run))));
         let (mut key, mut cells) = (record.to_owned(), Vec::new());
-        for run in batch.runs() {
-            let Some(device) = &selection.device(batch.device(run)) else { continue };
-            let (forgotten, labels) = (forgotten.get(batch.device(run)), selection.labels(batch.device(run)));
+        for (run, facts) in batch.runs().iter().zip(&facts) {
+            let Some(device) = &selection.device(site, batch.device(run)) else { continue };
+            let forgotten = forgotten.get(batch.device(run));
+            let mut labels = selection.labels(batch.device(run));
+            labels.extend(facts.iter().map(|(metric, fact)| (metric, super::selection::value_of(fact))));
             for row in run.rows() {
                 cells.clear();
                 cells.extend(columns.iter().filter_map(|(metric, column, tokens)| match tokens {

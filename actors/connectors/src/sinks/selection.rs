@@ -1,13 +1,15 @@
 //! Which items a sink gets, and what is masked in them.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
+use millpond_actors::site::Site;
 use millpond_api::{alerts::Alert, tenants::SiteOfCloud, windows::Pane};
 use millpond_core::{
     batch::Metric,
+    description::{Circle, Description, Enrichment, Scalar, Traits},
     plant::{PlaceKind, Plant},
     record::Class,
-    schema::{DeviceTypeSpec, Pattern},
+    schema::Pattern,
     value::Value,
 };
 use schemars::JsonSchema;
@@ -41,6 +43,16 @@ pub struct SelectionSettings {
     /// Only these machines, and those of these lines and areas. Default: empty, which means all devices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub places: Vec<String>,
+    /// Only devices with these attributes; `*` in a value stands for any run of characters. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, Scalar>,
+    /// Only devices within so many meters of a location. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub near: Option<Circle>,
+    /// Adds `type`, `place`, `location` or `attributes` of a device to its events, as metrics such as `device_type`,
+    /// `device_latitude` and `device_vendor`. Not when `device` is masked. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub enrich: Vec<Enrichment>,
     /// Adds the labels of a machine and its places to its events, as the text metrics `plant_machine`, `plant_line` and
     /// `plant_area`. Not when `device` is masked. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -68,6 +80,15 @@ impl SelectionSettings {
     }
 }
 
+pub fn value_of(fact: &Scalar) -> Value<'_> {
+    match fact {
+        Scalar::Bool(value) => Value::Bool(*value),
+        Scalar::Integer(value) => Value::I64(*value),
+        Scalar::Float(value) => Value::F64(*value),
+        Scalar::Text(value) => Value::Text(value),
+    }
+}
+
 pub fn all() -> Vec<String> {
     vec!["*".to_owned()]
 }
@@ -92,9 +113,11 @@ pub struct Selection {
     devices: Patterns,
     metrics: Patterns,
     device_types: Patterns,
-    /// The devices of each type, and whether it is selected.
-    types: Vec<(Patterns, bool)>,
     plant: Arc<Plant>,
+    /// In a cloud: it has the descriptions of the sites' devices.
+    cloud: Option<Arc<Site>>,
+    traits: Traits,
+    enrich: Vec<Enrichment>,
     of_plant: Vec<String>,
     /// The metrics for labels, with the kinds of their places.
     labels: Vec<(Metric, Option<PlaceKind>)>,
@@ -116,8 +139,10 @@ impl Selection {
             devices: Patterns::new(&settings.devices),
             metrics: Patterns::new(&settings.metrics),
             device_types: Patterns::new(&settings.device_types),
-            types: Vec::new(),
             plant: Arc::default(),
+            cloud: None,
+            traits: Traits::new(&settings.attributes, settings.near),
+            enrich: settings.enrich.clone(),
             of_plant: settings.places.clone(),
             labels: labels.into_iter().filter(|_| settings.plant).map(label).collect(),
             mask: settings.mask.clone(),
@@ -138,9 +163,27 @@ impl Selection {
         self.labels.iter().filter(|_| !self.masks(DEVICE)).filter_map(label).collect()
     }
 
-    pub fn define(&mut self, types: &[DeviceTypeSpec], plant: Arc<Plant>) {
+    /// What `enrich` adds to the events of a device.
+    pub fn facts(&self, site: &str, device: &str) -> Vec<(Metric, Scalar)> {
+        if self.enrich.is_empty() || self.masks(DEVICE) {
+            return Vec::new();
+        }
+        let metric = |(name, fact): (String, Scalar)| {
+            let value_type = value_of(&fact).value_type();
+            (Metric { name: format!("device_{name}").into(), value_type, unit: "".into() }, fact)
+        };
+        self.description(site, device).facts(&self.enrich).into_iter().map(metric).collect()
+    }
+
+    /// `cloud` is the node's own site, if the records are those of a cloud's sites.
+    pub fn define(&mut self, plant: Arc<Plant>, cloud: Option<Arc<Site>>) {
         self.plant = plant;
-        self.types = types.iter().map(|of| (Patterns::new(&of.devices), self.device_types.have(&of.name))).collect();
+        self.cloud = cloud;
+    }
+
+    fn description(&self, site: &str, device: &str) -> Arc<Description> {
+        let own = self.plant.description(device);
+        self.cloud.as_ref().map_or_else(|| own.clone(), |cloud| cloud.rows.catalog().describe(site, device, Some(own)))
     }
 
     pub fn has_site(&self, site: &SiteOfCloud) -> bool {
@@ -148,11 +191,11 @@ impl Selection {
     }
 
     /// The name under which a selected device leaves.
-    pub fn device<'a>(&self, name: &'a str) -> Option<Cow<'a, str>> {
-        let of_type = self.types.iter().find(|(devices, _)| devices.have(name));
+    pub fn device<'a>(&self, site: &str, name: &'a str) -> Option<Cow<'a, str>> {
         let is_selected = self.devices.have(name)
             && self.plant.selects(name, &self.of_plant)
-            && of_type.map_or_else(|| self.device_types.have(""), |of| of.1);
+            && self.device_types.have(self.plant.type_of(name).map_or("", |of| &of.name))
+            && (self.traits.is_empty() || self.traits.fit(&self.description(site, name)));
         is_selected.then(|| if self.masks(DEVICE) { self.token(Value::Text(name)).into() } else { name.into() })
     }
 
@@ -170,16 +213,16 @@ impl Selection {
     }
 
     /// Aggregates of masked metrics do not leave.
-    pub fn pane(&self, mut pane: Pane) -> Option<Pane> {
-        pane.key = self.device(&pane.key)?.into_owned();
+    pub fn pane(&self, site: &str, mut pane: Pane) -> Option<Pane> {
+        pane.key = self.device(site, &pane.key)?.into_owned();
         let withdraws = pane.metrics.is_empty();
         pane.metrics.retain(|name, _| self.has_metric(name) && !self.masks(name));
         (withdraws || !pane.metrics.is_empty()).then_some(pane)
     }
 
     /// With a mask, free text does not leave, because it can contain anything.
-    pub fn alert(&self, mut alert: Alert) -> Option<Alert> {
-        alert.key = self.device(&alert.key)?.into_owned();
+    pub fn alert(&self, site: &str, mut alert: Alert) -> Option<Alert> {
+        alert.key = self.device(site, &alert.key)?.into_owned();
         if !self.mask.is_empty() {
             (alert.message, alert.facts, alert.note) = Default::default();
             // It is a hash of the device's name, among other things.

@@ -53,17 +53,18 @@ fn check_types(types: &[DeviceTypeSpec], schemas: &[SchemaSpec], problems: &mut 
     for (at, spec) in types.iter().enumerate() {
         let place = format!("device_types[{at}]");
         check_name(&spec.name, &place, &mut names, problems);
-        if spec.devices.is_empty() || spec.devices.iter().any(String::is_empty) {
-            let problem =
-                SpecProblem::new(format!("{place}.devices"), "needs at least one pattern, and none may be empty");
+        if spec.devices.iter().any(String::is_empty) {
+            let problem = SpecProblem::new(format!("{place}.devices"), "no pattern may be empty");
             problems.push(problem.hint("give a pattern such as `press-*`"));
         }
         for (number, sampling) in spec.sampling.iter().enumerate() {
             problems.extend(sampling.problems(&format!("{place}.sampling[{number}]")));
         }
-        let Some(schema) = &spec.schema else { continue };
-        if !schemas.iter().any(|known| known.name == *schema) {
-            let problem = SpecProblem::new(format!("{place}.schema"), format!("there is no schema `{schema}`"));
+        for (key, schema) in [("schema", &spec.schema), ("trial", &spec.trial)] {
+            let Some(schema) = schema.as_ref().filter(|name| !schemas.iter().any(|known| known.name == **name)) else {
+                continue;
+            };
+            let problem = SpecProblem::new(format!("{place}.{key}"), format!("there is no schema `{schema}`"));
             let hint = did_you_mean(schema, schemas.iter().map(|known| known.name.as_str()));
             problems.push(SpecProblem { hint, ..problem });
         }

@@ -90,12 +90,13 @@ impl Gate {
 fn devices_have_dense_indices_and_their_first_matching_type() {
     let device_type = |name: &str, pattern: &str| DeviceTypeSpec {
         importance: None,
-        sampling: Vec::new(),
+
         name: name.into(),
         devices: vec![pattern.into()],
         schema: None,
         dedup: None,
         time_zone: None,
+        ..DeviceTypeSpec::default()
     };
     let types = vec![device_type("press", "press-*"), device_type("any", "*-1")];
     let mut gate = Gate::new(Policy::default(), types, Vec::new()).unwrap();
@@ -127,12 +128,13 @@ fn names_that_cannot_be_topics_are_rejected() {
 fn unknown_and_too_many_devices_are_rejected_by_policy() {
     let types = vec![DeviceTypeSpec {
         importance: None,
-        sampling: Vec::new(),
+
         name: "press".into(),
         devices: vec!["press-*".into()],
         schema: None,
         time_zone: None,
         dedup: None,
+        ..DeviceTypeSpec::default()
     }];
     let policy = Policy { unknown_devices: UnknownDevices::DeadLetter, devices_max: 1, ..Policy::default() };
     let mut gate = Gate::new(policy, types, Vec::new()).unwrap();
@@ -525,12 +527,13 @@ fn with_schema(additional: bool) -> Gate {
     let schema_name = Some("press".to_string());
     let types = vec![DeviceTypeSpec {
         importance: None,
-        sampling: Vec::new(),
+
         name: "press".into(),
         devices: vec!["p*".into()],
         schema: schema_name,
         time_zone: None,
         dedup: None,
+        ..DeviceTypeSpec::default()
     }];
     Gate::new(Policy::default(), types, schema(additional)).unwrap()
 }
@@ -622,12 +625,13 @@ fn problems_of_the_specs_are_told_all_at_once() {
     schemas[0].metrics.get_mut("temperature").unwrap().min = Some(999.0);
     let types = vec![DeviceTypeSpec {
         importance: None,
-        sampling: Vec::new(),
+
         name: "a b".into(),
-        devices: vec![],
+        devices: vec![String::new()],
         schema: Some("pres".into()),
         time_zone: None,
         dedup: None,
+        ..DeviceTypeSpec::default()
     }];
     let policy = Policy { devices_max: 0, ..Policy::default() };
     let problems = Gate::new(policy, types, schemas).unwrap_err();

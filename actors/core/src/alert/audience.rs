@@ -20,6 +20,8 @@ pub struct Audience {
     pub device_types: Vec<String>,
     /// Of the plant, which the caller of [`wants`](Self::wants) checks.
     pub places: Vec<String>,
+    /// It also gets the alerts of devices whose contacts are others.
+    pub every_device: bool,
     pub hours: Option<Hours>,
     pub after: Span,
 }
@@ -55,9 +57,13 @@ impl Audience {
             is_device && (self.device_types.is_empty() || type_of(&alert.key).is_some_and(is_type))
         };
         let selects_all = self.devices.is_empty() && self.device_types.is_empty();
+        self.wants_of_any_device(notification) && (selects_all || notification.alerts.iter().any(is_selected))
+    }
+
+    /// The same without regard to its devices.
+    pub fn wants_of_any_device(&self, notification: &Notification) -> bool {
         self.min_severity.is_none_or(|least| notification.severity >= least)
             && (self.rules.is_empty() || self.rules.iter().any(|rule| **rule == *notification.rule))
-            && (selects_all || notification.alerts.iter().any(is_selected))
     }
 
     /// How long a notification waits that was created at `at`.

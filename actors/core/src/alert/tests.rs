@@ -8,6 +8,9 @@ use crate::rule::{Condition, Operator};
 fn rule(name: &str) -> RuleSpec {
     RuleSpec {
         places: Vec::new(),
+        attributes: Default::default(),
+        near: None,
+        is_of_type: false,
         name: name.into(),
         when: Condition::Threshold { metric: "temp".into(), op: Operator::Above, value: 80.0, clear: None },
         hold: Span::ZERO,

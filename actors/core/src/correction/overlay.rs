@@ -295,6 +295,7 @@ fn scale_sample(sample: &mut Sample, factor: f64, offset: f64) {
     sample.value = sample.value.as_ref().and_then(|value| Datum::of(scaled(value.as_value(), factor, offset)));
     match sample.remains.as_deref_mut() {
         Some(Remains::Mean { mean, .. }) => *mean = *mean * factor + offset,
+        Some(Remains::Sum { sum, intervals, .. }) => *sum = *sum * factor + offset * f64::from(*intervals),
         Some(Remains::Total(total)) => {
             total.amount *= factor;
             let mut doubts = Doubts::default();

@@ -1,12 +1,15 @@
 //! What is wrong with the description of a plant.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DEPTH_MAX, PlaceKind, Plant, PlantSpec, TileKind, clock::Clock, shifts};
+use super::{DEPTH_MAX, MachineSpec, PlaceKind, Plant, PlantSpec, TileKind, TileSpec, clock::Clock, computed, shifts};
 use crate::{
+    description::{Location, Scalar},
     expr::Expr,
     limits::{DEVICE_NAME_BYTES_MAX, METRIC_NAME_BYTES_MAX},
-    problem::{SpecProblem, is_name},
+    problem::{SpecProblem, did_you_mean, is_name},
+    schema::DeviceTypeSpec,
+    signal::Kind,
     time::Span,
 };
 
@@ -14,6 +17,10 @@ const TILES_MAX: usize = 100;
 const MORE_SERIES_MAX: usize = 7;
 const SHORT_STOP_MAX: Span = Span::from_secs(3600);
 const UNIT_BYTES_MAX: usize = 32;
+const ATTRIBUTES_MAX: usize = 64;
+const ATTRIBUTE_BYTES_MAX: usize = 128;
+/// Enrichment has facts of these names.
+const NO_ATTRIBUTES: [&str; 4] = ["type", "place", "latitude", "longitude"];
 const DAY: i64 = 86_400;
 
 #[derive(Default)]
@@ -52,6 +59,74 @@ impl Check {
         self.that(low.zip(high).is_none_or(|(low, high)| low <= high), key, "must not be above `high`");
     }
 
+    fn facts(&mut self, location: Option<Location>, attributes: &BTreeMap<String, Scalar>) {
+        let range = "needs a latitude from -90 to 90, and a longitude from -180 to 180";
+        self.that(location.is_none_or(Location::is_valid), "location", range);
+        self.that(attributes.len() <= ATTRIBUTES_MAX, "attributes", "there can be at most 64");
+        for (name, value) in attributes {
+            let key = format!("attributes.{name}");
+            self.that(is_name(name), &key, "use 1 to 64 letters, digits, `-` and `_` for its name");
+            self.that(!NO_ATTRIBUTES.contains(&&**name), &key, "use the key `type`, `place` or `location` instead");
+            self.that(is_text(&value.to_string(), ATTRIBUTE_BYTES_MAX), &key, "must be one line of 1 to 128 bytes");
+        }
+    }
+
+    fn tiles(&mut self, list: &str, tiles: &[TileSpec]) {
+        self.that(tiles.len() <= TILES_MAX, list, "a dashboard has at most 100");
+        for (at, tile) in tiles.iter().enumerate() {
+            let key = |key| format!("{list}[{at}].{key}");
+            self.that(tile.device.is_some() || tile.kind != TileKind::Chart, &key("device"), "a chart needs one");
+            self.that(tile.device.is_some() == tile.metric.is_some(), &key("metric"), "it belongs to a `device`");
+            self.that(tile.range.is_none_or(|range| range > Span::ZERO), &key("range"), "must be longer than 0s");
+            let more_max = if tile.kind == TileKind::Chart { MORE_SERIES_MAX } else { 0 };
+            self.that(tile.more.len() <= more_max, &key("more"), "only a chart has further metrics, at most 7");
+            self.limits(&key("low"), tile.low, tile.high);
+        }
+    }
+
+    /// The keys that a type can have too.
+    fn machine(&mut self, machine: &MachineSpec) {
+        self.dated(machine.from.as_deref());
+        self.facts(machine.location, &machine.attributes);
+        let gaps = Span::from_secs(1)..=Span::from_secs(7 * DAY);
+        self.that(machine.max_gap.is_none_or(|gap| gaps.contains(&gap)), "max_gap", "must be from 1s to 7d");
+        self.that(machine.cycle.is_none_or(|cycle| cycle > Span::ZERO), "cycle", "must be longer than 0s");
+        let is_counted = machine.pieces.is_some();
+        let can_be_rated = is_counted && machine.state.is_some();
+        self.that(machine.cycle.is_none() || can_be_rated, "cycle", "needs `pieces` and `state`");
+        self.that(machine.cycles.is_empty() || can_be_rated, "cycles", "needs `pieces` and `state`");
+        self.that(machine.cycles.values().all(|cycle| *cycle > Span::ZERO), "cycles", "must be longer than 0s");
+        let is_short = |length: Span| (Span::ZERO..=SHORT_STOP_MAX).contains(&length);
+        self.that(machine.short_stop.is_none_or(is_short), "short_stop", "must be from 0s to 1h");
+        let is_percent = |target: f64| target > 1.0 && target <= 100.0;
+        self.that(machine.target.is_none_or(is_percent), "target", "write it in percent, such as 85");
+        self.that(machine.scrap.is_none() || is_counted, "scrap", "needs `pieces`");
+        for (name, metric) in &machine.metrics {
+            let gaps = Span::from_secs(1)..=Span::from_secs(400 * DAY);
+            let key = |key| format!("metrics.{name}.{key}");
+            self.that(metric.max_gap.is_none_or(|gap| gaps.contains(&gap)), &key("max_gap"), "must be from 1s to 400d");
+            let is_rate = |rate: f64| rate.is_finite() && rate > 0.0;
+            self.that(metric.max_rate.is_none_or(is_rate), &key("max_rate"), "must be above 0");
+            let can_change = matches!(machine.meaning_of(name).kind, Some(Kind::Counter | Kind::Amount));
+            self.that(metric.from.is_none() || can_change, &key("from"), "needs the kind `counter` or `amount`");
+            self.limits(&key("low"), metric.low, metric.high);
+        }
+        self.that(machine.states.is_empty() || machine.state.is_some(), "states", "needs `state`");
+    }
+
+    /// `has_turn` says whether it can be computed after the metrics that it reads.
+    fn formula(&mut self, metric: &str, unit: Option<&str>, expr: &str, has_turn: bool) {
+        self.that(is_text(metric, METRIC_NAME_BYTES_MAX), "metric", "must have 1 to 128 bytes");
+        self.that(unit.is_none_or(|unit| is_text(unit, UNIT_BYTES_MAX)), "unit", "must have 1 to 32 bytes");
+        match Expr::compile(expr) {
+            Err(error) => self.that(false, "expr", &error.message),
+            Ok(expr) => {
+                self.that(expr.metrics().next().is_some(), "expr", "it reads no metric");
+                self.that(has_turn, "expr", "it needs its own result: give the new metric another name");
+            }
+        }
+    }
+
     pub fn that(&mut self, holds: bool, key: &str, otherwise: &str) {
         self.found.extend((!holds).then(|| SpecProblem::new(format!("{}.{key}", self.entry), otherwise)));
     }
@@ -63,8 +138,9 @@ fn is_text(text: &str, bytes_max: usize) -> bool {
 
 impl PlantSpec {
     /// `mails` are the names of the receivers of mails.
-    pub fn problems(&self, mails: &[&str]) -> Vec<SpecProblem> {
-        let (plant, mut check) = (Plant::new(self.clone(), None), Check::default());
+    pub fn problems(&self, mails: &[&str], types: &[DeviceTypeSpec]) -> Vec<SpecProblem> {
+        let plant = Plant::with_types(self.clone(), None, types, &[]);
+        let mut check = Check::default();
         plant.check_places(&mut check);
         plant.check_machines(&mut check);
         plant.check_computed(&mut check);
@@ -76,16 +152,7 @@ impl PlantSpec {
         }
         for (at, board) in self.dashboards.iter().enumerate() {
             check.entry("dashboards", at, &board.name);
-            check.that(board.tiles.len() <= TILES_MAX, "tiles", "a dashboard has at most 100");
-            for (at, tile) in board.tiles.iter().enumerate() {
-                let key = |key| format!("tiles[{at}].{key}");
-                check.that(tile.device.is_some() || tile.kind != TileKind::Chart, &key("device"), "a chart needs one");
-                check.that(tile.device.is_some() == tile.metric.is_some(), &key("metric"), "it belongs to a `device`");
-                check.that(tile.range.is_none_or(|range| range > Span::ZERO), &key("range"), "must be longer than 0s");
-                let more_max = if tile.kind == TileKind::Chart { MORE_SERIES_MAX } else { 0 };
-                check.that(tile.more.len() <= more_max, &key("more"), "only a chart has further metrics, at most 7");
-                check.limits(&key("low"), tile.low, tile.high);
-            }
+            check.tiles("tiles", &board.tiles);
         }
         for (at, report) in self.reports.iter().enumerate() {
             check.entry("reports", at, &report.name);
@@ -100,11 +167,34 @@ impl PlantSpec {
     }
 }
 
+impl DeviceTypeSpec {
+    /// The problems of what it says about its machines. `place` is that of the type.
+    pub(crate) fn problems_of_machines(&self, place: &str) -> Vec<SpecProblem> {
+        let mut check = Check { entry: format!("{place}.machine"), ..Check::default() };
+        if let Some(common) = &self.machine {
+            check
+                .machine(&self.completed(&MachineSpec { attributes: common.attributes.clone(), ..Default::default() }));
+        }
+        check.entry = place.to_owned();
+        check.tiles("dashboard", &self.dashboard);
+        let formulas = computed::in_order(&[], std::slice::from_ref(self));
+        for (at, computed) in self.computed.iter().enumerate() {
+            check.entry = format!("{place}.computed[{at}]");
+            let is_first = self.computed[..at].iter().all(|other| other.metric != computed.metric);
+            check.that(is_first, "metric", "the type computes it twice");
+            let has_turn = formulas.iter().any(|formula| formula.name == format!("{}/{}", self.name, computed.metric));
+            check.formula(&computed.metric, computed.unit.as_deref(), &computed.expr, has_turn);
+        }
+        check.found
+    }
+}
+
 impl Plant {
     fn check_places(&self, check: &mut Check) {
         for (at, place) in self.spec.places.iter().enumerate() {
             check.entry("places", at, &place.name);
             check.dated(place.from.as_deref());
+            check.facts(place.location, &place.attributes);
             check.that(self.machine(&place.name).is_none(), "name", "a machine has this name");
             if let Some(area) = &place.place {
                 let is_area = self.place(area).is_some_and(|of| of.kind == PlaceKind::Area);
@@ -116,39 +206,35 @@ impl Plant {
         }
     }
 
+    /// `parameters` are those of each type.
+    fn check_type(&self, machine: &MachineSpec, parameters: &[BTreeSet<String>], check: &mut Check) {
+        let Some(name) = &machine.device_type else {
+            check.that(machine.parameters.is_empty(), "parameters", "needs `type`");
+            return check.that(machine.source.is_none(), "source", "needs `type`");
+        };
+        let Some(at) = self.types.iter().position(|spec| spec.name == *name) else {
+            let meant = did_you_mean(name, self.types.iter().map(|spec| spec.name.as_str()));
+            let meant = meant.map(|meant| format!(": {meant}")).unwrap_or_default();
+            return check.that(false, "type", &format!("there is no device type `{name}`{meant}"));
+        };
+        check.that(machine.source.is_none() || self.types[at].source.is_some(), "source", "its type has none");
+        let own = machine.source.as_ref().map(|source| source.parameters()).unwrap_or_default();
+        for unknown in
+            machine.parameters.keys().filter(|given| !parameters[at].contains(*given) && !own.contains(*given))
+        {
+            check.that(false, &format!("parameters.{unknown}"), &format!("the type `{name}` has no `${{{unknown}}}`"));
+        }
+    }
+
     fn check_machines(&self, check: &mut Check) {
+        let parameters = Vec::from_iter(self.types.iter().map(DeviceTypeSpec::parameter_names));
         for (at, machine) in self.spec.machines.iter().enumerate() {
             check.entry("machines", at, &machine.name);
-            check.dated(machine.from.as_deref());
             if let Some(place) = &machine.place {
                 check.that(self.place(place).is_some(), "place", &format!("there is no line or area `{place}`"));
             }
-            let gaps = Span::from_secs(1)..=Span::from_secs(7 * DAY);
-            check.that(machine.max_gap.is_none_or(|gap| gaps.contains(&gap)), "max_gap", "must be from 1s to 7d");
-            check.that(machine.cycle.is_none_or(|cycle| cycle > Span::ZERO), "cycle", "must be longer than 0s");
-            let is_counted = machine.pieces.is_some();
-            let can_be_rated = is_counted && machine.state.is_some();
-            check.that(machine.cycle.is_none() || can_be_rated, "cycle", "needs `pieces` and `state`");
-            check.that(machine.cycles.is_empty() || can_be_rated, "cycles", "needs `pieces` and `state`");
-            check.that(machine.cycles.values().all(|cycle| *cycle > Span::ZERO), "cycles", "must be longer than 0s");
-            let is_short = |length: Span| (Span::ZERO..=SHORT_STOP_MAX).contains(&length);
-            check.that(machine.short_stop.is_none_or(is_short), "short_stop", "must be from 0s to 1h");
-            let is_percent = |target: f64| target > 1.0 && target <= 100.0;
-            check.that(machine.target.is_none_or(is_percent), "target", "write it in percent, such as 85");
-            check.that(machine.scrap.is_none() || is_counted, "scrap", "needs `pieces`");
-            for (name, metric) in &machine.metrics {
-                let gaps = Span::from_secs(1)..=Span::from_secs(400 * DAY);
-                let key = |key| format!("metrics.{name}.{key}");
-                check.that(
-                    metric.max_gap.is_none_or(|gap| gaps.contains(&gap)),
-                    &key("max_gap"),
-                    "must be from 1s to 400d",
-                );
-                let is_rate = |rate: f64| rate.is_finite() && rate > 0.0;
-                check.that(metric.max_rate.is_none_or(is_rate), &key("max_rate"), "must be above 0");
-                check.limits(&key("low"), metric.low, metric.high);
-            }
-            check.that(machine.states.is_empty() || machine.state.is_some(), "states", "needs `state`");
+            self.check_type(machine, &parameters, check);
+            check.machine(machine);
         }
     }
 
@@ -156,20 +242,8 @@ impl Plant {
         for (at, computed) in self.spec.computed.iter().enumerate() {
             check.entry("computed", at, &computed.name);
             check.that(!computed.devices.is_empty(), "devices", "name at least one, or `*` for all");
-            check.that(is_text(computed.metric(), METRIC_NAME_BYTES_MAX), "metric", "must have 1 to 128 bytes");
-            check.that(
-                computed.unit.iter().all(|unit| is_text(unit, UNIT_BYTES_MAX)),
-                "unit",
-                "must have 1 to 32 bytes",
-            );
-            match Expr::compile(&computed.expr) {
-                Err(error) => check.that(false, "expr", &error.message),
-                Ok(expr) => {
-                    check.that(expr.metrics().next().is_some(), "expr", "it reads no metric");
-                    let has_turn = self.formulas.iter().any(|formula| formula.name == computed.name);
-                    check.that(has_turn, "expr", "it needs its own result: give the new metric another name");
-                }
-            }
+            let has_turn = self.formulas.iter().any(|formula| formula.name == computed.name);
+            check.formula(computed.metric(), computed.unit.as_deref(), &computed.expr, has_turn);
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     batch::{Batch, Column, ColumnValues, Metric, Run, Shape},
     expr::{EventView, Expr, Held, Outcome},
     limits::{METRICS_PER_EVENT_MAX, VALUE_BYTES_MAX},
-    schema::Pattern,
+    schema::{DeviceTypeSpec, Pattern, template::TypeComputed},
     signal::Turn,
     value::Quality,
 };
@@ -27,6 +27,8 @@ pub(super) struct Formula {
     metric: Box<str>,
     unit: Box<str>,
     devices: Vec<Pattern>,
+    /// The position of the type whose devices it is for.
+    of_type: Option<usize>,
     expr: Expr,
 }
 
@@ -36,26 +38,45 @@ impl ComputedSpec {
     }
 }
 
-/// Without those that cannot be compiled, or that need their own result.
-pub(super) fn in_order(specs: &[ComputedSpec]) -> Vec<Formula> {
+/// Without those that cannot be compiled, or that need their own result. Those of types come after the others, which
+/// they do not replace.
+pub(super) fn in_order(specs: &[ComputedSpec], types: &[DeviceTypeSpec]) -> Vec<Formula> {
     let compiled = |spec: &ComputedSpec| {
         let (name, metric, unit) =
             (spec.name.clone(), spec.metric().into(), spec.unit.clone().unwrap_or_default().into());
         let devices = spec.devices.iter().map(|pattern| Pattern::new(pattern)).collect();
-        Some(Formula { name, metric, unit, devices, expr: Expr::compile(&spec.expr).ok()? })
+        Some(Formula { name, metric, unit, devices, of_type: None, expr: Expr::compile(&spec.expr).ok()? })
     };
-    let (mut left, mut ordered) = (Vec::from_iter(specs.iter().filter_map(compiled)), Vec::new());
-    while let Some(at) =
-        left.iter().position(|one| one.expr.metrics().all(|input| left.iter().all(|of| *of.metric != *input)))
-    {
+    let mut left = Vec::from_iter(specs.iter().filter_map(compiled));
+    for (at, of) in types.iter().enumerate() {
+        for TypeComputed { metric, expr, unit } in of.computed.iter().cloned() {
+            let name = format!("{}/{metric}", of.name);
+            let spec = ComputedSpec { name, metric: Some(metric), devices: Vec::new(), expr, unit };
+            left.extend(compiled(&spec).map(|formula| Formula { of_type: Some(at), ..formula }));
+        }
+    }
+    let mut ordered = Vec::new();
+    while let Some(at) = left.iter().position(|one| !left.iter().any(|other| one.reads(other))) {
         ordered.push(left.remove(at));
     }
     ordered
 }
 
 impl Formula {
-    fn runs<'a>(&'a self, batch: &'a Batch) -> impl Iterator<Item = &'a Run> {
-        batch.runs().iter().filter(|run| self.devices.iter().any(|pattern| pattern.matches(batch.device(run))))
+    fn reads(&self, other: &Formula) -> bool {
+        let may_meet = self.of_type.zip(other.of_type).is_none_or(|(one, other)| one == other);
+        may_meet && self.expr.metrics().any(|input| *input == *other.metric)
+    }
+
+    fn is_for(&self, plant: &Plant, device: &str) -> bool {
+        match self.of_type {
+            Some(_) => plant.type_index.position(device) == self.of_type,
+            None => self.devices.iter().any(|pattern| pattern.matches(device)),
+        }
+    }
+
+    fn runs<'a>(&'a self, plant: &'a Plant, batch: &'a Batch) -> impl Iterator<Item = &'a Run> {
+        batch.runs().iter().filter(|run| self.is_for(plant, batch.device(run)))
     }
 
     /// Writes results, which are in the order of their rows.
@@ -140,7 +161,7 @@ impl Computer {
         let (binding, devices) = (expr.bind(&batch.shape), self.held.entry(formula.name.clone()).or_default());
         let input_count = expr.metrics().count();
         let turns = self.turns.entry(formula.name.clone()).or_default();
-        for run in formula.runs(batch).filter(|run| run.rows().any(is_accepted)) {
+        for run in formula.runs(plant, batch).filter(|run| run.rows().any(is_accepted)) {
             let device = batch.device(run);
             let (held, device_type) = (devices.entry(device.to_owned()).or_default(), type_of(device));
             for row in run.rows().filter(|row| is_accepted(*row) && inputs.iter().any(|input| input.is_present(*row))) {
@@ -177,7 +198,7 @@ impl Computer {
 impl Plant {
     pub fn is_computed(&self, device: &str, metric: &str) -> bool {
         let mut formulas = self.formulas.iter().filter(|formula| *formula.metric == *metric);
-        formulas.any(|formula| formula.devices.iter().any(|pattern| pattern.matches(device)))
+        formulas.any(|formula| formula.is_for(self, device))
     }
 
     /// Stored events without their computed metrics, to compare them with events that a device sends again.
@@ -185,7 +206,7 @@ impl Plant {
         let mut sent = Cow::Borrowed(stored);
         for formula in &self.formulas {
             let Some(at) = stored.shape.position(&formula.metric) else { continue };
-            for run in formula.runs(stored) {
+            for run in formula.runs(self, stored) {
                 sent.to_mut().columns[at].present.get_or_insert_with(|| vec![true; stored.rows()])[run.rows()]
                     .fill(false);
             }

@@ -20,6 +20,7 @@ use crate::{
     erased::Erased,
     ids::device_hash,
     planted::{self, Bug},
+    signal::Kind,
     time::{Span, Timestamp},
 };
 
@@ -164,16 +165,30 @@ fn texts(plant: &Plant) -> BTreeMap<(List, String), String> {
     let mut all = BTreeMap::new();
     for machine in spec.machines.iter().filter(|machine| machine.has_figures()) {
         let meaning = |(name, look): (&String, &MetricLook)| {
-            let MetricLook { kind, max_gap, max_rate, .. } = *look;
-            let meaning = MetricLook { kind, max_gap, max_rate, ..MetricLook::default() };
+            let MetricLook { kind, from, max_gap, max_rate, .. } = *look;
+            let meaning = MetricLook { kind, from, max_gap, max_rate, ..MetricLook::default() };
             let matters = meaning != MetricLook::default() && machine.inputs().any(|input| input == name);
             matters.then(|| (name.clone(), meaning))
         };
         let metrics = machine.metrics.iter().filter_map(meaning).collect();
-        let essence = MachineSpec { name: String::new(), label: None, metrics, ..machine.clone() };
+        let essence = MachineSpec {
+            name: String::new(),
+            label: None,
+            device_type: None,
+            parameters: BTreeMap::new(),
+            source: None,
+            location: None,
+            attributes: BTreeMap::new(),
+            contacts: Vec::new(),
+            metrics,
+            ..machine.clone()
+        };
         all.extend([entry(List::Machines, &machine.name, &essence)]);
     }
-    all.extend(spec.places.iter().map(|of| entry(List::Places, &of.name, &PlaceSpec { label: None, ..of.clone() })));
+    for place in &spec.places {
+        let essence = PlaceSpec { label: None, location: None, attributes: BTreeMap::new(), ..place.clone() };
+        all.extend([entry(List::Places, &place.name, &essence)]);
+    }
     all.extend(spec.shifts.iter().map(|of| entry(List::Shifts, &of.name, of)));
     all.extend(spec.holidays.iter().map(|of| entry(List::Holidays, &of.name, of)));
     all.extend(spec.reasons.iter().map(|of| entry(List::Reasons, &of.name, of)));
@@ -237,6 +252,25 @@ impl<T> Dated<T> {
     }
 }
 
+impl Dated<MachineSpec> {
+    /// A kind with a date of its own says what the readings of all times are, so earlier editions get it too.
+    fn with_dated_kinds(mut self) -> Dated<MachineSpec> {
+        let newest = self.0.iter().rev().find_map(|edition| edition.value.clone()).unwrap_or_default();
+        for (name, look) in newest.metrics.iter().filter(|(_, look)| look.from.is_some()) {
+            let kind = newest.meaning_of(name).kind;
+            for edition in &mut self.0 {
+                let Some(spec) = &mut edition.value else { continue };
+                let own = spec.metrics.entry(name.clone()).or_default();
+                own.kind = kind;
+                own.from = look.from;
+                let date = look.from.map_or(0, |since| since.0.0.unsigned_abs());
+                edition.hash = mix(mix(edition.hash, date), u64::from(kind == Some(Kind::Amount)));
+            }
+        }
+        self
+    }
+}
+
 impl History {
     /// An entry without a version counts as written `now`. A renamed machine has the versions of its former name.
     pub fn new(versions: &Versions, plant: &Plant, corrections: &Book, now: Timestamp) -> History {
@@ -274,7 +308,8 @@ impl History {
         };
         let holiday = |(_, versions)| Dated::new(versions, &clock, true, |spec: HolidaySpec| Holiday::of(&spec));
         let machines = BTreeMap::from_iter(
-            of(List::Machines).map(|(name, versions)| (name, Dated::new(versions, &clock, true, Some))),
+            of(List::Machines)
+                .map(|(name, versions)| (name, Dated::new(versions, &clock, true, Some).with_dated_kinds())),
         );
         let present = plant.spec.machines.iter().map(|machine| &machine.name);
         let removed = machines.keys().filter(|name| plant.machine(name).is_none());
@@ -395,6 +430,15 @@ impl<'a> Machine<'a> {
 
     pub fn eras(&self) -> impl Iterator<Item = &Era<'a>> {
         self.eras.iter().filter_map(|(_, era)| era.as_ref())
+    }
+
+    /// A metric that a shift with this end reads as an amount, and queries as a counter, or the other way around.
+    pub fn of_other_kind(&self, end: Timestamp) -> Option<&'a str> {
+        let earlier = self.at(end)?.spec;
+        let present = self.eras().last()?.spec;
+        let is_amount = |spec: &MachineSpec, metric| spec.meaning_of(metric).is_amount_at(end);
+        let mut shared = earlier.inputs().filter(|metric| present.inputs().any(|input| input == *metric));
+        shared.find(|metric| is_amount(earlier, metric) != is_amount(present, metric))
     }
 
     /// The metrics that its figures have been computed from.

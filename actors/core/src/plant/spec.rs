@@ -5,7 +5,12 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{signal::Kind, time::Span};
+use crate::{
+    description::{Location, Quoted, Scalar, Since},
+    schema::template::Template,
+    signal::Kind,
+    time::Span,
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -47,6 +52,12 @@ pub struct PlaceSpec {
     /// machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lead: Option<String>,
+    /// Where it is. It holds for the machines in it. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<Location>,
+    /// Facts of your own that hold for the machines in it. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, Scalar>,
     /// The day or time from which this edit holds, such as `2027-03-01`. Finished shifts since then are revised. Default: unset,
     /// which means from the present shift on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,7 +72,7 @@ pub enum PlaceKind {
     Area,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MachineSpec {
     /// Name of the device.
@@ -72,6 +83,26 @@ pub struct MachineSpec {
     /// Its line or area. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
+    /// Its device type, from which it gets its source and all keys that it does not set. `""` in the place of a metric says
+    /// that it lacks one of its type. Default: the first type whose patterns match, without that one's source and topic.
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    pub device_type: Option<String>,
+    /// The values of the placeholders in its type, such as `address`. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parameters: BTreeMap<String, Scalar>,
+    /// The keys in which its source differs from that of its type. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Template>,
+    /// Where it stands. Default: the location of its place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<Location>,
+    /// Facts of your own, such as `vendor`, by which queries, windows, rules and sinks select. Up to 64. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, Scalar>,
+    /// Names of receivers. Its alerts go to these, and to those with `every_device`. Default: empty, which leaves the choice
+    /// to the receivers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub contacts: Vec<String>,
     /// What its metrics mean and how they are shown, by name. Default: empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<String, MetricLook>,
@@ -130,6 +161,14 @@ pub struct MetricLook {
     /// `state` are states, its `pieces` and `scrap` are counters, and the rest are measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,
+    /// The day or time from which the device has sent this `kind`, in UTC unless it has an offset. Before it, an amount was
+    /// a counter, and a counter an amount. `1970-01-01` covers the past. Default: unset, with which queries read all times
+    /// by this kind, and finished shifts keep the kind that they had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<Since>,
+    /// `text` or `number`: what digits in quotes are. Default: what its schema says, or else the node guesses.
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    pub quoted: Option<Quoted>,
     /// How long a reading holds at most, from 1s to 400d. Default: unset, which follows how often it is sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_gap: Option<Span>,
@@ -145,6 +184,27 @@ pub struct MetricLook {
     /// The value that it should have. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<f64>,
+}
+
+impl MetricLook {
+    /// With the keys of `other` that it does not set.
+    #[must_use]
+    pub fn or(&self, other: &MetricLook) -> MetricLook {
+        MetricLook {
+            label: self.label.clone().or_else(|| other.label.clone()),
+            unit: self.unit.clone().or_else(|| other.unit.clone()),
+            decimals: self.decimals.or(other.decimals),
+            kind: self.kind.or(other.kind),
+            // A date belongs to its kind.
+            from: self.from.or(other.from.filter(|_| self.kind.is_none())),
+            quoted: self.quoted.or(other.quoted),
+            max_gap: self.max_gap.or(other.max_gap),
+            max_rate: self.max_rate.or(other.max_rate),
+            low: self.low.or(other.low),
+            high: self.high.or(other.high),
+            target: self.target.or(other.target),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -111,7 +111,7 @@ impl MachineSpec {
             let shortest = self.cycles.values().copied().chain(self.cycle).min();
             let rate_max =
                 shortest.map_or(RateLimit::Unknown, |cycle| RateLimit::Expected(PACE_MAX / cycle.as_secs_f64()));
-            meaning = Meaning { kind: Some(Kind::Counter), gap_max: self.max_gap, rate_max };
+            meaning = Meaning { kind: Some(Kind::Counter), gap_max: self.max_gap, rate_max, since: None };
         } else if is(&self.state) {
             meaning = Meaning { kind: Some(Kind::State), gap_max: self.max_gap, ..meaning };
         } else if is(&self.product) {
@@ -120,6 +120,7 @@ impl MachineSpec {
         let Some(declared) = self.metrics.get(metric) else { return meaning };
         Meaning {
             kind: declared.kind.or(meaning.kind),
+            since: declared.from.map(|since| since.0),
             gap_max: declared.max_gap.or(meaning.gap_max),
             rate_max: declared.max_rate.map_or(meaning.rate_max, RateLimit::Declared),
         }

@@ -42,7 +42,7 @@ pub fn history_of(edits: &[(Timestamp, &str)]) -> History {
     let mut versions = Versions::default();
     for (now, text) in edits {
         let writer = Writer { node: "north", now: *now, is_of_site: &|_, _| true, is_sure: &|_, _| true };
-        assert_eq!(plant(text).spec.problems(&[]), []);
+        assert_eq!(plant(text).spec.problems(&[], &[]), []);
         versions.missing(&plant(text), &writer).into_iter().for_each(|version| versions.add(version));
     }
     let (now, text) = edits[edits.len() - 1];
@@ -133,7 +133,7 @@ fn contradictions_are_named() {
         (r#"machines = [{ name = "a", cycles = { cup = "1s" } }]"#, "machines[0].cycles"),
         (r#"reports = [{ name = "a", receiver = "nobody" }]"#, "reports[0].receiver"),
     ] {
-        let places = Vec::from_iter(plant(text).spec.problems(&[]).into_iter().map(|problem| problem.place));
+        let places = Vec::from_iter(plant(text).spec.problems(&[], &[]).into_iter().map(|problem| problem.place));
         assert_eq!(places, [format!("plant.{place}")]);
     }
 }

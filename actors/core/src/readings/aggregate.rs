@@ -30,6 +30,18 @@ pub enum Part {
 }
 
 impl Aggregate {
+    /// What remains of readings that add up: the first one, and the last one with the sum of the others.
+    pub fn amounts(&self) -> Vec<Sample> {
+        let since = Timestamp(self.first.0);
+        let last = Sample::of_number(Timestamp(self.last.0), self.last.1);
+        if self.first.0 == self.last.0 {
+            return vec![Sample::of_number(since, self.sum + self.lost).with(Remains::Reading)];
+        }
+        let intervals = u32::try_from(self.count.saturating_sub(1)).unwrap_or(u32::MAX);
+        let rest = Remains::Sum { since, sum: self.sum - self.first.1 + self.lost, intervals };
+        vec![Sample::of_number(since, self.first.1).with(Remains::Reading), last.with(rest)]
+    }
+
     #[inline]
     pub fn of(time: i64, value: f64) -> Aggregate {
         Aggregate { count: 1, sum: value, lost: 0.0, min: value, max: value, first: (time, value), last: (time, value) }

@@ -146,9 +146,16 @@ fn check_expr(place: String, source: &str, found: &mut Vec<SpecProblem>) {
 }
 
 fn check_types(place: &str, spec: &RuleSpec, types: &[String], found: &mut Vec<SpecProblem>) {
-    if matches!(spec.when, Condition::Window { .. }) && !spec.places.is_empty() {
-        found.push(SpecProblem::new(format!("{place}.places"), "a rule on a window applies to all of its panes"));
+    let selections = [
+        ("places", !spec.places.is_empty()),
+        ("attributes", !spec.attributes.is_empty()),
+        ("near", spec.near.is_some()),
+    ];
+    for (key, _) in selections.iter().filter(|(_, is_set)| *is_set && matches!(spec.when, Condition::Window { .. })) {
+        let problem = SpecProblem::new(format!("{place}.{key}"), "a rule on a window applies to all of its panes");
+        found.push(problem.hint(format!("set `{key}` of the window instead")));
     }
+    found.extend(crate::description::Traits::problem(spec.near, &format!("{place}.near")));
     if matches!(spec.when, Condition::Window { .. }) && !spec.device_types.is_empty() {
         let problem =
             SpecProblem::new(format!("{place}.device_types"), "a rule on a window applies to all of its panes");

@@ -81,7 +81,7 @@ impl Orphans {
                 let is_of_type =
                     rule.device_types.is_empty() || rule.device_types.iter().any(|of| Some(&**of) == device_type);
                 let is_due = silent >= after.0.saturating_add(rule.hold.0) && waited >= GRACE.min(*after);
-                if is_of_type && is_due && plant.selects(name, &rule.places) && !orphan.done.contains(&rule.name) {
+                if is_of_type && is_due && rule.selects(plant, name) && !orphan.done.contains(&rule.name) {
                     // The replica may have got later events since it was read: from a peer, or in a short return of its node.
                     if let Some(heard) =
                         remains.state().and_then(|state| state.heard).filter(|at| Some(*at) > orphan.heard)

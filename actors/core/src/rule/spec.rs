@@ -3,7 +3,14 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{expr::Expr, learned::LearnedSpec, plant::StateKind, time::Span, value::Quality};
+use crate::{
+    description::{Circle, Scalar, Traits},
+    expr::Expr,
+    learned::LearnedSpec,
+    plant::{Plant, StateKind},
+    time::Span,
+    value::Quality,
+};
 
 /// A condition that raises an alert for each device (or window key) for which it holds.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -28,6 +35,12 @@ pub struct RuleSpec {
     /// Only these machines, and those of these lines and areas; empty means all. Default: empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub places: Vec<String>,
+    /// Only devices with these attributes; `*` in a value stands for any run of characters. Default: empty.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub attributes: std::collections::BTreeMap<String, Scalar>,
+    /// Only devices within so many meters of a location. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub near: Option<Circle>,
     /// Within this time the node sends at most two notifications that the same alert of a device fires: when it fires,
     /// and when it fires again after it ended. Default: 5m.
     #[serde(default = "Span::seconds::<300>")]
@@ -49,6 +62,16 @@ pub struct RuleSpec {
     /// rule that it may replace. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shadow: bool,
+    /// It is a copy of one in a device type.
+    #[serde(skip)]
+    pub is_of_type: bool,
+}
+
+impl RuleSpec {
+    /// Whether a device has the place, the attributes and the location that it asks for.
+    pub fn selects(&self, plant: &Plant, device: &str) -> bool {
+        plant.selects(device, &self.places) && Traits::new(&self.attributes, self.near).fit(plant.description(device))
+    }
 }
 
 /// When a rule's condition holds.

@@ -17,6 +17,9 @@ fn types() -> Vec<String> {
 fn spec(name: &str, when: Condition) -> RuleSpec {
     RuleSpec {
         places: Vec::new(),
+        attributes: Default::default(),
+        near: None,
+        is_of_type: false,
         name: name.into(),
         when,
         hold: Span::ZERO,

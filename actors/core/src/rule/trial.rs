@@ -51,7 +51,7 @@ impl Trial {
     /// All problems of the rule.
     pub fn new(rule: RuleSpec, types: Vec<DeviceTypeSpec>) -> Result<Trial, Vec<SpecProblem>> {
         let names: Vec<String> = types.iter().map(|spec| spec.name.clone()).collect();
-        let types = types.into_iter().map(|spec| DeviceTypeSpec { schema: None, ..spec }).collect();
+        let types = types.into_iter().map(|spec| DeviceTypeSpec { schema: None, trial: None, ..spec }).collect();
         let window = match &rule.when {
             Condition::Window { window, .. } => window.clone(),
             _ => String::new(),

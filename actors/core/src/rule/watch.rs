@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     batch::{Batch, Column, ColumnValues, DeviceRef, Run, Shape},
+    description::Traits,
     expr::{Binding, EventView, Expr, Held, Outcome, Truth, type_name},
     identity,
     learned::{GIVEN_MAX, LearnedSpec, Models, REASON, Reading, Verdict},
@@ -32,6 +33,7 @@ pub(super) struct Rule {
     /// Positions in the list of types; `None` means all devices, with or without a type.
     pub types: Option<Vec<u32>>,
     places: Vec<String>,
+    traits: Traits,
     pub facts: Vec<(String, Expr)>,
     pub qualities: Qualities,
     /// The subject of the condition. Statistics from another one are discarded.
@@ -123,6 +125,7 @@ impl Rule {
             hold: spec.hold,
             types: (!spec.device_types.is_empty()).then(|| spec.device_types.iter().filter_map(position).collect()),
             places: spec.places.clone(),
+            traits: Traits::new(&spec.attributes, spec.near),
             facts: facts.collect(),
             condition: identity::of_condition(&spec.when),
             slots: Vec::new(),
@@ -138,7 +141,9 @@ impl Rule {
     }
 
     pub fn concerns(&self, plant: &Plant, device: &str, device_type: u32) -> bool {
-        self.types.as_ref().is_none_or(|types| types.contains(&device_type)) && plant.selects(device, &self.places)
+        self.types.as_ref().is_none_or(|types| types.contains(&device_type))
+            && plant.selects(device, &self.places)
+            && (self.traits.is_empty() || self.traits.fit(plant.description(device)))
     }
 
     pub fn slot(&mut self, index: u32) -> &mut Slot {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{DeviceTypeSpec, Pattern, SchemaSpec};
+use super::{DeviceTypeSpec, SchemaSpec, TypeIndex};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -27,13 +27,13 @@ impl Importance {
 /// The importance of every device and metric. A device type is given by its position in the list of types.
 #[derive(Clone, Debug, Default)]
 pub struct Importances {
+    index: TypeIndex,
     types: Vec<DeviceType>,
     has_critical: bool,
 }
 
 #[derive(Clone, Debug)]
 struct DeviceType {
-    patterns: Vec<Pattern>,
     own: Importance,
     metrics: BTreeMap<String, Importance>,
     is_critical: bool,
@@ -48,15 +48,15 @@ impl Importances {
                 .collect();
             let own = spec.importance.unwrap_or_default();
             let is_critical = metrics.values().chain([&own]).any(|importance| *importance == Importance::Critical);
-            let patterns = spec.devices.iter().map(|pattern| Pattern::new(pattern)).collect();
-            DeviceType { patterns, own, metrics, is_critical }
+            DeviceType { own, metrics, is_critical }
         };
+        let index = TypeIndex::new(types);
         let types: Vec<DeviceType> = types.iter().map(device_type).collect();
-        Importances { has_critical: types.iter().any(|of| of.is_critical), types }
+        Importances { has_critical: types.iter().any(|of| of.is_critical), index, types }
     }
 
     pub fn type_of(&self, device: &str) -> Option<usize> {
-        self.types.iter().position(|of| of.patterns.iter().any(|pattern| pattern.matches(device)))
+        self.index.position(device)
     }
 
     pub fn of(&self, device_type: Option<usize>, metric: &str) -> Importance {

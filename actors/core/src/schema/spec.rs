@@ -1,24 +1,35 @@
 //! Device types and their schemas, as a user defines them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Importance;
-use crate::{admission::Dedup, sampling::SamplingSpec, value::ValueType};
+use super::{
+    Importance,
+    template::{MachineDefaults, Template, TypeComputed},
+};
+use crate::{
+    admission::Dedup, description::Scalar, plant::TileSpec, rule::RuleSpec, sampling::SamplingSpec, value::ValueType,
+};
 
-/// Devices whose names match belong to the type. If several types match, the first one in the file applies.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+/// A kind of device or machine. A device has the type that its entry in `plant.machines` names, or else the first one in
+/// the file whose patterns match its name.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceTypeSpec {
     /// Name of the type: letters, digits, `-` and `_`.
     pub name: String,
-    /// Patterns of device names with `*` for any run of characters, such as `press-*`.
+    /// Patterns of device names with `*` for any run of characters, such as `press-*`. Default: empty.
+    #[serde(default)]
     pub devices: Vec<String>,
     /// Name of the schema that events of these devices must satisfy. Default: unset, all events are accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema: Option<String>,
+    /// Name of a schema on trial. It rejects nothing, and the node counts the accepted events that it would reject.
+    /// Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<String>,
     /// When the node treats events of these devices as duplicates. Default: `ingest.dedup`, which has the same values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup: Option<Dedup>,
@@ -33,6 +44,31 @@ pub struct DeviceTypeSpec {
     /// the first matching entry applies. Critical metrics and those that a rule reads are always stored. Default: empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sampling: Vec<SamplingSpec>,
+    /// The source of each machine that names this type: the keys of an entry of `[sources]`, and its `kind`, such as
+    /// `modbus`. `${name}` stands for the machine, and `${address}` for its parameter `address`. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Template>,
+    /// The same for an entry of `[[mqtt.topics]]`. Its device is the machine. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic: Option<Template>,
+    /// The values of parameters that a machine does not give. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parameters: BTreeMap<String, Scalar>,
+    /// What its devices have in common. A machine can override each key. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<Arc<MachineDefaults>>,
+    /// Metrics that the node computes for its devices. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub computed: Vec<TypeComputed>,
+    /// Rules for its devices, with the keys of `[[rules]]`. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<RuleSpec>,
+    /// The tiles of each machine's dashboard, in which `${name}` stands for the machine. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dashboard: Vec<TileSpec>,
+    /// The machines that name this type. The [`Plant`](crate::plant::Plant) fills them in.
+    #[serde(skip)]
+    pub members: Vec<String>,
 }
 
 /// A versioned description of events. A change may add metrics and widen ranges. It must not change types or units, or

@@ -18,9 +18,7 @@ use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
-use super::{
-    Doubt, Doubts, KNOWN_MIN, Kind, Meaning, Reason, Remains, SAMPLES, Sample, Total, cadence::Cadence, median,
-};
+use super::{Doubt, Doubts, KNOWN_MIN, Meaning, Reason, Remains, SAMPLES, Sample, Total, cadence::Cadence, median};
 use crate::{
     correction::Added,
     planted::{self, Bug},
@@ -37,7 +35,8 @@ const ORDINARY: f64 = 1.5;
 const MODULI: [f64; 2] = [65_536.0, 4_294_967_296.0];
 
 /// How much a counter can rise in a second.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum RateLimit {
     #[default]
     Unknown,
@@ -99,6 +98,8 @@ struct Rise {
 #[derive(Clone, Debug)]
 pub struct Counter {
     meaning: Meaning,
+    /// Of the newest reading.
+    is_amount: bool,
     /// The steps before the first one are decided.
     levels: VecDeque<Level>,
     /// A later reading of the same time may replace it.
@@ -138,6 +139,7 @@ impl Counter {
     pub fn new(meaning: Meaning) -> Counter {
         Counter {
             meaning,
+            is_amount: false,
             levels: VecDeque::new(),
             newest: None,
             cadence: Cadence::default(),
@@ -160,7 +162,12 @@ impl Counter {
 
     /// Of equal times the highest reading counts.
     pub fn add(&mut self, sample: &Sample, steps: &mut Vec<Step>) {
-        if self.meaning.kind == Some(Kind::Amount) {
+        let is_amount = self.meaning.is_amount_at(sample.time);
+        if is_amount != self.is_amount {
+            self.finish(steps);
+            self.is_amount = is_amount;
+        }
+        if is_amount {
             return self.add_amount(sample, steps);
         }
         let summed = self.take_remains(sample);
@@ -185,7 +192,7 @@ impl Counter {
         let known_for = self.cadence.known_of(&self.meaning, Span(i64::MAX));
         let known_until = newest.last.saturating_add(known_for);
         let last = LastReading { time: newest.last, known_until, is_periodic: self.cadence.is_periodic() };
-        if self.meaning.kind != Some(Kind::Amount) {
+        if !self.is_amount {
             self.add_level(newest, steps);
         }
         while self.levels.len() > 1 {
@@ -220,7 +227,7 @@ impl Counter {
                 let doubts = Doubts::of(Doubt::new(Reason::Deleted, since, time, Some(amount)));
                 return Some(Box::new(Total { since, amount, doubts, ..Total::default() }));
             }
-            (&(Remains::Mean { since, .. } | Remains::Unknown { since }), _) => {
+            (&(Remains::Mean { since, .. } | Remains::Sum { since, .. } | Remains::Unknown { since }), _) => {
                 Doubt::new(Reason::Deleted, since, time, None)
             }
             (&Remains::Summary { length }, _) => Doubt::new(Reason::Deleted, time, time.saturating_add(length), None),
@@ -245,6 +252,10 @@ impl Counter {
             (None | Some(Remains::Reading), _) => {}
             (Some(&Remains::Repeats { since, intervals: count, .. }), Some(earlier)) if since == start => {
                 amount += f64::from(count.saturating_sub(1)) * earlier.value;
+                intervals = count.max(1);
+            }
+            (Some(&Remains::Sum { sum, intervals: count, .. }), _) => {
+                amount = sum;
                 intervals = count.max(1);
             }
             _ => doubts.add(Doubt::new(Reason::Deleted, start, end, None)),

@@ -48,6 +48,12 @@ pub enum Remains {
         mean: f64,
         has_only_risen: bool,
     },
+    /// The readings after `since`, with this one, have this sum. Only a search for amounts finds it.
+    Sum {
+        since: Timestamp,
+        sum: f64,
+        intervals: u32,
+    },
     Unknown {
         since: Timestamp,
     },
@@ -99,6 +105,11 @@ impl Sample {
             Datum::Text(text) => text.trim().parse::<f64>().ok().filter(|number| number.is_finite()),
             other => other.number(),
         }
+    }
+
+    /// Whether it tells the values of all readings since the sample before.
+    pub fn is_exact(&self) -> bool {
+        self.remains.as_deref().is_none_or(|remains| matches!(remains, Remains::Reading | Remains::Repeats { .. }))
     }
 
     pub fn total(&self) -> Option<&Total> {
@@ -193,6 +204,7 @@ impl Remains {
             Remains::Repeats { since, .. }
             | Remains::Total(Total { since, .. })
             | Remains::Mean { since, .. }
+            | Remains::Sum { since, .. }
             | Remains::Unknown { since } => Some(*since),
             Remains::Reading | Remains::Summary { .. } => None,
         }

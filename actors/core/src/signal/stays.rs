@@ -79,7 +79,7 @@ impl Stays {
             }
             Some(Remains::Total(_)) => return Some(stay.deleted(midpoint)),
             Some(Remains::Mean { mean, .. }) => return Some(stay.deleted(Some(*mean))),
-            Some(Remains::Unknown { .. }) => return Some(stay.deleted(None)),
+            Some(Remains::Sum { .. } | Remains::Unknown { .. }) => return Some(stay.deleted(None)),
             Some(Remains::Reading | Remains::Summary { .. }) | None => {}
         }
         stay.known_until = start.saturating_add(self.cadence.known_of(&self.meaning, interval));
@@ -113,7 +113,7 @@ mod tests {
     use crate::time::Span;
 
     const STATE: Meaning =
-        Meaning { kind: Some(Kind::State), gap_max: None, rate_max: super::super::RateLimit::Unknown };
+        Meaning { kind: Some(Kind::State), since: None, gap_max: None, rate_max: super::super::RateLimit::Unknown };
 
     fn minute(number: i64) -> Timestamp {
         Timestamp::from_millis(number * 60_000)

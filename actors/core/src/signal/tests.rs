@@ -440,3 +440,34 @@ fn a_wrong_figure_and_doubting_everything_are_found() {
         assert!(failures(0..50).iter().any(|failure| failure.starts_with(property)), "{bug:?}");
     }
 }
+
+fn counted(meaning: Meaning, samples: impl IntoIterator<Item = Sample>) -> (f64, bool) {
+    let mut counter = Counter::new(meaning);
+    let mut steps = Vec::new();
+    samples.into_iter().for_each(|sample| counter.add(&sample, &mut steps));
+    counter.finish(&mut steps);
+    (steps.iter().map(|step| step.amount).sum(), steps.iter().any(|step| !step.doubts.is_empty()))
+}
+
+#[test]
+fn a_counter_becomes_an_amount_at_its_date() {
+    let readings = (0..).zip([100.0, 103.0, 107.0, 5.0, 2.0]);
+    let samples = readings.map(|(at, value)| Sample::of_number(Timestamp::from_millis(at * 1000), value));
+    let meaning = Meaning { kind: Some(Kind::Amount), since: Some(Timestamp::from_millis(2500)), ..Meaning::default() };
+    assert_eq!(counted(meaning, samples), (14.0, false));
+}
+
+#[test]
+fn the_aggregates_of_deleted_amounts_keep_their_sum() {
+    let hour = |at: i64| Aggregate {
+        count: 4,
+        sum: 20.0,
+        lost: 0.0,
+        min: 2.0,
+        max: 9.0,
+        first: (at * 3_600_000_000_000, 3.0),
+        last: (at * 3_600_000_000_000 + 2_700_000_000_000, 6.0),
+    };
+    let meaning = Meaning { kind: Some(Kind::Amount), ..Meaning::default() };
+    assert_eq!(counted(meaning, (0..3).flat_map(|at| hour(at).amounts())), (60.0, false));
+}

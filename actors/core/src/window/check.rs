@@ -110,6 +110,11 @@ impl WindowSpec {
             let problem = SpecProblem::new("aggregates", "`increase` and `rate` need the counter of a single device");
             problems.push(problem.hint("compute `increase` and `rate` with by = \"device\""));
         }
+        if self.attribute.is_some() != (self.by == GroupBy::Attribute) {
+            let problem = SpecProblem::new("attribute", "`attribute` and by = \"attribute\" need each other");
+            problems.push(problem.hint("for example attribute = \"vendor\""));
+        }
+        problems.extend(crate::description::Traits::problem(self.near, "near"));
         if self.quantiles.len() > WINDOW_QUANTILES_MAX {
             let message = format!("{} quantiles exceed the limit of {WINDOW_QUANTILES_MAX}", self.quantiles.len());
             problems.push(SpecProblem::new("quantiles", message));

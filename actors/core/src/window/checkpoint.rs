@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{GroupBy, WindowKind, WindowSpec, stats::Wants};
-use crate::{calendar::Period, compressed, erased::Erased, time::Span, value::Quality};
+use crate::{calendar::Period, compressed, erased::Erased, identity, time::Span, value::Quality};
 
 /// Increased when the layout of a checkpoint changes.
 const VERSION: u32 = 2;
@@ -42,6 +42,9 @@ struct Definition {
     calendar: Option<Period>,
     #[serde(default)]
     time_zone: Option<String>,
+    /// Which devices count and for which key. Earlier versions read a definition without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    described: Option<String>,
 }
 
 impl Definition {
@@ -59,6 +62,7 @@ impl Definition {
             quality: spec.quality.clone(),
             calendar: spec.calendar,
             time_zone: spec.time_zone.clone(),
+            described: identity::of_selection(spec),
         }
     }
 }

@@ -17,6 +17,8 @@ pub struct Counter {
     outline: Outline,
     /// Earlier readings are only there to judge the first steps.
     start: Option<i64>,
+    /// It is set when a pane is made, and travels with a partial pane.
+    meaning: Option<Box<Meaning>>,
 }
 
 /// The last levels of a counter, oldest first.
@@ -48,6 +50,8 @@ struct Saved {
     context: Vec<Reading>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     start: Option<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    meaning: Option<Box<Meaning>>,
 }
 
 #[derive(Deserialize)]
@@ -67,6 +71,13 @@ impl Counter {
     pub fn merge(&mut self, other: &Counter) {
         self.outline.merge(&other.outline);
         self.start = self.start.max(other.start);
+        if self.meaning.is_none() {
+            self.meaning.clone_from(&other.meaning);
+        }
+    }
+
+    pub fn declare(&mut self, meaning: Meaning) {
+        self.meaning = Some(Box::new(meaning));
     }
 
     pub fn tail(&self) -> Tail {
@@ -90,20 +101,32 @@ impl Counter {
         self.outline.samples().is_empty()
     }
 
-    /// A step counts in the window of its later reading.
-    pub fn increase(&self) -> Option<Increase> {
+    /// A step counts in the window of its later reading. `readings` is the sum of those in the window.
+    pub fn increase(&self, readings: f64) -> Option<Increase> {
         let samples = self.outline.samples();
         let length = samples.last()?.time.since(samples[self.context_length()].time);
         let start = Timestamp(self.start.unwrap_or(i64::MIN));
+        let per_second = |amount: f64| (length.0 > 0).then(|| amount / length.as_secs_f64());
+        let meaning = self.meaning.as_deref().copied().unwrap_or_default();
+        let first = samples.iter().find(|sample| sample.time >= start).unwrap_or(&samples[0]);
+        if meaning.is_amount_at(first.time) && meaning.is_amount_at(samples.last()?.time) {
+            // Without an earlier reading, the time of the first amount is unknown.
+            let untimed = if samples[0].time >= start { first.count().unwrap_or(0.0) } else { 0.0 };
+            return Some(Increase {
+                amount: readings,
+                rate: per_second(readings - untimed),
+                doubts: Doubts::default(),
+            });
+        }
         let mut sum = ExactSum::default();
         let mut doubts = Doubts::default();
-        for step in self.outline.steps(Meaning::default()).iter().filter(|step| step.end >= start) {
+        for step in self.outline.steps(meaning).iter().filter(|step| step.end >= start) {
             // Readings that are close to the largest number have no finite difference.
             sum.add(step.amount.min(f64::MAX));
             doubts.add_all(&step.doubts);
         }
         let amount = sum.value();
-        Some(Increase { amount, rate: (length.0 > 0).then(|| amount / length.as_secs_f64()), doubts })
+        Some(Increase { amount, rate: per_second(amount), doubts })
     }
 
     fn context_length(&self) -> usize {
@@ -169,12 +192,12 @@ impl From<Counter> for Saved {
         let totals = samples.iter().filter_map(|sample| Some((sample.time.0, sample.total()?.clone()))).collect();
         let mut context = Vec::from_iter(samples.iter().filter_map(reading_of));
         let readings = context.split_off(counter.context_length());
-        Saved { first: None, lost, readings, totals, context, start: counter.start }
+        Saved { first: None, lost, readings, totals, context, start: counter.start, meaning: counter.meaning }
     }
 }
 
 impl From<Saved> for Counter {
-    fn from(Saved { first, lost, readings, mut totals, context, start }: Saved) -> Counter {
+    fn from(Saved { first, lost, readings, mut totals, context, start, meaning }: Saved) -> Counter {
         if let Some((first, next)) = first.zip(readings.first()) {
             let has_only_risen = lost.value() == 0.0;
             let total = Total {
@@ -189,7 +212,7 @@ impl From<Saved> for Counter {
             Some((_, total)) => sample_of(reading).with(Remains::Total(total.clone())),
             None => sample_of(reading),
         };
-        Counter { outline: Outline::of(context.into_iter().chain(first).chain(readings).map(sample)), start }
+        Counter { outline: Outline::of(context.into_iter().chain(first).chain(readings).map(sample)), start, meaning }
     }
 }
 
@@ -218,7 +241,7 @@ mod tests {
     }
 
     fn amount(counter: &Counter) -> Option<f64> {
-        counter.increase().map(|increase| increase.amount)
+        counter.increase(0.0).map(|increase| increase.amount)
     }
 
     /// A piece each second, in orders of this size.
@@ -229,7 +252,7 @@ mod tests {
     #[test]
     fn a_counter_that_wraps_continues_to_rise() {
         let increase =
-            of(&[(0, 65_500.0), (SECOND, 65_530.0), (2 * SECOND, 14.0), (4 * SECOND, 20.0)]).increase().unwrap();
+            of(&[(0, 65_500.0), (SECOND, 65_530.0), (2 * SECOND, 14.0), (4 * SECOND, 20.0)]).increase(0.0).unwrap();
         assert_eq!((increase.amount, increase.rate), (56.0, Some(14.0)));
         assert_eq!((amount(&of(&[(0, 7.0)])), amount(&of(&[]))), (Some(0.0), None));
     }
@@ -247,7 +270,7 @@ mod tests {
     #[test]
     fn a_replaced_counter_is_doubted() {
         let counter = of(&[(0, 500_000.0), (SECOND, 500_001.0), (2 * SECOND, 121_000.0), (3 * SECOND, 121_001.0)]);
-        let increase = counter.increase().unwrap();
+        let increase = counter.increase(0.0).unwrap();
         assert_eq!((increase.amount, increase.doubts.reasons()), (2.0, vec![Reason::Replacement]));
     }
 

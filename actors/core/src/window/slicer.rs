@@ -34,7 +34,7 @@ mod tests;
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Change, Delta, Emit, GroupBy, LateEvent, Progress, WindowSpec,
+    Change, Delta, Emit, GroupBy, LateEvent, Progress, Roster, WindowSpec,
     grid::{Grid, Shape},
     plan::{Layouts, Mapping, Plans},
     slots::{Block, Slots},
@@ -141,6 +141,8 @@ struct Types {
     /// By position of the type: its key, if it is selected.
     keys: Vec<Option<u32>>,
     untyped: bool,
+    /// It decides instead, if the window needs the descriptions of devices. With the position of each key.
+    described: Option<(Arc<Roster>, BTreeMap<Arc<str>, u32>)>,
 }
 
 /// Memory that is reused for each batch.
@@ -218,7 +220,7 @@ impl Slicer {
         let mut route = Route { plan, empty, layout: u32::MAX, mapping: Mapping { pairs: Arc::new([]), left_out: 0 } };
         for (at, (run, device)) in batch.runs().iter().zip(devices).enumerate() {
             self.prefetch(&devices[at..]);
-            if !self.types.admit(device.device_type) {
+            if !self.types.admit(device.device_type, || batch.device(run)) {
                 continue;
             }
             let number = self.number(batch, run, *device, received);
@@ -238,8 +240,8 @@ impl Slicer {
             }
         }
         if self.types.by == GroupBy::Device {
-            for device in devices {
-                if self.types.admit(device.device_type) {
+            for (run, device) in batch.runs().iter().zip(devices) {
+                if self.types.admit(device.device_type, || batch.device(run)) {
                     self.settle(self.numbers[device.index as usize], out);
                 }
             }
@@ -479,7 +481,7 @@ impl Slicer {
         if self.numbers.len() <= at {
             self.numbers.resize(at + 1, UNKNOWN);
         }
-        let group = self.types.key(device.device_type);
+        let group = self.types.key(device.device_type, name);
         let number = self.unseen.remove(name).unwrap_or_else(|| {
             if group.is_some() {
                 self.sources.push(Source { key: 0, high: i64::MIN, received: received.0 });
@@ -530,6 +532,14 @@ impl Types {
         if let Some(name) = spec.by.only_key() {
             names.push(name.into());
         }
+        if spec.needs_descriptions() {
+            let roster = spec.roster.clone().unwrap_or_default();
+            if spec.grouping().is_some() {
+                names.extend(roster.keys().into_iter().cloned());
+            }
+            let described = Some((roster, names.iter().cloned().zip(0..).collect()));
+            return (Types { by: spec.by, keys: Vec::new(), untyped: false, described }, names);
+        }
         let mut keys = Vec::new();
         for name in types {
             if admitted(name) && spec.by == GroupBy::Type {
@@ -539,16 +549,23 @@ impl Types {
             keys.push(admitted(name).then_some(key));
         }
         let untyped = spec.device_types.is_empty() && spec.by != GroupBy::Type;
-        (Types { by: spec.by, keys, untyped }, names)
+        (Types { by: spec.by, keys, untyped, described: None }, names)
     }
 
     #[inline]
-    fn admit(&self, device_type: u32) -> bool {
-        self.keys.get(device_type as usize).map_or(self.untyped, Option::is_some)
+    fn admit<'a>(&self, device_type: u32, name: impl FnOnce() -> &'a str) -> bool {
+        match self.keys.get(device_type as usize) {
+            Some(key) => key.is_some(),
+            None => self.untyped || self.described.as_ref().is_some_and(|(roster, _)| roster.key(name()).is_some()),
+        }
     }
 
     /// The group of a selected device; `None` for windows by device.
-    fn key(&self, device_type: u32) -> Option<u32> {
-        (self.by != GroupBy::Device).then(|| self.keys.get(device_type as usize).copied().flatten().unwrap_or(0))
+    fn key(&self, device_type: u32, name: &str) -> Option<u32> {
+        let key = match &self.described {
+            Some((roster, positions)) => roster.key(name).and_then(|key| positions.get(key).copied()),
+            None => self.keys.get(device_type as usize).copied().flatten(),
+        };
+        (self.by != GroupBy::Device).then_some(key.unwrap_or(0))
     }
 }

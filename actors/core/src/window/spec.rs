@@ -1,10 +1,14 @@
 //! A window, as a user defines it.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Roster;
 use crate::{
     calendar::{Calendar, Period},
+    description::{Circle, Grouping, Scalar},
     time::Span,
     value::Quality,
 };
@@ -30,10 +34,13 @@ pub struct WindowSpec {
     /// Silence in event time that ends a session. Only for session windows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<Span>,
-    /// Which events are aggregated together: those of each `device`, each device `type`, the `node` or the whole
-    /// `site`. Default: `device`.
+    /// Which events are aggregated together: those of each `device`, each device `type`, `place`, `line`, `area`,
+    /// `location` or value of an `attribute`, the `node` or the whole `site`. Default: `device`.
     #[serde(default)]
     pub by: GroupBy,
+    /// The name of that attribute. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attribute: Option<String>,
     /// How far out of order events may arrive before the watermark passes them. Default: 2s.
     #[serde(default = "Span::seconds::<2>")]
     pub bound: Span,
@@ -49,6 +56,15 @@ pub struct WindowSpec {
     /// Only devices of these types; empty means all. Default: empty.
     #[serde(default)]
     pub device_types: Vec<String>,
+    /// Only these machines, and those of these lines and areas; empty means all. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub places: Vec<String>,
+    /// Only devices with these attributes; `*` in a value stands for any run of characters. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, Scalar>,
+    /// Only devices within so many meters of a location. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub near: Option<Circle>,
     /// Aggregates to compute. Default: count, sum, min, max, mean.
     #[serde(default = "default_aggregates")]
     pub aggregates: Vec<Aggregate>,
@@ -74,9 +90,31 @@ pub struct WindowSpec {
     /// UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
+    /// What the window needs of the descriptions of devices. [`Roster::of`] makes it.
+    #[serde(skip)]
+    pub roster: Option<Arc<Roster>>,
 }
 
 impl WindowSpec {
+    /// `None` unless its keys come from the descriptions of devices.
+    pub fn grouping(&self) -> Option<Grouping> {
+        match self.by {
+            GroupBy::Device | GroupBy::Node | GroupBy::Site => None,
+            GroupBy::Type => Some(Grouping::Type),
+            GroupBy::Place => Some(Grouping::Place),
+            GroupBy::Line => Some(Grouping::Line),
+            GroupBy::Area => Some(Grouping::Area),
+            GroupBy::Location => Some(Grouping::Location),
+            GroupBy::Attribute => Some(Grouping::Attribute(self.attribute.clone().unwrap_or_default())),
+        }
+    }
+
+    /// Whether the type of a device is not enough to tell its key, or whether it counts.
+    pub fn needs_descriptions(&self) -> bool {
+        let selects = !self.places.is_empty() || !self.attributes.is_empty() || self.near.is_some();
+        selects || self.grouping().is_some_and(|grouping| grouping != Grouping::Type)
+    }
+
     /// The calendar, if the windows are days, weeks or months. `None` when they have a fixed length, or when the time
     /// zone is unknown.
     pub fn calendar(&self) -> Option<Calendar> {
@@ -106,6 +144,16 @@ pub enum GroupBy {
     Node,
     /// One result for all nodes of the site, to which each adds a partial pane.
     Site,
+    /// Like `type`, for the nearest line or area of each machine.
+    Place,
+    /// Like `type`, for each line.
+    Line,
+    /// Like `type`, for the nearest area of each machine.
+    Area,
+    /// Like `type`, for each location.
+    Location,
+    /// Like `type`, for each value of an attribute.
+    Attribute,
 }
 
 impl GroupBy {
@@ -114,7 +162,7 @@ impl GroupBy {
         match self {
             GroupBy::Node => Some(super::NODE_KEY),
             GroupBy::Site => Some(super::SITE_KEY),
-            GroupBy::Device | GroupBy::Type => None,
+            _ => None,
         }
     }
 }

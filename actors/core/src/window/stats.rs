@@ -177,7 +177,7 @@ impl Stats {
             return metric;
         }
         let sum = self.sum.value();
-        let increase = self.extra.as_ref().and_then(|extra| extra.counter.increase());
+        let increase = self.extra.as_ref().and_then(|extra| extra.counter.increase(sum));
         metric.doubts = increase.iter().flat_map(|increase| increase.doubts.reasons()).collect();
         for aggregate in &spec.aggregates {
             match aggregate {

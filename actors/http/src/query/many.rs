@@ -1,32 +1,63 @@
 //! The devices that a request selects.
 
 use millpond_api::devices::{DeviceFilter, DeviceQuery};
-use millpond_core::{limits::LIST_LINES_MAX, schema::Pattern};
+use millpond_core::{description::Grouping, limits::LIST_LINES_MAX, schema::Pattern};
 use millpond_query::{
     ApiError,
-    read::Devices,
+    read::{Devices, Plan, Wanted},
     scope::Scope,
     series::{By, Selection},
+    warnings::Warnings,
 };
 
-use super::request::Parameters;
+use super::request::{Parameters, Together};
 use crate::{Server, login::Who, problem::Problem};
 
-pub(super) async fn named(server: &Server, asked: &Parameters) -> Result<Devices, Problem> {
+/// It takes the parameters that only descriptions can serve out of `asked`.
+pub(super) async fn selected(
+    server: &Server,
+    who: &Who,
+    asked: &mut Parameters,
+    plan: &Plan,
+    warnings: &mut Warnings,
+) -> Result<Devices, Problem> {
+    let wanted = take_wanted(server, asked)?;
+    let by = asked.by.as_ref().map(|by| if let Together::Plain(by) = by { *by } else { By::None });
     let device = asked.device_id.as_deref();
-    let many = selection(server, &asked.scope, device, asked.device_type.clone(), asked.by).await?;
-    Ok(many.map_or_else(|| Devices::One(device.unwrap_or_default().to_owned()), Devices::Many))
+    let many = selection(server, &asked.scope, device, asked.device_type.clone(), by).await?;
+    let named = many.map_or_else(|| Devices::One(device.unwrap_or_default().to_owned()), Devices::Many);
+    Ok(within(named, server, who, asked)?.described(plan, &wanted, warnings).await?)
+}
+
+/// The node's own types and places are those of its site. In a cloud they also apply to the sites, if it has them.
+fn take_wanted(server: &Server, asked: &mut Parameters) -> Result<Wanted, Problem> {
+    let node = &server.node;
+    let is_other_site = node.cloud.is_none() && asked.scope.site.is_some();
+    let has_sites = node.cloud.is_some() && node.queries.has_descriptions_of_sites();
+    let types = node.queries.device_types();
+    let is_foreign_type = |name: &mut String| is_other_site || has_sites && types.iter().all(|own| own.name != *name);
+    let is_foreign_place =
+        |name: &mut String| asked.scope.site.is_some() || has_sites && node.plant.model().knows(name).is_err();
+    let place = asked.place.take_if(is_foreign_place);
+    let device_type = asked.device_type.take_if(is_foreign_type);
+    let traits = asked.traits()?;
+    let is_narrowed = device_type.is_some() || place.is_some() || !traits.is_empty();
+    if asked.by == Some(Together::Plain(By::Type)) && (is_narrowed || is_other_site || has_sites && types.is_empty()) {
+        asked.by = Some(Together::Described(Grouping::Type));
+    }
+    let grouping = if let Some(Together::Described(grouping)) = &asked.by { Some(grouping.clone()) } else { None };
+    Ok(Wanted { device_type, place, traits, grouping })
 }
 
 /// Without the devices of other places.
-pub(super) fn within(devices: Devices, server: &Server, who: &Who, asked: &Parameters) -> Result<Devices, Problem> {
+fn within(devices: Devices, server: &Server, who: &Who, asked: &Parameters) -> Result<Devices, Problem> {
     let Some(machines) = who.machines(server, asked.place.clone())? else { return Ok(devices) };
     let selection = match devices {
         _ if asked.scope.site.is_some() => return Err(ApiError::Invalid("other sites have no places".into()).into()),
         Devices::One(device) if asked.place.is_none() => {
             return who.must_see(server, &device).map(|()| Devices::One(device));
         }
-        Devices::One(device) => Selection { devices: vec![device], device_type: None, by: By::Device },
+        Devices::One(device) => Selection { devices: vec![device], by: By::Device, ..Selection::default() },
         Devices::Many(selection) => selection,
     };
     let is_named = |name: &String| {
@@ -60,7 +91,7 @@ async fn selection(
         Some(list) => list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect(),
     };
     let by = by.unwrap_or(if devices.len() > 1 { By::Device } else { By::None });
-    Ok(Some(Selection { devices, device_type, by }))
+    Ok(Some(Selection { devices, device_type, by, groups: None }))
 }
 
 async fn is_known(server: &Server, scope: &Scope, device: &str) -> Result<bool, Problem> {

@@ -6,6 +6,7 @@ use hyper::Uri;
 use jiff::{civil::Time, tz::TimeZone};
 use millpond_core::{
     calendar::Period,
+    description::{Circle, Grouping, Scalar, Traits},
     limits::{QUERY_POINTS_DEFAULT, QUERY_POINTS_MAX},
     time::{Span, Timestamp},
     zone::Zone,
@@ -46,8 +47,13 @@ pub struct Parameters {
     #[serde(default)]
     pub certainty: bool,
     pub file: Option<String>,
+    /// `NAME:VALUE`, or several with commas between them.
+    attribute: Option<String>,
+    #[serde(default, deserialize_with = "parsed")]
+    near: Option<Circle>,
     /// Which devices form a series together.
-    pub by: Option<By>,
+    #[serde(default, deserialize_with = "parsed")]
+    pub by: Option<Together>,
     /// One name, which may contain a comma.
     metric: Option<String>,
     pub metrics: Option<String>,
@@ -78,6 +84,25 @@ pub struct Parameters {
     tz: Option<String>,
     /// Default: the format that the header `Accept` names, or else JSON.
     pub format: Option<Format>,
+}
+
+#[derive(Clone, PartialEq)]
+pub enum Together {
+    /// The searches know these themselves.
+    Plain(By),
+    Described(Grouping),
+}
+
+impl FromStr for Together {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Together, &'static str> {
+        let plain = [("none", By::None), ("type", By::Type), ("device", By::Device), ("site", By::Site)];
+        let plain = plain.into_iter().find(|(name, _)| *name == text).map(|(_, by)| Together::Plain(by));
+        plain
+            .or_else(|| text.parse().ok().map(Together::Described))
+            .ok_or("use none, device, site, type, place, line, area, location or attribute.NAME")
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize)]
@@ -120,9 +145,6 @@ pub fn plan(
     });
     let limit = (asked.limit.unwrap_or(QUERY_POINTS_DEFAULT).min(QUERY_POINTS_MAX) / metrics).max(1);
     let Scope { tenant, site } = asked.scope.clone();
-    if site.is_some() && server.node.cloud.is_none() && (asked.device_type.is_some() || asked.by == Some(By::Type)) {
-        return Err(bad("the device types of another `site` are not known here: select its devices by name"));
-    }
     let view = if asked.corrected == Some(false) { View::as_sent() } else { View::marking() };
     Ok(Plan {
         source: Arc::new(NodeSource::new(server)),
@@ -156,6 +178,20 @@ impl Parameters {
             names.push(name);
         }
         Ok(names)
+    }
+
+    pub fn traits(&self) -> Result<Traits, Problem> {
+        let mut attributes = std::collections::BTreeMap::new();
+        for pair in self.attribute.iter().flat_map(|list| list.split(',')) {
+            let pair =
+                pair.split_once(':').map(|(name, value)| (name.trim().to_owned(), Scalar::Text(value.to_owned())));
+            let (name, value) =
+                pair.ok_or_else(|| bad("`attribute` must be a name and a value, such as vendor:Acme"))?;
+            if attributes.insert(name, value).is_some() {
+                return Err(bad("`attribute` has one name twice: use by=attribute.NAME for several values"));
+            }
+        }
+        Ok(Traits::new(&attributes, self.near))
     }
 
     pub fn zone(&self) -> Result<TimeZone, Problem> {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use millpond_api::Services;
-use millpond_core::{correction::Added, signal::Meaning, time::Span};
+use millpond_core::{correction::Added, description::Description, time::Span};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, Query, QueryAnswer,
     read::{Pages, Source},
-    scope::{Directory, Scope},
+    scope::{DeviceId, Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -56,12 +56,8 @@ impl Source for NodeSource {
         self.node.queries.device_types()
     }
 
-    fn meaning(&self, query: &Query) -> Meaning {
-        // The model of a site says nothing about the devices of another.
-        if self.node.cloud.is_none() && query.site.as_ref().is_some_and(|site| !self.node.site.is_own_site(site)) {
-            return Meaning::default();
-        }
-        self.node.plant.model().meaning(&query.device_id, &query.metric)
+    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
+        self.node.queries.descriptions(scope, devices).await
     }
 
     async fn sleep(&self, pause: Span) {

@@ -15,7 +15,7 @@ async fn value(call: Call, _: Value) -> Result<Value, ApiError> {
 }
 
 async fn change(call: Call, value: Option<Value>) -> Result<Applied, Problem> {
-    let change = Change { kind: call.path("kind").to_owned(), name: call.path("name").to_owned(), value };
+    let change = Change::new(call.path("kind"), call.path("name"), value);
     Ok(call.node().configuration.change(Changes { changes: vec![change], ..Changes::default() }, None).await?)
 }
 
@@ -64,6 +64,27 @@ pub(super) fn routes() -> Vec<Route> {
         endpoint("delete", ONE, Admin, "Removes an entry from the site.", |call| change(call, None))
             .object("{kind}/{name}")
             .state(value),
+        endpoint(
+            "get",
+            "/v1/site/config/{kind}/{name}/history",
+            Admin,
+            "Lists the last 100 edits of an entry or a definition in words, as far as the audit trail has them.",
+            |call| async move { Ok(call.node().configuration.history(call.path("kind"), call.path("name")).await?) },
+        ),
+        endpoint_with_body(
+            "post",
+            "/v1/site/config/{kind}/{name}/restore",
+            Admin,
+            "Makes an entry what it was after or before an edit of its history.",
+            |call, JsonBody(wanted)| async move {
+                Ok(call
+                    .node()
+                    .configuration
+                    .restore(call.path("kind"), call.path("name"), wanted, call.author())
+                    .await?)
+            },
+        )
+        .object("configuration"),
         endpoint(
             "post",
             "/v1/reload",

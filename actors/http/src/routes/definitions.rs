@@ -80,12 +80,14 @@ pub(super) fn routes() -> Vec<Route> {
                 "Writes a definition, as TOML or JSON, for all nodes of the site.",
                 |call, DefinitionBody(text)| async move {
                     let (kind, name) = (call.path("kind"), call.path("name"));
+                    call.node().configuration.check_definition(kind, name, Some(&text)).await?;
                     let changed = call.node().definitions.put_definition(kind, name, &text).await;
                     Ok(changed.map_err(|error| with_all_problems(&call, &text, error))?)
                 },
             )
             .state(text),
             endpoint("delete", one, Admin, "Removes a definition.", |call| async move {
+                call.node().configuration.check_definition(call.path("kind"), call.path("name"), None).await?;
                 Ok(call.node().definitions.remove_definition(call.path("kind"), call.path("name")).await?)
             })
             .state(text),

@@ -75,11 +75,16 @@ fn range(call: &Call, start: Option<At>, end: Option<At>) -> Result<(Option<Time
 
 async fn model(call: Call) -> Result<PlantModel, Problem> {
     let plant = call.node().plant.model();
-    let spec = match (call.who.screen(call.server()), call.who.login.places()) {
+    let mut spec = match (call.who.screen(call.server()), call.who.login.places()) {
         (Some(screen), _) => screen.model(&plant),
         (None, Some(places)) => plant.part(places),
         (None, None) => plant.spec.clone(),
     };
+    // Like the sources that they describe, the addresses of equipment are for administrators.
+    for machine in &mut spec.machines {
+        machine.parameters.clear();
+        machine.source = None;
+    }
     Ok(PlantModel { spec, time_zone: plant.time_zone.clone() })
 }
 

@@ -71,7 +71,7 @@ async fn change_password(call: Call, JsonBody(wanted): JsonBody<NewPassword>) ->
     let mut entry =
         entry.ok_or_else(|| invalid("this login has a token, or is in the node's file: ask an administrator"))?;
     entry.value["password_hash"] = hash.into();
-    let change = Change { kind: entry.kind, name: entry.name, value: Some(entry.value) };
+    let change = Change::new(entry.kind, entry.name, Some(entry.value));
     Ok(configuration.change(Changes { changes: vec![change], ..Changes::default() }, None).await?)
 }
 

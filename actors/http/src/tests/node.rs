@@ -6,7 +6,7 @@ use millpond_api::{
     Services,
     alerts::{Alert, AlertAction, AlertApi, AlertOrder, AlertQuery, Alerts},
     audit::Author,
-    configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
+    configuration::{self, Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, Replay, Replayed},
     devices::{Deleted, Device, DeviceApi, DeviceQuery},
     ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
@@ -17,13 +17,13 @@ use millpond_api::{
     rules::Preview,
     windows::{LateEvent, Pane, PaneQuery, WindowApi},
 };
-use millpond_core::{alert, dead_letter, rule::Severity, time::Timestamp};
+use millpond_core::{alert, dead_letter, description::Description, rule::Severity, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_payload::Conventions;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
     read::Pages,
-    scope::{Directory, Scope},
+    scope::{DeviceId, Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -233,6 +233,14 @@ impl QueryApi for MemoryBackend {
         if all.is_empty() { Err(ApiError::Unavailable) } else { Ok(Listed::complete(all)) }
     }
 
+    async fn descriptions(&self, _: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
+        Ok(vec![Arc::default(); devices.len()])
+    }
+
+    fn has_descriptions_of_sites(&self) -> bool {
+        false
+    }
+
     fn device_types(&self) -> Vec<TypePatterns> {
         Vec::new()
     }
@@ -398,6 +406,18 @@ impl ConfigurationApi for MemoryBackend {
 
     async fn reload(&self, _: Author) -> Result<Reloaded, ApiError> {
         Err(ApiError::Unavailable)
+    }
+
+    async fn history(&self, _: &str, _: &str) -> Result<configuration::History, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn restore(&self, _: &str, _: &str, _: configuration::Restore, _: Author) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn check_definition(&self, _: &str, _: &str, _: Option<&str>) -> Result<(), ApiError> {
+        Ok(())
     }
 
     fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use millpond_core::{
     correction::Added,
-    signal::{Counter, Meaning, Sample},
+    signal::{Counter, Kind, Meaning, Sample},
     time::{Span, Timestamp},
 };
 
@@ -85,15 +85,19 @@ impl Window {
             }
         }
         if matches!(self.function, Function::Increase | Function::Rate | Function::LastRate) {
-            let differs = |(device, parts): &&(DeviceId, Vec<Points>)| {
-                is_miscounted(&parts[0], source.meaning(&device.query(like)))
-            };
-            if let Some((device, _)) = all.items.iter().find(differs) {
-                let message = format!(
-                    "`{}` of {device} has a glitch, a wrap or a dip, which PromQL takes for a restart: \
-                     aggregate=increase of /v1/query counts otherwise",
-                    like.metric
-                );
+            let devices = Vec::from_iter(all.items.iter().map(|(device, _)| device.clone()));
+            let descriptions = source.descriptions(&like.scope(), &devices).await?;
+            let meanings = descriptions.iter().map(|description| description.meaning(&like.metric));
+            let mut series = all.items.iter().zip(meanings);
+            if let Some(((device, _), meaning)) =
+                series.find(|((_, parts), meaning)| is_miscounted(&parts[0], *meaning))
+            {
+                let cause = match meaning.kind {
+                    Some(Kind::Amount) => "is an amount, which PromQL takes for a counter",
+                    _ => "has a glitch, a wrap or a dip, which PromQL takes for a restart",
+                };
+                let message =
+                    format!("`{}` of {device} {cause}: aggregate=increase of /v1/query counts otherwise", like.metric);
                 all.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
             }
             let query = Query { view: like.view.unmarked(), ..self.query(like, QueryAggregate::Last) };
@@ -136,7 +140,7 @@ impl Window {
     ) -> Result<Listed<(DeviceId, Points)>, ApiError> {
         // A star in a name also selects other devices.
         let has_stars = names.iter().any(|name| name.contains('*'));
-        let selection = Selection { devices: names.to_vec(), device_type: None, by: By::Device };
+        let selection = Selection { devices: names.to_vec(), by: By::Device, ..Selection::default() };
         let site = query.site.clone();
         let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max };
         let mut found = Vec::new();

@@ -34,6 +34,7 @@ impl Devices {
     pub fn title(&self) -> String {
         match self {
             Devices::One(device) => device.clone(),
+            Devices::Many(Selection { groups: Some(groups), .. }) => groups.title.clone(),
             Devices::Many(Selection { devices, .. }) if !devices.is_empty() => devices.join(","),
             Devices::Many(Selection { device_type, .. }) => device_type.as_deref().unwrap_or("all").to_owned(),
         }
@@ -52,6 +53,9 @@ impl Devices {
     pub async fn members(&self, plan: &Plan) -> Result<Listed<DeviceId>, ApiError> {
         let selection = match self {
             Devices::One(device) => return Ok(Listed::complete(vec![DeviceId::bare(device.clone())])),
+            Devices::Many(Selection { groups: Some(groups), .. }) => {
+                return Ok(Listed::complete(groups.series.keys().cloned().collect()));
+            }
             Devices::Many(selection) => selection,
         };
         let Listed { items: names, mut warnings } = selected(plan, selection).await?;
@@ -78,6 +82,9 @@ impl Devices {
         let mut groups = BTreeMap::<String, BTreeSet<DeviceId>>::new();
         for device in members {
             let name = match (self, self.by()) {
+                (Devices::Many(Selection { groups: Some(groups), .. }), _) => {
+                    self.series_name(groups.series.get(&device).map_or("", String::as_str))
+                }
                 (Devices::One(_), _) | (_, By::None) => self.title(),
                 (_, By::Type) => self.series_name(types.of(&device.name).unwrap_or_default()),
                 (_, By::Site) => device.site.clone().unwrap_or_default(),

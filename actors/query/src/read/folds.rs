@@ -34,13 +34,17 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -
     }
     let mut items = Vec::new();
     let is_one = matches!(devices, Devices::One(_));
+    let descriptions = plan.source.descriptions(&plan.query.scope(), &names).await?;
+    let meanings = descriptions.iter().map(|description| description.meaning(&plan.query.metric));
+    let meanings = std::collections::BTreeMap::from_iter(names.iter().cloned().zip(meanings));
     for (name, members) in devices.groups(plan, names) {
         let mut fold = Fold::new(steps, members.len(), limit, &plan.query.meter.part());
         let mut reader = SampleReader::new(&*plan.source, steps.now);
         for member in &members {
-            let query = Query { start: steps.start, end: steps.end, ..member.query(&plan.query) };
-            let mut device = fold.begin_device(plan.source.meaning(&query));
+            let mut query = Query { start: steps.start, end: steps.end, ..member.query(&plan.query) };
+            let mut device = fold.begin_device(meanings[member]);
             if steps.statistic == Statistic::Increase {
+                query = query.counting(&meanings[member]);
                 device = fold.add_amounts(device, &plan.source.added(&member.name, &query))?;
             }
             let fed = reader.each(&query, context_of(steps), &mut |sample| fold.add(&mut device, sample)).await;

@@ -53,6 +53,7 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::Reported => check(reported()),
             Kind::Correction => check(correction()),
             Kind::Plant => check(day()),
+            Kind::Description => check(guess()),
             Kind::Reservation => check(reservation()),
             Kind::Wish => {
                 check(wishes());
@@ -216,6 +217,12 @@ fn day() -> impl Strategy<Value = ledger::Row> {
         let erased = ledger::Packed::erased("", "press", Default::default());
         ledger::Row::Day(ledger::Packed { stamp: ledger::Stamp(stamp), bytes: vec![byte].into(), ..erased })
     })
+}
+
+fn guess() -> impl Strategy<Value = descriptions::Row> {
+    let row =
+        |quoted| serde_json::from_value(json!({ "guess": { "device": "a", "metric": "b", "type": quoted } })).unwrap();
+    select(&["number", "text"][..]).prop_map(row)
 }
 
 fn reservation() -> impl Strategy<Value = crate::site::names::Row> {

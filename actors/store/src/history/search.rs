@@ -218,6 +218,13 @@ impl Search<'_> {
             for own in found.values_mut().filter(|_| purpose == Purpose::Stays) {
                 own.retain(|_, samples| samples.iter().all(|sample| sample.total().is_none()));
             }
+            for own in found.values_mut().filter(|_| purpose == Purpose::Amounts) {
+                own.retain(|_, samples| samples.iter().all(Sample::is_exact));
+            }
+            let samples_of = |hour: &Aggregate| match purpose {
+                Purpose::Amounts => hour.amounts(),
+                Purpose::Stays | Purpose::Steps => hour.samples().into_iter().collect(),
+            };
             for table in columns.tables(Kind::Aggregates, Some(metric))? {
                 for page in columns.pages(&table, is_wanted)? {
                     let all = rollup::aggregates(columns, &page, rollup.length, None)?;
@@ -225,7 +232,7 @@ impl Search<'_> {
                         let is_digested = |one: &&Aggregate| {
                             found.get(device).is_some_and(|own| own.contains_key(&hour_of(one.first.0)))
                         };
-                        let samples = all[rows].iter().filter(|one| !is_digested(one)).flat_map(Aggregate::samples);
+                        let samples = all[rows].iter().filter(|one| !is_digested(one)).flat_map(samples_of);
                         samples
                             .filter(|sample| range.contains(&sample.time.0))
                             .for_each(|sample| sink.remains(device, sample));

@@ -6,7 +6,9 @@ use std::{collections::BTreeMap, net::Ipv4Addr};
 use millpond_actors::settings::{Ack, ClassRetention};
 use millpond_cluster::settings::SiteSettings;
 use millpond_core::{
-    problem::{SpecProblem, is_name},
+    definitions::DefinitionSet,
+    problem::{SpecProblem, did_you_mean, is_name},
+    schema::TypeIndex,
     secrets,
     time::Span,
 };
@@ -18,21 +20,42 @@ use super::Config;
 impl Config {
     /// All problems, each with its place. The same checks apply to a file and to the entries of a site.
     pub fn problems(&self) -> Vec<SpecProblem> {
+        let mut found = self.problems_with(&self.connectors());
+        found.extend(self.definitions().problems());
+        if found.is_empty() {
+            found = crate::configuration::problems_of_made(self);
+        }
+        found
+    }
+
+    /// Without those of the definitions, and those that each source has alone. They can be large, and are checked when they
+    /// change.
+    pub(crate) fn problems_between_entries(&self) -> Vec<SpecProblem> {
+        let mut connectors = self.connectors();
+        let sources = std::mem::take(&mut connectors.sources);
+        let mut found = self.problems_with(&connectors);
+        found.extend(sources.conflicts());
+        found.extend(DefinitionSet { ingest: self.ingest.clone(), ..DefinitionSet::default() }.problems());
+        found
+    }
+
+    fn problems_with(&self, connectors: &millpond_connectors::Settings) -> Vec<SpecProblem> {
         let mut found = Vec::new();
-        for check in [node, trusted_servers, store, retention, webhooks, mails, site, cloud] {
+        for check in [node, trusted_servers, store, retention, webhooks, mails, contacts, site, cloud] {
             check(self, &mut found);
         }
-        found.extend(millpond_connectors::problems(&self.connectors()));
+        found.extend(millpond_connectors::problems(connectors));
         let proxy = self.node.proxy.as_deref().filter(|url| !url.is_empty()).map(millpond_client::proxy::Proxy::parse);
         found.extend(proxy.and_then(Result::err).map(|error| SpecProblem::new("node.proxy", error.to_string())));
         found.extend(self.backup.problems());
-        found.extend(self.plant.problems(&Vec::from_iter(self.mails.iter().map(|mail| mail.name.as_str()))));
+        found.extend(
+            self.plant.problems(&Vec::from_iter(self.mails.iter().map(|mail| mail.name.as_str())), &self.device_types),
+        );
         found.extend(self.traces.problems());
         found.extend(self.mqtt.problems());
         found.extend(self.http.problems());
         found.extend(self.alerts.problems());
         found.extend(Auth::problems(&self.auth));
-        found.extend(self.definitions().problems());
         found
     }
 }
@@ -203,6 +226,23 @@ fn mails(config: &Config, found: &mut Vec<SpecProblem>) {
         found.extend(mail.selection.problems(&format!("mails[{at}]"), &type_names(config)));
         span(&place("timeout"), mail.timeout, Span::from_millis(100), Span::from_secs(300), found);
         span(&place("keep"), mail.keep, Span::from_secs(60), Span::from_secs(400 * 86_400), found);
+    }
+}
+
+fn contacts(config: &Config, found: &mut Vec<SpecProblem>) {
+    let receivers =
+        config.webhooks.iter().map(|hook| &hook.name[..]).chain(config.mails.iter().map(|mail| &mail.name[..]));
+    let receivers = Vec::from_iter(receivers);
+    let index = TypeIndex::new(&config.plant.with_members(&config.device_types));
+    for (at, machine) in config.plant.machines.iter().enumerate() {
+        let of_type = index.position(&machine.name).and_then(|of| config.device_types[of].machine.as_ref());
+        let contacts =
+            of_type.filter(|_| machine.contacts.is_empty()).map_or(&machine.contacts, |common| &common.contacts);
+        for unknown in contacts.iter().filter(|name| !receivers.contains(&name.as_str())) {
+            let problem =
+                SpecProblem::new(format!("plant.machines[{at}].contacts"), format!("there is no receiver `{unknown}`"));
+            found.push(SpecProblem { hint: did_you_mean(unknown, receivers.iter().copied()), ..problem });
+        }
     }
 }
 

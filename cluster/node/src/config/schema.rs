@@ -115,6 +115,9 @@ impl Walk<'_> {
             let words: Vec<&str> = words.iter().filter_map(Value::as_str).collect();
             return self.word(&words, node, key);
         }
+        if takes_any_scalar(schema) && !matches!(node.kind, Kind::Table(_) | Kind::Array(_)) {
+            return;
+        }
         self.as_written(schema, node);
         match (type_name(schema), &mut node.kind) {
             (Some("object"), Kind::Table(_)) => self.table(schema, node, key, default),
@@ -345,6 +348,12 @@ fn plain<'a>(definitions: &'a Value, mut schema: &'a Value) -> Option<&'a Value>
     }
 }
 
+fn takes_any_scalar(schema: &Value) -> bool {
+    schema["type"]
+        .as_array()
+        .is_some_and(|names| ["string", "number", "boolean"].iter().all(|name| names.contains(&(*name).into())))
+}
+
 /// The schema's type; of an optional value that of the value.
 pub fn type_name(schema: &Value) -> Option<&str> {
     match schema.get("type")? {
@@ -408,6 +417,7 @@ mod tests {
         let rule = r#"when = { type = "threshold", metric = "t", op = ">", value = 90.0 }"#;
         check("rules", rule, &[]);
         check("rules", r#"{"when":{"type":"threshold","metric":"t","op":">","value":1.0}}"#, &[]);
+        check("device_types", r#"{"parameters":{"unit":1,"fast":true,"address":"press"}}"#, &[]);
         check(
             "rules",
             "name = \"cold\"\nseverty = \"low\"\nfor = 5",

@@ -7,7 +7,7 @@ use millpond_api::configuration::{Change, Changes};
 use millpond_proto::shared::Entries;
 use serde_json::Value;
 
-use super::{change::Site, merged::Key};
+use super::{change::Site, read::Key};
 use crate::config::entries::{RECEIVERS, SINKS, SOURCES, restore_secrets};
 
 /// The kind of the marks. Their names are `KIND/NAME`.
@@ -21,7 +21,8 @@ fn mark_of((kind, name): &Key) -> Key {
 pub fn marks(edited: &Entries, after: &Site) -> Entries {
     let written = edited.keys().filter_map(|key| after.get(key));
     written
-        .filter(|entry| [SOURCES, SINKS, RECEIVERS].contains(&entry.kind.as_str()))
+        .filter(|entry| [SOURCES, SINKS, RECEIVERS].contains(&entry.kind()))
+        .map(|entry| entry.entry())
         .filter(|entry| entry.shown() != entry.named_value())
         .map(|entry| (mark_of(&entry.key()), Some("{}".to_owned())))
         .collect()
@@ -29,9 +30,9 @@ pub fn marks(edited: &Entries, after: &Site) -> Entries {
 
 /// Fills in the secrets of entries without a mark whose address gets another port.
 pub fn follow_ports(changes: &mut Changes, before: &Site, entries: &Entries) {
-    for Change { kind, name, value } in &mut changes.changes {
+    for Change { kind, name, value, .. } in &mut changes.changes {
         let key = (kind.clone(), name.clone());
-        let (Some(value), Some(stored)) = (value, before.get(&key)) else { continue };
+        let (Some(value), Some(stored)) = (value, before.get(&key).map(|stored| stored.entry())) else { continue };
         if entries.contains_key(&mark_of(&key)) {
             continue;
         }
@@ -67,7 +68,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::config::entries::Entry;
+    use crate::{config::entries::Entry, configuration::read::Read};
 
     fn gauge(url: &str, password: &str) -> Value {
         json!({ "name": "gauge", "kind": "http", "url": url, "login": { "password": password } })
@@ -75,11 +76,11 @@ mod tests {
 
     fn site() -> Site {
         let entry = Entry { kind: SOURCES.into(), name: "gauge".into(), value: gauge("http://gauge:80/a", "hunter2") };
-        Site::from([(entry.key(), Arc::new(entry))])
+        Site::from([(entry.key(), Arc::new(Read::new(entry)))])
     }
 
     fn keeps_secret(url: &str, entries: &Entries) -> bool {
-        let change = Change { kind: SOURCES.into(), name: "gauge".into(), value: Some(gauge(url, SECRET)) };
+        let change = Change::new(SOURCES, "gauge", Some(gauge(url, SECRET)));
         let mut changes = Changes { changes: vec![change], ..Changes::default() };
         follow_ports(&mut changes, &site(), entries);
         changes.changes[0].value == Some(gauge(url, "hunter2"))

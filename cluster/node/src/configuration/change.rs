@@ -7,7 +7,7 @@ use std::{
 
 use millpond_api::configuration::{Change, Changes};
 use millpond_connectors::sources::modbus;
-use millpond_core::{definitions::DefinitionKind, problem::did_you_mean};
+use millpond_core::{definitions::DefinitionKind, level::Level, plant::Plant, problem::did_you_mean, time::Timestamp};
 use millpond_proto::{
     definitions::{self, Texts},
     devices::check_name,
@@ -17,7 +17,11 @@ use millpond_proto::{
 use millpond_query::ApiError;
 use serde_json::{Value, json};
 
-use super::merged::{Key, Merged};
+use super::{
+    edits, made, meanings,
+    merged::Merged,
+    read::{DEVICE_TYPES, Key, MACHINES, Read},
+};
 use crate::config::{
     Config,
     entries::{self, Entry, SETTINGS, SOURCES},
@@ -25,7 +29,27 @@ use crate::config::{
 };
 
 /// All entries of the site, also its definitions.
-pub type Site = BTreeMap<Key, Arc<Entry>>;
+pub type Site = BTreeMap<Key, Arc<Read>>;
+
+/// What holds when changes are made.
+pub struct Present<'a> {
+    pub file: &'a Config,
+    /// The configuration in force.
+    pub applied: &'a Merged,
+    pub site: &'a Site,
+    pub plant: &'a Plant,
+    pub level: Level,
+    pub now: Timestamp,
+}
+
+/// What holds after them.
+pub struct Checked {
+    /// Unchanged entries keep their addresses.
+    pub site: Site,
+    pub merged: Merged,
+    /// The metrics whose meanings change without a date.
+    pub undated: Vec<String>,
+}
 
 pub fn known_kind(kind: &str) -> Result<(), ApiError> {
     let kinds = entries::kinds();
@@ -34,38 +58,41 @@ pub fn known_kind(kind: &str) -> Result<(), ApiError> {
     kinds.contains(&kind).then_some(()).ok_or_else(unknown)
 }
 
-pub fn not_found<'a>(kind: &str, name: &str, entries: impl Iterator<Item = &'a Entry>) -> ApiError {
-    let names = entries.filter(|entry| entry.kind == kind).map(|entry| entry.name.as_str());
+pub fn not_found<'a>(kind: &str, name: &str, entries: impl Iterator<Item = &'a Arc<Read>>) -> ApiError {
+    let names = entries.filter(|entry| entry.kind() == kind).map(|entry| entry.name());
     let meant = did_you_mean(name, names).map(|meant| format!(": {meant}")).unwrap_or_default();
     ApiError::NotFound(format!("{kind} has no entry `{name}`{meant}"))
 }
 
-/// The site after the changes. Unchanged entries keep their addresses. `applied` is the configuration in force.
-///
 /// # Errors
 /// All problems that the changes cause.
 pub fn checked(
-    file: &Config,
-    applied: &Merged,
-    before: &Site,
-    Changes { changes, prune, .. }: Changes,
-) -> Result<Site, ApiError> {
-    let of_file = BTreeMap::from_iter(entries::of_tree(&json!(file)).into_iter().map(|entry| (entry.key(), entry)));
+    present: &Present<'_>,
+    Changes { changes, prune, covers_past, .. }: Changes,
+) -> Result<Checked, ApiError> {
+    let Present { file, applied, site: before, .. } = *present;
+    let since =
+        covers_past.map(|covers| if covers { Timestamp(0) } else { Timestamp::from_millis(present.now.as_millis()) });
     let mut problems = Vec::new();
     let mut named = BTreeSet::new();
     let mut after = before.clone();
     let mut written = Vec::new();
+    let mut undated = Vec::new();
     if prune {
         // Folders and the console trust servers too. A file that names none does not withdraw that.
         let names_servers = changes.iter().any(|change| change.kind == TRUSTED_SERVERS);
         after.retain(|(kind, _), _| kind == TRUSTED_SERVERS && !names_servers);
     }
-    for Change { kind, name, value } in changes {
+    for Change { kind, name, mut value, base } in changes {
         known_kind(&kind)?;
         let key = (kind.clone(), name.clone());
-        let in_file = of_file.get(&key);
+        let stored = before.get(&key).or_else(|| applied.file().get(&key)).map(|stored| stored.entry());
         if !named.insert(key.clone()) {
             problems.push(format!("{kind} {name}: two entries have this name"));
+        }
+        if let Some(base) = base {
+            let on_top = on_top(&base, value, stored.as_deref());
+            value = on_top.map_err(|problem| ApiError::Invalid(format!("{kind} {name}: {problem}")))?;
         }
         let Some(value) = value else {
             if before.contains_key(&key) {
@@ -77,22 +104,69 @@ pub fn checked(
                     "`{name}` is in the configuration file: remove it there, and run `millpond reload`"
                 ))
             };
-            return Err(
-                in_file.map_or_else(|| not_found(&kind, &name, before.values().map(Arc::as_ref)), |_| is_in_file())
-            );
+            return Err(stored.map_or_else(|| not_found(&kind, &name, before.values()), |_| is_in_file()));
         };
         let mut entry = Entry { kind, name, value };
-        match complete(&mut entry, before.get(&key).map(Arc::as_ref).or(in_file), &file.node.name) {
+        let mut outcome = complete(&mut entry, stored.as_deref(), &file.node.name);
+        if let Some(stored) = stored.filter(|_| outcome.is_ok()) {
+            undated.extend(meanings::date(&mut entry, &stored.value, present.plant, since));
+        }
+        if let Some(refusal) = present.level.refusal_of(&entry.kind, &entry.value) {
+            outcome = outcome.and(Err(refusal));
+        }
+        match outcome {
             Ok(()) => written.push(entry),
             Err(problem) => problems.push(format!("{} {}: {problem}", entry.kind, entry.name)),
         }
     }
     problems.extend(problems_of_keys(&written));
-    after.extend(written.into_iter().map(|entry| (entry.key(), Arc::new(entry))));
-    if problems.is_empty() {
-        problems = problems_after(file, applied, before, &after);
+    if !problems.is_empty() {
+        return Err(ApiError::Invalid(problems.join("; ")));
     }
-    if problems.is_empty() { Ok(after) } else { Err(ApiError::Invalid(problems.join("; "))) }
+    after.extend(written.into_iter().map(|entry| (entry.key(), Arc::new(Read::new(entry)))));
+    let merged = Merged::for_site(file, &after, applied);
+    let mut problems = new_problems(file, applied, before, &after, &merged);
+    if problems.is_empty() {
+        problems = problems_of_made_keys(applied, &merged);
+    }
+    if problems.is_empty() {
+        Ok(Checked { site: after, merged, undated })
+    } else {
+        Err(ApiError::Invalid(listed(problems)))
+    }
+}
+
+/// One mistake in a type is a problem of each of its machines.
+fn listed(mut problems: Vec<String>) -> String {
+    const LISTED_MAX: usize = 20;
+    if problems.len() > LISTED_MAX {
+        let more = problems.split_off(LISTED_MAX).len();
+        problems.push(format!("and {more} more"));
+    }
+    problems.join("; ")
+}
+
+/// An edit of `base`, with what others have changed since then.
+fn on_top(base: &Value, value: Option<Value>, stored: Option<&Entry>) -> Result<Option<Value>, String> {
+    const AGAIN: &str = "(hint: load it again, and repeat your edit)";
+    let is_new = base.as_object().is_some_and(serde_json::Map::is_empty);
+    let Some(stored) = stored.map(Entry::shown) else {
+        return if is_new || value.is_none() {
+            Ok(value)
+        } else {
+            Err("another user has removed it since you loaded it".into())
+        };
+    };
+    match value {
+        _ if is_new => Err("an entry with this name exists already".into()),
+        None if edits::is_same(base, &stored) => Ok(None),
+        None => {
+            Err(format!("another user has {} since you loaded it {AGAIN}", edits::in_words(base, &stored).join(", ")))
+        }
+        Some(value) => edits::merged(base, &value, &stored)
+            .map(Some)
+            .map_err(|keys| format!("another user has changed {} since you loaded it {AGAIN}", keys.join(", "))),
+    }
 }
 
 /// Fills in the name, the secrets that stay, and the node of a serial port. Checks what no file can have.
@@ -116,6 +190,7 @@ fn complete(entry: &mut Entry, stored: Option<&Entry>, node: &str) -> Result<(),
             entry.value =
                 json_of(&Trusted::from_json(&entry.name, &entry.value.to_string()).map_err(|error| error.to_string())?)
         }
+        MACHINES | DEVICE_TYPES => return made::problem_of_secrets(&entry.value["source"]).map_or(Ok(()), Err),
         QUARANTINE if keys > 1 => return Err("it has no keys besides `name`".into()),
         QUARANTINE => check_name(&entry.name).map_err(|error| error.to_string())?,
         SETTINGS if keys != 1 || entry.value["value"].is_null() => return Err("it has the one key `value`".into()),
@@ -151,6 +226,15 @@ fn problems_of_keys(written: &[Entry]) -> Vec<String> {
     problems_of::<Config>("", &entries::tree_of(&all)).into_iter().map(by_name).collect()
 }
 
+/// The same for the entries that types make anew.
+fn problems_of_made_keys(before: &Merged, after: &Merged) -> Vec<String> {
+    let made =
+        after.made.iter().filter(|(name, made)| before.made.get(*name).is_none_or(|old| !Arc::ptr_eq(old, made)));
+    let entries = made.flat_map(|(_, made)| &made.entries).filter(|entry| !after.written.contains(&entry.key));
+    let entries = Vec::from_iter(entries.map(|entry| entry.entry().into_owned()));
+    if entries.is_empty() { Vec::new() } else { problems_of_keys(&entries) }
+}
+
 /// Replaces each `PLACE[NUMBER]` by the kind and the name of that entry of the list.
 fn with_names(problem: &str, place: &str, list: &[&Entry]) -> String {
     let start = format!("{place}[");
@@ -172,38 +256,98 @@ pub fn differences<'a>(before: &'a Site, after: &'a Site) -> BTreeSet<&'a Key> {
     changed.map(|(key, _)| key).chain(removed).collect()
 }
 
-fn definitions_of(site: &Site, kinds: &[DefinitionKind]) -> Texts {
-    let kind_of = |entry: &Entry| DefinitionKind::named(&entry.kind).filter(|kind| kinds.contains(kind));
-    site.values().filter_map(|entry| Some(((kind_of(entry)?, entry.name.clone()), entry.text()))).collect()
+fn definitions_of(site: &Site) -> Texts {
+    let definition =
+        |entry: &Arc<Read>| Some(((DefinitionKind::named(entry.kind())?, entry.name().to_owned()), entry.text.clone()));
+    site.values().filter_map(definition).collect()
 }
 
 /// The problems that `after` has and `before` does not.
 pub fn problems_after(file: &Config, applied: &Merged, before: &Site, after: &Site) -> Vec<String> {
+    new_problems(file, applied, before, after, &Merged::for_site(file, after, applied))
+}
+
+/// `merged` is that of `after`.
+fn new_problems(file: &Config, applied: &Merged, before: &Site, after: &Site, merged: &Merged) -> Vec<String> {
     let mut problems = Vec::new();
     if differences(before, after).iter().any(|(kind, _)| DefinitionKind::named(kind).is_some()) {
         let [(was_defined, was_unreadable), (defined, unreadable)] = [before, after].map(|site| {
             let mut defined = file.definitions();
-            let unreadable = defined.add_all(&definitions::named(&definitions_of(site, &DefinitionKind::ALL)));
+            let unreadable = defined.add_all(&definitions::named(&definitions_of(site)));
             (defined, unreadable)
         });
         problems.extend(without(unreadable, &was_unreadable));
         problems.extend(defined.problems_after(&was_defined));
     }
-    let found = problems_of_entries(file, applied, after);
+    let found = Vec::from_iter(merged.problems.values().flatten().cloned());
     if !found.is_empty() {
-        problems.extend(without(found, &problems_of_entries(file, applied, before)));
+        let known = Vec::from_iter(Merged::for_site(file, before, applied).problems.into_values().flatten());
+        problems.extend(without(found, &known));
     }
     problems
-}
-
-fn problems_of_entries(file: &Config, applied: &Merged, site: &Site) -> Vec<String> {
-    let defined = definitions::with(&file.definitions(), &definitions_of(site, &[DefinitionKind::DeviceTypes]));
-    let config = Config { device_types: defined.device_types, rules: Vec::new(), ..file.clone() };
-    Merged::for_site(&config, site.values().cloned().collect(), applied).problems.into_values().flatten().collect()
 }
 
 fn without(mut problems: Vec<String>, known: &[String]) -> Vec<String> {
     let known = BTreeSet::from_iter(known);
     problems.retain(|problem| !known.contains(problem));
     problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        super::merged::tests::{press, site},
+        *,
+    };
+
+    fn change(level: Level, change: Change) -> Result<Value, String> {
+        let file = Config::default();
+        let site = site(&[
+            (DEVICE_TYPES, "press", press()),
+            (MACHINES, "p1", json!({"type": "press", "parameters": {"bay": 1}, "cycle": "8s"})),
+        ]);
+        let applied = Merged::for_node(&file, &site, None);
+        let present =
+            Present { file: &file, applied: &applied, site: &site, plant: &Plant::default(), level, now: Timestamp(0) };
+        let key = (change.kind.clone(), change.name.clone());
+        let checked = checked(&present, Changes { changes: vec![change], ..Changes::default() });
+        checked
+            .map(|checked| checked.site.get(&key).map(|entry| entry.entry().value.clone()).into())
+            .map_err(|error| error.to_string())
+    }
+
+    /// An edit of a form that was loaded while the cycle was 10s.
+    fn edit(key: &str, value: &str) -> Change {
+        let base = json!({"name": "p1", "type": "press", "parameters": {"bay": 1}, "cycle": "10s"});
+        let mut edited = base.clone();
+        edited[key] = value.into();
+        Change { base: Some(base), ..Change::new(MACHINES, "p1", Some(edited)) }
+    }
+
+    #[test]
+    fn an_open_form_undoes_no_edit() {
+        let merged = change(Level::TOP, edit("label", "Big")).unwrap();
+        assert_eq!([&merged["label"], &merged["cycle"]], ["Big", "8s"]);
+        assert!(change(Level::TOP, edit("cycle", "9s")).unwrap_err().contains("has changed `cycle` to 8s"));
+        let removal = Change { value: None, ..edit("label", "Big") };
+        assert!(change(Level::TOP, removal).unwrap_err().contains("has changed cycle from 10s to 8s"));
+    }
+
+    #[test]
+    fn a_type_must_fit_its_machines() {
+        let refusal = |value| change(Level::TOP, Change::new(DEVICE_TYPES, "press", value)).unwrap_err();
+        assert!(refusal(None).contains("there is no device type `press`"));
+        let mut of_type = press();
+        of_type["topic"]["pattern"] = "${hall}/${bay}".into();
+        assert!(refusal(Some(of_type)).contains("needs the parameter `hall`"));
+    }
+
+    #[test]
+    fn descriptions_wait_for_the_confirmed_upgrade() {
+        let oven = |value| Change::new(MACHINES, "oven", Some(value));
+        assert!(
+            change(Level::PREVIOUS, oven(json!({"attributes": {"a": 1}}))).unwrap_err().contains("upgrade --confirm")
+        );
+        assert!(change(Level::PREVIOUS, oven(json!({"label": "Oven"}))).is_ok());
+    }
 }

@@ -92,10 +92,11 @@ pub fn of_change(
     let mut written = Entries::new();
     for key @ (_, name) in edited.keys().filter(|(kind, _)| kind == USERS) {
         let in_file = of_file.iter().find(|user| user.name == *name).map(|user| json!(user));
+        let [old, new] = [before, after].map(|site| site.get(key).map(|entry| entry.entry()));
         let edit = Edit {
             name,
-            before: before.get(key).map(|entry| &entry.value).into_iter().chain(&in_file).collect(),
-            after: after.get(key).map(|entry| &entry.value),
+            before: old.as_ref().map(|entry| &entry.value).into_iter().chain(&in_file).collect(),
+            after: new.as_ref().map(|entry| &entry.value),
             names_secret: with_secrets.contains(name),
         };
         let refusal = |_| ApiError::Invalid(format!("users {name}: {IS_WITHDRAWN}"));
@@ -112,8 +113,8 @@ pub fn was_taken_away(entries: &Entries, entry: &Entry) -> bool {
 
 /// The withdrawals that a node brings into a site. They still hold for its file, but take no login from the site's users.
 pub fn carried(carried: &Carried, site: &Site) -> Entries {
-    let users = site.values().filter(|entry| entry.kind == USERS);
-    let in_use = BTreeSet::from_iter(users.map(|user| withdrawn::key_of(&user.name, &user.value)));
+    let users = site.values().filter(|entry| entry.kind() == USERS);
+    let in_use = BTreeSet::from_iter(users.map(|user| withdrawn::key_of(user.name(), &user.entry().value)));
     let own = carried.0.iter().filter(|(key, _)| key.0 == WITHDRAWN && !in_use.contains(*key));
     own.map(|(key, text)| (key.clone(), Some(text.clone()))).collect()
 }

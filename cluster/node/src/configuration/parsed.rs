@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
+use millpond_cluster::mesh::Stored;
 use millpond_proto::{definitions::Texts, shared::Entries};
 
-use super::change::Site;
-use crate::config::entries::Entry;
+use super::{change::Site, read::Read};
 
 #[derive(Default)]
 pub struct Parsed {
@@ -16,12 +16,16 @@ pub struct Parsed {
 }
 
 impl Parsed {
-    pub(super) fn entries(&mut self, texts: &Arc<Entries>) -> &Site {
+    fn entries(&mut self, texts: &Arc<Entries>) -> &Site {
         self.entries.update(texts)
     }
 
+    pub fn of_stored(&mut self, stored: &Stored) -> Site {
+        self.site(&Arc::new(stored.entries.clone()), stored.definitions.clone())
+    }
+
     /// Entries and definitions together.
-    pub(super) fn site(&mut self, entries: &Arc<Entries>, definitions: Texts) -> Site {
+    pub fn site(&mut self, entries: &Arc<Entries>, definitions: Texts) -> Site {
         let definitions =
             definitions.into_iter().map(|((kind, name), text)| ((kind.name().to_owned(), name), Some(text)));
         let mut site = self.definitions.update(&Arc::new(definitions.collect())).clone();
@@ -43,7 +47,7 @@ impl Part {
         }
         self.parsed.retain(|key, _| texts.get(key) == self.texts.get(key));
         for (key, text) in texts.iter().filter(|(key, text)| self.texts.get(*key) != Some(*text)) {
-            if let Some(entry) = text.as_ref().and_then(|text| Entry::of_text(key.clone(), text)) {
+            if let Some(entry) = text.as_ref().and_then(|text| Read::of_text(key.clone(), text)) {
                 self.parsed.insert(key.clone(), Arc::new(entry));
             }
         }
@@ -70,7 +74,7 @@ mod tests {
         let before = parsed.entries(&places(&[("a", Some("{}")), ("b", Some("{}")), ("c", Some("{}"))])).clone();
         let after = parsed.entries(&places(&[("a", Some("{}")), ("b", Some(r#"{"label":"B"}"#)), ("c", None)]));
         assert!(Arc::ptr_eq(&before[&key("a")], &after[&key("a")]));
-        assert_eq!(after[&key("b")].value["label"], "B");
+        assert_eq!(after[&key("b")].entry().value["label"], "B");
         assert!(!after.contains_key(&key("c")));
     }
 }

@@ -3,7 +3,7 @@
 use millpond_cluster::mesh::Stored;
 use millpond_proto::definitions;
 
-use super::{Merged, live, logins};
+use super::{Merged, Parsed, logins};
 use crate::config::{
     Config,
     entries::{self, Entry},
@@ -11,7 +11,7 @@ use crate::config::{
 
 /// Why entries and definitions would not be in effect with this file. Each text names one.
 pub fn entries_without_effect(file: &Config, stored: &Stored) -> Vec<String> {
-    let merged = Merged::for_node(file, live(&stored.entries), None);
+    let merged = Merged::for_node(file, &Parsed::default().of_stored(stored), None);
     let mut problems = Vec::from_iter(merged.problems.into_values().flatten());
     for (key @ (kind, name), text) in &stored.entries {
         let is_unreadable = text.as_ref().is_some_and(|text| Entry::of_text(key.clone(), text).is_none());

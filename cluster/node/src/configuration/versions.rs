@@ -12,7 +12,7 @@ use millpond_query::ApiError;
 use super::Configuration;
 
 /// A slow disk must not keep the node from starting.
-const PATIENCE: Span = Span::from_secs(5);
+pub(super) const PATIENCE: Span = Span::from_secs(5);
 
 impl Configuration {
     /// `is_sure` says for which entries of the site, such as `machines/press`, this node knows that it has the newest.

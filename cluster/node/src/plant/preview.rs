@@ -28,7 +28,7 @@ pub async fn of(
 ) -> Result<ComputedPreview, ApiError> {
     let expr = Expr::compile(&computed.expr).map_err(|error| ApiError::Invalid(error.message))?;
     let spec = PlantSpec { computed: vec![computed.clone()], ..PlantSpec::default() };
-    if let Some(problem) = spec.problems(&[]).first() {
+    if let Some(problem) = spec.problems(&[], &[]).first() {
         return Err(ApiError::Invalid(problem.of_entry("computed", &computed.name)));
     }
     let (device_id, metric, start, end) = (device.to_owned(), WHOLE_EVENTS.to_owned(), Timestamp::MIN, Timestamp::MAX);

@@ -124,6 +124,7 @@ impl<'a> Readings<'a> {
         meaning: Meaning,
         see: &mut (dyn FnMut(&Step) + Send),
     ) -> Result<Option<LastReading>, ApiError> {
+        let query = &query.clone().counting(&meaning);
         let mut counter = Counter::new(meaning).settled_by(&self.added(query));
         let mut steps = Vec::new();
         let mut add = |sample: Sample| {

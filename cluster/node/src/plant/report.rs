@@ -18,7 +18,10 @@ use millpond_core::{
     },
     time::Timestamp,
 };
-use millpond_query::{ApiError, Query, corrected};
+use millpond_query::{
+    ApiError, Query, corrected,
+    warnings::{Missing, Warning},
+};
 
 use super::{
     Floor,
@@ -106,6 +109,15 @@ pub async fn of_range(
         let tally = Tally::new(machine.name, plant.label(machine.name), None);
         reporter.add(Days::new(survey), tally, &calendars[&machine.calendar]).await?;
         mark_corrections(floor, &machine, asked, &range);
+        let first = calendars[&machine.calendar].iter().find(|shift| shift.end > range.start);
+        if let Some(metric) = first.and_then(|shift| machine.of_other_kind(shift.end)) {
+            let message = format!(
+                "earlier shifts of {} read `{metric}` by the kind that it had then, and queries by its present one: set the \
+                 metric's `from`",
+                machine.name
+            );
+            reporter.sums.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
+        }
     }
     let report = reporter.sums.finish(range, |reason| history.reason_label(reason).to_owned());
     Ok(Report { stops: reporter.stops, corrections: asked.view.marks(), ..report })

@@ -115,6 +115,9 @@ impl Storer {
         if std::mem::replace(&mut self.had_undated_edits, has_undated_edits) && mesh.is_in_step().await? {
             configuration.write_versions(|_| true).await?;
         }
+        if !configuration.missing_descriptions(true).is_empty() && mesh.is_in_step().await? {
+            configuration.write_descriptions(true).await?;
+        }
         Ok(!has_undated_edits)
     }
 }

@@ -1,14 +1,16 @@
 //! Queries over the events of one device, or of many.
 
+use std::sync::Arc;
+
 use millpond_actors::journal::{read::search, search::Journal, units::metric_units};
 use millpond_api::{devices::DeviceApi, other_sites::OtherSiteApi, queries::QueryApi, rules::Preview};
 use millpond_cluster::sites::answer::earlier_keeper;
-use millpond_core::{correction::Added, time::Timestamp};
+use millpond_core::{correction::Added, description::Description, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
     self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer, corrected,
     read::Pages,
-    scope::{Scope, warning_of_namesakes},
+    scope::{DeviceId, Directory, Scope, warning_of_namesakes},
     series::{By, Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Missing, Warning, Warnings},
 };
@@ -47,21 +49,58 @@ impl Pages for Combined {
 impl QueryApi for Combined {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let mut question = query::series::question(&asked, self.device_types());
+        let groups = asked.selection.groups.as_ref();
         let (directory, mut warnings) = match asked.selection.by {
-            By::Device => self.directory(&question.scope(), asked.selection.names().as_deref()).await?,
-            By::None | By::Type | By::Site => Default::default(),
+            By::Device if groups.is_none() => {
+                self.directory(&question.scope(), asked.selection.names().as_deref()).await?
+            }
+            _ => Default::default(),
         };
-        question.is_by_site =
-            asked.selection.by == By::Site || directory.sites.keys().any(|name| directory.is_ambiguous(name));
+        question.is_by_site = asked.selection.by == By::Site
+            || groups.is_some_and(|groups| groups.has_sites())
+            || directory.sites.keys().any(|name| directory.is_ambiguous(name));
         let found = self.search(&question).await?.ok_or_else(earlier_keeper)?.noting(&mut warnings);
         let items = query::series::of_sites(&asked, &question, &directory, found)?.noting(&mut warnings);
         Ok(Listed { items, warnings })
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
-        let settings = self.plane.settings.now();
-        let types = settings.device_types.iter();
-        types.map(|of| TypePatterns { name: of.name.clone(), devices: of.devices.clone() }).collect()
+        let plant = self.plane.settings.now().plant.now();
+        let types = plant.device_types().iter();
+        // The type that a machine names wins over all patterns.
+        let with_members = types.clone().filter(|of| !of.members.is_empty());
+        let of_members = with_members.map(|of| TypePatterns { name: of.name.clone(), devices: of.members.clone() });
+        of_members.chain(types.map(|of| TypePatterns { name: of.name.clone(), devices: of.devices.clone() })).collect()
+    }
+
+    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
+        let mut directory = Directory::default();
+        if self.cloud.is_some() && scope.site.is_none() && self.has_descriptions_of_sites() {
+            let names = Vec::from_iter(devices.iter().map(|device| device.name.clone()));
+            (directory, _) = self.directory(scope, Some(&names)).await?;
+        }
+        let plant = self.plane.settings.now().plant.now();
+        let catalog = self.plane.site.rows.catalog();
+        let describe = |DeviceId { name, site }: &DeviceId| {
+            let mut own = plant.description(name).clone();
+            // Other tenants must not learn of the cloud's own machines.
+            if is_of_another(scope.tenant.as_deref()) {
+                own = Arc::new(Description { withheld: false, ..own.only_meanings() });
+            }
+            // A device that moves has one description at all its sites, or only at some.
+            let describes = |site: &&String| catalog.of(site).is_some_and(|known| known.description(name).is_some());
+            let site =
+                site.as_ref().or(scope.site.as_ref()).or_else(|| directory.sites_of(name).iter().find(describes));
+            match site.filter(|site| !self.site.is_own_site(site)) {
+                Some(site) => catalog.describe(site, name, self.cloud.as_ref().map(|_| &own)),
+                None => own,
+            }
+        };
+        Ok(devices.iter().map(describe).collect())
+    }
+
+    fn has_descriptions_of_sites(&self) -> bool {
+        self.plane.site.rows.catalog().has_other_sites()
     }
 
     /// Names from the schemas, from the stored events, and from the sites of a cloud.

@@ -25,6 +25,7 @@ pub enum Kind {
     Plant = 11,
     Reservation = 12,
     Wish = 13,
+    Description = 14,
 }
 
 impl Kind {

@@ -23,6 +23,12 @@ impl Join for ledger::Row {
     }
 }
 
+impl Join for millpond_core::description::rows::Row {
+    fn join(&self, other: &Self) -> Self {
+        if other.rank() > self.rank() { other } else { self }.clone()
+    }
+}
+
 impl Join for RangeSet {
     fn join(&self, other: &RangeSet) -> RangeSet {
         let mut all = self.clone();

@@ -32,6 +32,7 @@ use millpond_core::{
     alert::Alert,
     block::Decoder,
     correction::{Action, Correction},
+    description::rows::Content,
     record::{self, Home, LeftOut, RecordKind},
     signal::Datum,
     window::{LateEvent, Pane},
@@ -215,6 +216,21 @@ impl Masking {
             *device = self.name(device).unwrap_or(device.clone());
         }
         Some(made)
+    }
+
+    /// Removes the metrics whose values do not leave as numbers, and the patterns of a type if names are masked. Returns
+    /// the token of a machine whose name is masked.
+    pub fn description(&self, machine: Option<&str>, content: &mut Content) -> Option<String> {
+        let who = machine.map_or(Who::Group, Who::Device);
+        if let Some(description) = &mut content.description {
+            std::sync::Arc::make_mut(description)
+                .metrics
+                .retain(|name, _| matches!(self.act(who, name), Act::Keep | Act::Round(_)));
+        }
+        if self.hides_names() {
+            content.devices.clear();
+        }
+        self.name(machine?)
     }
 
     fn pane(&self, pane: Pane, by_device: &ByDevice) -> Masked<Pane> {

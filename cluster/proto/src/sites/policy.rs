@@ -9,6 +9,8 @@
 //! stores that. If a window of the same name was grouped by type before, its old panes are treated according to its
 //! present definition.
 
+mod descriptions;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

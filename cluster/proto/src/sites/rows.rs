@@ -24,7 +24,7 @@ use std::{
 use millpond_core::ids::device_hash;
 use serde::{Deserialize, Serialize};
 
-pub use self::kinds::{Corrections, Days, Kind, Row, ShelfId, WishesOf};
+pub use self::kinds::{Corrections, Days, Descriptions, Kind, Row, ShelfId, WishesOf};
 
 /// The rows of one message have so many bytes, or are one row.
 pub const BYTES_MAX: usize = 64 << 10;

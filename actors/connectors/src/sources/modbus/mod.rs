@@ -57,7 +57,7 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect_pause: Option<Span>,
     /// The values to read.
-    pub registers: Vec<Register>,
+    pub registers: std::sync::Arc<Vec<Register>>,
 }
 
 /// One value of a Modbus device.
@@ -151,11 +151,14 @@ fn one() -> u8 {
 }
 
 impl Settings {
-    pub(super) fn problems(&self, all: &[Settings], check: &mut Problems) {
-        check.source(&self.name, feature!("modbus"));
+    pub(super) fn conflicts(&self, all: &[Settings], check: &mut Problems) {
         let mut earlier = all.iter().take_while(|other| !std::ptr::eq(*other, self));
         let agrees = earlier.all(|other| other.url != self.url || other.serial == self.serial);
         check.that(agrees, "serial", "another device at this port has another `serial`", "");
+    }
+
+    pub(super) fn problems(&self, check: &mut Problems) {
+        check.source(&self.name, feature!("modbus"));
         #[cfg(feature = "modbus")]
         if let Err(error) = bus::Port::of(self) {
             check.that(false, "url", &error.to_string(), "");
@@ -183,6 +186,9 @@ impl Settings {
         });
     }
 }
+
+/// A check refuses NaN. With this, lists that are shared compare by their address.
+impl Eq for Register {}
 
 impl Register {
     #[cfg(feature = "modbus")]

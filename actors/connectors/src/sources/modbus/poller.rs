@@ -52,7 +52,8 @@ struct Read {
 }
 
 impl Read {
-    fn new(registers: Vec<Register>) -> Read {
+    fn new(mut registers: Vec<Register>) -> Read {
+        registers.shrink_to_fit();
         Read { registers, has_worked: false, failures: 0, paused: None }
     }
 }
@@ -79,7 +80,7 @@ impl Modbus {
 
     async fn groups(&self) -> (Vec<Group>, Rhythm) {
         let (settings, mut groups) = (&self.device.settings, BTreeMap::<Span, Vec<Register>>::new());
-        for register in &settings.registers {
+        for register in settings.registers.iter() {
             let order = register.order.or(Some(settings.order));
             groups
                 .entry(register.every.unwrap_or(settings.every))

@@ -300,7 +300,7 @@ mod tests {
                     let Stats { count, skipped, min, max, .. } = stats;
                     let squares = stats.extra.as_ref().map(|extra| extra.squares.pair());
                     let rest = stats.extra.as_ref().map(|extra| (extra.first, extra.last, extra.sketch.clone()));
-                    let rise = stats.extra.as_ref().and_then(|extra| Some(extra.counter.increase()?.amount));
+                    let rise = stats.extra.as_ref().and_then(|extra| Some(extra.counter.increase(0.0)?.amount));
                     (name.clone(), (*count, *skipped, *min + 0.0, *max + 0.0), stats.sum.pair(), squares, rest, rise)
                 };
                 list.iter().map(all).collect::<Vec<_>>()

@@ -125,7 +125,7 @@ impl Key {
         let (end, start) = at;
         let is_session = matches!(definition.grid.shape, Shape::Session { .. });
         let exists = !is_session || self.parts.get(start).is_some_and(|session| session.end == end);
-        let content = if exists { self.content(definition, at) } else { Content::default() };
+        let content = if exists { self.content(definition, name, at) } else { Content::default() };
         let Some(state) = self.panes.get_mut(at) else { return };
         state.is_doubted = false;
         let Some((revision, digest)) = std::mem::take(&mut state.ahead).pop() else { return };
@@ -276,7 +276,7 @@ impl Key {
         let fresh: Vec<_> =
             self.due.iter().filter(|at| self.panes.get(**at).is_none_or(|state| state.fresh)).copied().collect();
         for at in fresh {
-            let content = self.content(definition, at);
+            let content = self.content(definition, name, at);
             say(definition, name, at, content, true, self.panes.get_or_insert_with(at, State::unpublished), out);
         }
     }
@@ -296,7 +296,7 @@ impl Key {
             if self.publish_at_once(definition, name, at, out) {
                 continue;
             }
-            let content = self.content(definition, at);
+            let content = self.content(definition, name, at);
             say(definition, name, at, content, false, self.panes.get_or_insert_with(at, State::unpublished), out);
         }
     }
@@ -348,7 +348,7 @@ impl Key {
     pub fn open(&self, definition: &super::Definition, name: &str) -> Vec<Pane> {
         let pane = |at: &(i64, i64)| {
             let revision = self.panes.get(*at).and_then(State::last_revision).map_or(0, |last| last.saturating_add(1));
-            let content = self.content(definition, *at);
+            let content = self.content(definition, name, *at);
             // A silent device's pane may have been published as closed before the checkpoint that this state is from.
             let last = self.panes.get(*at).and_then(State::last_digest);
             let is_over = last == Some(digest_of_pane(&content.metrics, false));
@@ -419,18 +419,25 @@ impl Key {
         self.parts.len() <= WINDOW_PARTS_MAX
     }
 
-    fn content(&self, definition: &super::Definition, (end, start): (i64, i64)) -> Content {
+    fn content(&self, definition: &super::Definition, name: &str, (end, start): (i64, i64)) -> Content {
         let mut parts = self.parts.range(start..end).map(|(_, stretch)| &stretch.metrics);
         let Some(first) = parts.next() else { return Content::default() };
         let mut metrics = Cow::Borrowed(first);
         parts.for_each(|more| metrics.to_mut().merge(more));
         let report = |(name, stats): (&Arc<str>, Stats)| stats.report(name, &definition.spec);
-        if !definition.shares && !definition.counts_on {
+        if !definition.shares && !definition.wants.counter {
             return Content { metrics: metrics.iter().map(report).collect(), share: None };
         }
         let mut metrics = Vec::from(&*metrics);
         if definition.counts_on {
             self.count_on(start, &mut metrics);
+        }
+        if let Some(roster) = &definition.spec.roster {
+            for PartMetric { name: metric, stats } in &mut metrics {
+                if let Some((extra, meaning)) = stats.extra.as_mut().zip(roster.meaning(name, metric)) {
+                    extra.counter.declare(meaning);
+                }
+            }
         }
         let report = |metric: &PartMetric| metric.stats.report(&metric.name, &definition.spec);
         Content { metrics: metrics.iter().map(report).collect(), share: definition.shares.then_some(metrics) }

@@ -99,7 +99,7 @@ fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
         ..Query::default()
     };
     let devices = devices.iter().map(|&name| name.to_owned()).collect();
-    let selection = Selection { devices, device_type: None, by };
+    let selection = Selection { devices, by, ..Selection::default() };
     SeriesQuery { selection, query, series_max: 100, values_max: 10_000 }
 }
 

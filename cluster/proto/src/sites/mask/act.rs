@@ -64,6 +64,10 @@ impl Masking {
         hidden.then(|| self.token(device.as_bytes()))
     }
 
+    pub fn hides_names(&self) -> bool {
+        self.rules.iter().any(|rule| rule.device)
+    }
+
     pub fn token(&self, value: &[u8]) -> String {
         let digest = blake3::keyed_hash(&self.key, value);
         format!("t-{}", hex::encode(&digest.as_bytes()[..TOKEN_BYTES]))

@@ -4,12 +4,14 @@
 //! |---|---|---|---|---|
 //! | corrections | a hash of the id; the undoing first | its targets | to all receivers | those of shared events, masked like them. Of the sites of a cell, only renames |
 //! | shifts | machine, day | the stamp | to all receivers | those of machines whose events are shared without masks |
+//! | descriptions | machine or type | a hash | to all receivers | the meanings of shared events, masked like them. Types, places and attributes only with the site's state, without masks |
 //! | wishes | device | a hash | both ways, between a site and its cloud | what the cloud may set; the site's own values only with its state, without masks |
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use millpond_core::{
     correction::{self, Entry},
+    description::rows::{Described, OfSite, Subject},
     ids::device_hash,
     plant::{
         clock::Date,
@@ -19,10 +21,13 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{ERASED, Key, Mark, Shelf};
+use super::{Difference, ERASED, Key, Mark, Shelf};
 use crate::{
     identity::is_file_name,
-    sites::policy::{Filter, SharingPolicy},
+    sites::{
+        mask::Masking,
+        policy::{Filter, SharingPolicy},
+    },
     uplink::wishes::{self, Wishes},
 };
 
@@ -35,6 +40,7 @@ pub enum Kind {
     Corrections,
     Shifts,
     Wishes,
+    Descriptions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -51,9 +57,12 @@ pub enum Row {
     Correction(Entry),
     Day(Packed),
     Wishes(String, Wishes),
+    Described(Described),
 }
 
 pub struct Corrections(BTreeMap<Key, Entry>);
+
+pub struct Descriptions(BTreeMap<Key, Described>);
 
 pub struct Days<'a> {
     pub stamps: &'a Stamps,
@@ -67,9 +76,19 @@ pub struct WishesOf<'a> {
 }
 
 impl Kind {
+    /// Whether the sender stores its row at the receiver.
+    pub fn is_due(self, difference: &Difference) -> bool {
+        // The site's description applies, also after a restore.
+        if self == Kind::Descriptions { difference.own.is_some() } else { difference.is_newer_here() }
+    }
+
     /// Whether a site that has lost its rows takes them back from a cloud. Masked corrections are not its own.
     pub fn is_returned(self, policy: &SharingPolicy) -> bool {
-        self != Kind::Corrections || policy.masks.is_empty()
+        match self {
+            Kind::Corrections => policy.masks.is_empty(),
+            Kind::Shifts | Kind::Wishes => true,
+            Kind::Descriptions => false,
+        }
     }
 }
 
@@ -84,7 +103,8 @@ impl ShelfId {
             return (is_cloud || self.kind != Kind::Wishes).then(|| sender.to_owned());
         }
         let is_path = self.of.split('/').all(is_file_name) && self.of.split('/').count() <= LEVELS_MAX;
-        (is_cloud && is_path && self.kind != Kind::Wishes).then(|| format!("{sender}/{}", self.of))
+        (is_cloud && is_path && matches!(self.kind, Kind::Corrections | Kind::Shifts))
+            .then(|| format!("{sender}/{}", self.of))
     }
 
     /// Whether a sender may write such a row.
@@ -94,6 +114,7 @@ impl ShelfId {
             Row::Correction(_) => self.kind == Kind::Corrections,
             Row::Day(_) => self.kind == Kind::Shifts,
             Row::Wishes(..) => self.kind == Kind::Wishes,
+            Row::Described(_) => self.kind == Kind::Descriptions,
         }
     }
 }
@@ -104,6 +125,7 @@ impl Row {
             Row::Correction(entry) => Corrections::key_of(entry),
             Row::Day(day) => (day.machine.clone(), day.date.0),
             Row::Wishes(device, _) => (device.clone(), 0),
+            Row::Described(described) => Descriptions::key_of(described),
         }
     }
 
@@ -181,6 +203,47 @@ impl Shelf for Corrections {
                 Entry::Erased { .. } => ERASED,
             };
             see(name, *number, mark)
+        });
+    }
+}
+
+impl Descriptions {
+    /// What a receiver has.
+    pub fn stored(site: Option<&OfSite>) -> Descriptions {
+        Descriptions::of(site.into_iter().flat_map(|site| site.rows().values().cloned()))
+    }
+
+    /// What a receiver stores in the place of the row that it has.
+    pub fn received(known: Option<&OfSite>, site: &str, sent: Described) -> Described {
+        let stamp = known.and_then(|known| known.rows().get(&sent.subject)).map_or(0, |known| known.stamp);
+        Described { site: site.to_owned(), stamp: stamp.saturating_add(1), ..sent }
+    }
+
+    /// What a site shares of its own.
+    pub fn shared(own: Option<&OfSite>, policy: &SharingPolicy) -> Descriptions {
+        let rows = own.into_iter().flat_map(|site| site.rows().values());
+        let masking = Masking::new(&policy.masks);
+        Descriptions::of(rows.filter_map(|row| policy.description(row, masking.as_ref())))
+    }
+
+    pub fn row(&self, key: &Key) -> Option<Row> {
+        self.0.get(key).cloned().map(Row::Described)
+    }
+
+    fn of(rows: impl Iterator<Item = Described>) -> Descriptions {
+        Descriptions(rows.map(|row| (Descriptions::key_of(&row), row)).collect())
+    }
+
+    fn key_of(row: &Described) -> Key {
+        (row.subject.name().to_owned(), i32::from(matches!(row.subject, Subject::Type(_))))
+    }
+}
+
+impl Shelf for Descriptions {
+    fn each(&self, first: &Key, see: &mut dyn FnMut(&str, i32, Mark) -> ControlFlow<()>) {
+        let _ = self.0.range(first..).try_for_each(|((name, number), row)| {
+            let hash = blake3::hash(&record::encode(&row.content));
+            see(name, *number, u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")))
         });
     }
 }

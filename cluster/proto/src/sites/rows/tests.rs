@@ -2,12 +2,16 @@ use std::sync::Arc;
 
 use millpond_core::{
     correction::{self, Action, Correction, Entry, Signature, Target},
+    description::{
+        Description, MetricDescription,
+        rows::{self as descriptions, Catalog, Content, Described, Subject},
+    },
     plant::{
         clock::Date,
         ledger::{Packed, Stamp, Stamps},
     },
     record::{self, Class},
-    signal::Datum,
+    signal::{self, Datum},
     time::Timestamp,
 };
 use proptest::{collection::vec, prelude::*};
@@ -36,6 +40,9 @@ struct Books {
     corrections: BTreeMap<Vec<u8>, correction::Row>,
     days: BTreeMap<Key, Packed>,
     wishes: BTreeMap<String, Wishes>,
+    descriptions: BTreeMap<Subject, Described>,
+    /// That of a site.
+    policy: Option<SharingPolicy>,
 }
 
 impl Books {
@@ -49,6 +56,7 @@ impl Books {
     fn with_shelf<T>(&self, kind: Kind, filter: Option<&Filter>, see: impl FnOnce(&dyn Shelf) -> T) -> T {
         match kind {
             Kind::Corrections => see(&self.corrections(filter)),
+            Kind::Descriptions => see(&self.descriptions()),
             Kind::Shifts => {
                 let mut stamps = Stamps::new();
                 for day in self.days.values() {
@@ -70,6 +78,18 @@ impl Books {
         filter.map_or_else(|| Corrections::stored(&self.book()), |filter| Corrections::shared(&self.book(), filter))
     }
 
+    fn catalog(&self) -> Catalog {
+        let mut catalog = Catalog::default();
+        self.descriptions.values().for_each(|row| catalog.add(descriptions::Row::Described(row.clone())));
+        catalog
+    }
+
+    fn descriptions(&self) -> Descriptions {
+        let catalog = self.catalog();
+        let rows = catalog.of("");
+        self.policy.as_ref().map_or_else(|| Descriptions::stored(rows), |policy| Descriptions::shared(rows, policy))
+    }
+
     fn marks(&self, kind: Kind, filter: Option<&Filter>) -> BTreeMap<Key, Mark> {
         let mut marks = BTreeMap::new();
         self.with_shelf(kind, filter, |shelf| {
@@ -83,7 +103,9 @@ impl Books {
 
     fn rows(&self, kind: Kind, filter: Option<&Filter>, keys: &[Key]) -> Vec<Row> {
         let corrections = self.corrections(filter);
+        let descriptions = self.descriptions();
         let row = |key: &Key| match kind {
+            Kind::Descriptions => descriptions.row(key),
             Kind::Corrections => corrections.row(key),
             Kind::Shifts => self.days.get(key).cloned().map(Row::Day),
             Kind::Wishes => self.wishes.get(&key.0).map(|wishes| Row::Wishes(key.0.clone(), wishes.clone())),
@@ -103,6 +125,10 @@ impl Books {
                 self.days.insert(key, day);
             }
             Row::Day(_) => {}
+            Row::Described(row) => {
+                let stored = Descriptions::received(self.catalog().of(""), "", row);
+                self.descriptions.insert(stored.subject.clone(), stored);
+            }
             Row::Wishes(device, wishes) => {
                 let known = self.wishes.entry(device).or_default();
                 *known = known.join(&wishes);
@@ -146,12 +172,13 @@ enum Step {
 
 impl Pair {
     fn new(kind: Kind, policy: SharingPolicy) -> Pair {
+        let site = Books { policy: Some(policy.clone()), ..Books::default() };
         Pair {
             kind,
             policy,
-            site: Books::default(),
+            site: site.clone(),
             cloud: Books::default(),
-            backups: Default::default(),
+            backups: [site, Books::default()],
             settled: Settled::default(),
             has_lost: false,
             sent: Vec::new(),
@@ -194,6 +221,32 @@ impl Pair {
                 let bytes = format!("{device} {NAME_ON_BADGE}").into();
                 self.site.join(Row::Day(Packed { site: String::new(), machine: device.into(), date, stamp, bytes }));
             }
+            Kind::Descriptions => {
+                let amount = MetricDescription {
+                    kind: Some(signal::Kind::Amount),
+                    max_rate: Some(self.clock as f64),
+                    ..Default::default()
+                };
+                let description = Description {
+                    attributes: [(BADGE.to_owned(), NAME_ON_BADGE.to_owned())].into(),
+                    metrics: [("kwh".to_owned(), amount)].into(),
+                    ..Description::default()
+                };
+                let mut content = Content { description: Some(Arc::new(description)), ..Content::default() };
+                let subject = if variant.is_multiple_of(2) {
+                    Subject::Machine(device.to_owned())
+                } else {
+                    content.devices = vec![device.to_owned()];
+                    Subject::Type(device.to_owned())
+                };
+                self.site.join(Row::Described(Described {
+                    site: String::new(),
+                    subject,
+                    stamp: 0,
+                    writer: 0,
+                    content,
+                }));
+            }
             Kind::Wishes if variant.is_multiple_of(2) => {
                 let patch = json!({ BADGE: self.clock });
                 let wishes =
@@ -234,15 +287,15 @@ impl Pair {
                 self.call(&request, |cloud| cloud.with_shelf(kind, None, |shelf| request.with(shelf).unwrap()))?;
             let found =
                 self.site.with_shelf(kind, Some(&filter), |shelf| comparison.responded(shelf, response).unwrap());
-            let keys = |is_due: fn(&Difference) -> bool| {
+            let keys = |is_due: &dyn Fn(&Difference) -> bool| {
                 Vec::from_iter(found.iter().filter(|of| is_mutual || is_due(of)).map(|of| of.key.clone()))
             };
-            let rows = self.site.rows(kind, Some(&filter), &keys(Difference::is_newer_here));
+            let rows = self.site.rows(kind, Some(&filter), &keys(&|difference| kind.is_due(difference)));
             for some in rows.chunks(50) {
                 assert!(some.iter().all(|row| ShelfId::own(kind).admits(row)));
                 self.call(&some, |cloud| some.iter().cloned().for_each(|row| cloud.join(row)))?;
             }
-            let lacking = keys(Difference::is_newer_there);
+            let lacking = keys(&Difference::is_newer_there);
             if fetches && !lacking.is_empty() {
                 let book = self.site.book();
                 for row in self.call(&lacking, |cloud| cloud.rows(kind, None, &lacking))? {
@@ -327,7 +380,7 @@ proptest! {
             let shared = pair.site.marks(kind, Some(&pair.filter()));
             let stored = pair.cloud.marks(kind, None);
             prop_assert!(shared.iter().all(|(key, mark)| stored.get(key) == Some(mark)), "{:?} lacks rows", kind);
-            if hidden.is_empty() {
+            if hidden.is_empty() && kind.is_returned(&pair.policy) {
                 // An undoing whose correction both sides have lost is of no use.
                 let is_of_use = |(name, _): &&Key| kind != Kind::Corrections || stored.contains_key(&(name.clone(), 1));
                 prop_assert!(stored.keys().filter(is_of_use).all(|key| shared.contains_key(key)), "{:?} are not returned", kind);

@@ -1,0 +1,82 @@
+//! The keys of entries and definitions that the release of an earlier level would refuse.
+
+use serde_json::Value;
+
+use super::Level;
+
+/// By the kind of entries.
+const OF_DESCRIPTIONS: [(&str, &[&str]); 7] = [
+    ("device_types", &["trial", "source", "topic", "parameters", "machine", "computed", "rules", "dashboard"]),
+    ("machines", &["type", "parameters", "source", "location", "attributes", "contacts"]),
+    ("places", &["location", "attributes"]),
+    ("windows", &["attribute", "places", "attributes", "near"]),
+    ("rules", &["attributes", "near"]),
+    ("sinks", &["attributes", "near", "enrich"]),
+    ("receivers", &["enrich", "every_device"]),
+];
+const PLACEHOLDERS: [&str; 5] = ["{type}", "{place}", "{latitude}", "{longitude}", "{attributes."];
+
+impl Level {
+    /// Why a site at this level cannot have an entry or a definition.
+    pub fn refusal_of(self, kind: &str, value: &Value) -> Option<String> {
+        let key = key_of_descriptions(kind, value).filter(|_| self < Level::DESCRIPTIONS)?;
+        Some(format!(
+            "{key} waits until the upgrade is confirmed, because the earlier release cannot read it \
+             (hint: `millpond upgrade --confirm`)"
+        ))
+    }
+}
+
+fn key_of_descriptions(kind: &str, value: &Value) -> Option<String> {
+    let (_, keys) = OF_DESCRIPTIONS.iter().find(|(of, _)| *of == kind)?;
+    if let Some(key) = keys.iter().find(|key| value.get(key).is_some()) {
+        return Some(format!("`{key}`"));
+    }
+    match kind {
+        "device_types" if value["devices"].as_array().is_none_or(Vec::is_empty) => {
+            Some("a type without `devices`".into())
+        }
+        "windows" => {
+            let by = value["by"].as_str().filter(|by| ["place", "line", "area", "location"].contains(by))?;
+            Some(format!("by = \"{by}\""))
+        }
+        "machines" => value["metrics"].as_object()?.iter().find_map(|(name, metric)| {
+            let key = ["type", "from"].into_iter().find(|key| metric.get(key).is_some())?;
+            Some(format!("`metrics.{name}.{key}`"))
+        }),
+        "receivers" => {
+            let text = value.to_string();
+            PLACEHOLDERS.iter().find(|name| text.contains(**name)).map(|name| format!("the placeholder {name}"))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_what_the_earlier_release_refuses_waits() {
+        for (kind, value, waits) in [
+            (
+                "machines",
+                json!({"pieces": "parts", "metrics": {"type": {"kind": "amount"}}, "from": "2027-01-01"}),
+                false,
+            ),
+            ("machines", json!({"metrics": {"order": {"type": "text"}}}), true),
+            ("machines", json!({"type": "press"}), true),
+            ("device_types", json!({"devices": ["press-*"]}), false),
+            ("device_types", json!({"schema": "press"}), true),
+            ("windows", json!({"by": "type"}), false),
+            ("windows", json!({"by": "line"}), true),
+            ("rules", json!({"places": ["hall"], "enrich": {}}), false),
+            ("receivers", json!({"body": "{attributes.vendor}"}), true),
+        ] {
+            assert_eq!(Level::PREVIOUS.refusal_of(kind, &value).is_some(), waits, "{value}");
+            assert_eq!(Level::TOP.refusal_of(kind, &value), None);
+        }
+    }
+}
