@@ -1,5 +1,6 @@
 // All texts of the console. A translation is another object of the same type.
 import { corrections } from './corrections/texts';
+import { types } from './machines/texts';
 import { operate } from './operate/texts';
 import { plant } from './plant/texts';
 import { setup } from './setup/texts';
@@ -26,6 +27,7 @@ export const t = {
   operate,
   plant,
   setup,
+  types,
   // The frame, and words that many pages use.
   pages: {
     overview: 'Overview',
@@ -527,7 +529,7 @@ export const t = {
       rules: 'A rule raises an alert when a machine leaves its limits.',
       windows: 'A window computes results such as the mean of each minute.',
       schemas: 'A schema lists the metrics of a device type, with their units and ranges.',
-      device_types: 'A device type groups devices by their names.',
+      device_types: 'A device type has what machines of one make have in common.',
     } as Record<DefinitionKind, string>,
     none: 'Nothing defined yet',
     gone: 'This definition does not exist',
@@ -573,6 +575,8 @@ export const t = {
     places: 'Lines and machines',
     types: 'Device types',
     typesHint: 'Separated by commas',
+    attributesHint: 'Only machines with these, such as vendor and Acme. * stands for any characters.',
+    nearHint: 'Only machines within this distance. Latitude and longitude are in degrees.',
     allTypes: 'all',
     message: 'Message',
     messageHint: 'May contain {device}, {metric}, {value} and {rule}.',
@@ -583,9 +587,15 @@ export const t = {
   window: {
     size: 'Length',
     by: 'Together',
+    attribute: 'Attribute',
     groups: [
       ['device', 'each device'],
       ['type', 'each device type'],
+      ['place', 'each line or area, whichever is nearest'],
+      ['line', 'each line'],
+      ['area', 'each area'],
+      ['location', 'each location'],
+      ['attribute', 'each value of an attribute'],
       ['node', 'all devices of a node'],
       ['site', 'all devices of the site'],
     ] as [string, string][],

@@ -5,8 +5,11 @@ import { test } from 'node:test';
 
 process.env.TZ = 'Europe/Berlin';
 const units = '../../src/console/node_modules/.units';
-const { duration, place, tidy, withAddress, withName } = await import(`${units}/setup/tidy.mjs`);
+const { duration, place, tidy, withAddress, withName, withUntouched } = await import(`${units}/setup/tidy.mjs`);
 const { hintOf } = await import(`${units}/setup/schema.mjs`);
+const { grouped } = await import(`${units}/setup/groups.mjs`);
+const { asCsv, cellsOf, problemsByRow, withCells } = await import(`${units}/machines/table.mjs`);
+const { parametersOf, proposedName, sourceOf } = await import(`${units}/machines/types.mjs`);
 const { sentenceOf } = await import(`${units}/audit/sentence.mjs`);
 const { parsedPage, writeRows } = await import(`${units}/export/table.mjs`);
 
@@ -134,4 +137,67 @@ test('an export keeps all digits of a large counter', () => {
     points.map(([, value]) => value),
     ['9007199254740993', ',9007199254740993]'],
   );
+});
+
+test('what a user has not touched is sent as it was loaded', () => {
+  const loaded = { cycle: '1H', source: { url: 'plc', every: '1s' }, scrap: 'bad' };
+  const unedited = { cycle: '1h', source: { url: 'tcp://plc', every: '1s' }, scrap: 'bad' };
+  const edited = { cycle: '1h', source: { url: 'tcp://plc', every: '2s' } };
+  assert.deepEqual(withUntouched(edited, unedited, loaded), { cycle: '1H', source: { url: 'plc', every: '2s' } });
+});
+
+test('a type is named like its machine without the number', () => {
+  assert.deepEqual(['press-1', 'Oven 12', 'saw', 'hall.mill_2', '7'].map(proposedName), [
+    'press',
+    'Oven',
+    'saw',
+    'hall-mill',
+    'machine',
+  ]);
+});
+
+test('parameters fill the source of a type, and keep their types', () => {
+  const type = { source: { url: `tcp://\${address}/\${name}`, unit_id: `\${unit}` }, parameters: { unit: 1 } };
+  assert.deepEqual(parametersOf(type), ['address', 'unit']);
+  assert.deepEqual(sourceOf(type, { name: 'p1', parameters: { address: 'plc' } }), { url: 'tcp://plc/p1', unit_id: 1 });
+});
+
+test('pasted cells may be quoted, empty, or separated by semicolons', () => {
+  assert.deepEqual(cellsOf('a\t\t"12"" saw"\r\nb\t"two\nlines"\t3" pipe\r\n'), [
+    ['a', '', '12" saw'],
+    ['b', 'two lines', '3" pipe'],
+  ]);
+  assert.deepEqual(cellsOf('a;1,5\nb;2,5'), [
+    ['a', '1,5'],
+    ['b', '2,5'],
+  ]);
+  assert.deepEqual(cellsOf('Press 1, left\n'), [['Press 1, left']]);
+});
+
+test('pasted cells go to the columns of their titles, or else start at the chosen cell', () => {
+  const empty = { titles: ['name', 'label', 'address'], rows: [] };
+  const csv = (text, row, column) => asCsv(withCells(empty, cellsOf(text), row, column));
+  assert.equal(
+    csv('Address\tMachine\tYear\nplc\tp1\t2019', 0, 1),
+    '"name","label","address","Year"\n"p1",,"plc","2019"\n',
+  );
+  assert.equal(csv('Big\tplc\tmore', 1, 1), '"name","label","address",\n,,,\n,"Big","plc","more"\n');
+});
+
+test('a problem of a table finds its row by the line or by the name', () => {
+  const table = { rows: [['p1'], ['p2']] };
+  const rows = (message) => problemsByRow(message, table).map(([row]) => row);
+  assert.deepEqual(rows('line 3: the name is missing'), [1]);
+  assert.deepEqual(rows('sources p2, from the type press: no; machines p1: no; and 3 more'), [1, 0, -1]);
+});
+
+test('machines with the same changes are one group', () => {
+  const affected = [
+    { machine: 'p10', changes: ['a', 'b'] },
+    { machine: 'p2', changes: ['c', 'a', 'b'] },
+  ];
+  assert.deepEqual(grouped(affected, 'changes'), [
+    { machines: ['p2', 'p10'], words: ['a', 'b'] },
+    { machines: ['p2'], words: ['c'] },
+  ]);
 });

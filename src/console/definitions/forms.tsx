@@ -5,12 +5,14 @@ import { TOPICS } from '../help/topics';
 import { useLoaded } from '../loaded';
 import { Field } from '../parts/action';
 import { everyPart, parts } from '../plant/model';
+import { Form } from '../setup/form';
+import type { Schema } from '../setup/schema';
 import { List } from '../setup/suggestions';
 import { place } from '../setup/tidy';
 import { t } from '../texts';
 import type { DefinitionKind, JsonObject } from '../types';
 import { DurationField, type Editing, ListField, NumberField, SelectField, TextField } from './fields';
-import { valueAt } from './text';
+import { valueAt, withValue } from './text';
 
 export const FORM_FIELDS: Partial<Record<DefinitionKind, string[]>> = {
   rules: [
@@ -26,7 +28,7 @@ export const FORM_FIELDS: Partial<Record<DefinitionKind, string[]>> = {
     'message',
     'device_types',
   ],
-  windows: ['size', 'by', 'metrics', 'aggregates', 'device_types', 'lateness'],
+  windows: ['size', 'by', 'attribute', 'metrics', 'aggregates', 'device_types', 'lateness'],
 };
 
 /** The conditions that the form offers, as they begin. */
@@ -52,7 +54,42 @@ export const hasForm = (kind: DefinitionKind, definition: JsonObject): boolean =
     ? Object.hasOwn(CONDITIONS, String(valueAt(definition, 'when.type')))
     : kind === 'windows' && (definition.kind ?? 'tumbling') === 'tumbling' && !definition.calendar;
 
-export function RuleForm({ editing }: { editing: Editing }) {
+const NUMBER: Schema = { type: 'number' };
+const TRAITS: Schema = {
+  first: '',
+  properties: {
+    attributes: { description: t.rule.attributesHint, additionalProperties: { type: 'scalar' } },
+    near: {
+      description: t.rule.nearHint,
+      properties: { latitude: NUMBER, longitude: NUMBER, meters: NUMBER },
+      required: ['latitude', 'longitude', 'meters'],
+    },
+  },
+};
+
+/** Selects devices by their attributes and their location. */
+const Traits = ({ editing }: { editing: Editing }) => (
+  <div class="field whole">
+    <Form of="traits" schema={TRAITS} value={editing.definition} onChange={editing.onChange} />
+  </div>
+);
+
+const Places = ({ editing }: { editing: Editing }) => (
+  <>
+    <ListField
+      editing={editing}
+      of="places"
+      label={t.rule.places}
+      list="parts"
+      read={(text) => place(text, everyPart())}
+      hint={t.rule.typesHint}
+      placeholder={t.rule.allTypes}
+    />
+    <List id="parts" names={parts().map(([name]) => name)} />
+  </>
+);
+
+export function RuleForm({ editing, isOfType }: { editing: Editing; isOfType?: boolean }) {
   const metrics = useLoaded<{ data: string[] }>('/prometheus/api/v1/label/__name__/values').data?.data ?? [];
   const type = String(valueAt(editing.definition, 'when.type'));
   const chooseType = (type: string) => editing.onChange({ ...editing.definition, when: CONDITIONS[type] ?? {} });
@@ -95,23 +132,16 @@ export function RuleForm({ editing }: { editing: Editing }) {
       )}
       {type !== 'silence' && <DurationField editing={editing} of="for" label={t.rule.for} />}
       <SelectField editing={editing} of="severity" label={t.rule.severity} options={t.rule.severities} />
-      <ListField
-        editing={editing}
-        of="device_types"
-        label={t.rule.types}
-        hint={t.rule.typesHint}
-        placeholder={t.rule.allTypes}
-      />
-      <ListField
-        editing={editing}
-        of="places"
-        label={t.rule.places}
-        list="parts"
-        read={(text) => place(text, everyPart())}
-        hint={t.rule.typesHint}
-        placeholder={t.rule.allTypes}
-      />
-      <List id="parts" names={parts().map(([name]) => name)} />
+      {!isOfType && (
+        <ListField
+          editing={editing}
+          of="device_types"
+          label={t.rule.types}
+          hint={t.rule.typesHint}
+          placeholder={t.rule.allTypes}
+        />
+      )}
+      <Places editing={editing} />
       <TextField
         class="wide"
         editing={editing}
@@ -120,17 +150,31 @@ export function RuleForm({ editing }: { editing: Editing }) {
         hint={t.rule.messageHint}
         placeholder={t.rule.messageExample}
       />
+      <Traits editing={editing} />
     </div>
   );
 }
 
+/** Only a window by an attribute names one. */
+const withGrouping = (window: JsonObject) =>
+  window.by === 'attribute' ? window : withValue(window, 'attribute', undefined);
+
 export const WindowForm = ({ editing }: { editing: Editing }) => (
   <div class="fields">
     <DurationField editing={editing} of="size" label={t.window.size} isRequired />
-    <SelectField editing={editing} of="by" label={t.window.by} options={t.window.groups} />
+    <SelectField
+      editing={{ ...editing, onChange: (next) => editing.onChange(withGrouping(next)) }}
+      of="by"
+      label={t.window.by}
+      options={t.window.groups}
+    />
+    {editing.definition.by === 'attribute' && (
+      <TextField editing={editing} of="attribute" label={t.window.attribute} placeholder="vendor" isRequired />
+    )}
     <ListField editing={editing} of="metrics" label={t.window.metrics} placeholder={t.window.allMetrics} />
     <ListField editing={editing} of="aggregates" label={t.window.aggregates} placeholder="count, sum, min, max, mean" />
     <ListField editing={editing} of="device_types" label={t.rule.types} placeholder={t.rule.allTypes} />
+    <Places editing={editing} />
     <DurationField
       editing={editing}
       of="lateness"
@@ -138,5 +182,6 @@ export const WindowForm = ({ editing }: { editing: Editing }) => (
       hint={t.window.latenessHint}
       placeholder="0s"
     />
+    <Traits editing={editing} />
   </div>
 );

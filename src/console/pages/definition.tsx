@@ -10,11 +10,16 @@ import { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, 
 import { HelpLink } from '../help/link';
 import { ofForm } from '../help/topics';
 import { useLoaded } from '../loaded';
+import { TrialCounts } from '../machines/members';
 import { Choice, Dialog, Field, useAction } from '../parts/action';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
 import { go, href, useUnsaved } from '../router';
+import type { AffectedMachine } from '../schemas';
 import { can } from '../session';
+import { ConfirmChange } from '../setup/affected';
+import { change } from '../setup/entries';
+import { History } from '../setup/history';
 import { nameFor } from '../setup/tidy';
 import { t } from '../texts';
 import type { DefinitionKind, Definitions, JsonObject, Preview as Result } from '../types';
@@ -22,11 +27,18 @@ import type { DefinitionKind, Definitions, JsonObject, Preview as Result } from 
 const urlOf = (kind: string, name: string) => path(['site', 'definitions', kind, name]);
 
 export function Definition({ kind, name }: { kind: string; name: string | undefined }) {
-  const { data, error } = useLoaded<Definitions>(name === undefined ? null : path(['site', 'definitions', kind]));
+  const [restores, setRestores] = useState(0);
+  const { data, error, reload } = useLoaded<Definitions>(
+    name === undefined ? null : path(['site', 'definitions', kind]),
+  );
   const known = Object.hasOwn(EMPTY, kind) ? (kind as DefinitionKind) : 'rules';
   const saved = data && everyDefinition(data).find((one) => one.name === name);
   const isConfigured = saved !== undefined && !data?.texts.includes(saved);
   const text = name === undefined ? written(EMPTY[known]) : saved?.text;
+  const beginAgain = async () => {
+    await reload();
+    setRestores(restores + 1);
+  };
   return (
     <>
       <a class="back" href={href(['rules'], { kind: known })}>
@@ -36,10 +48,19 @@ export function Definition({ kind, name }: { kind: string; name: string | undefi
       <Problem error={error} />
       {name !== undefined && !data && !error && <Loading />}
       {data && !saved && <Empty title={t.definitions.gone} />}
-      {text !== undefined && <Editor kind={known} name={name} saved={text} isConfigured={isConfigured} />}
+      {text !== undefined && (
+        <Editor key={restores} kind={known} name={name} loaded={text} isConfigured={isConfigured} />
+      )}
+      {name !== undefined && can('configure') && (
+        <>
+          {known === 'schemas' && <TrialCounts of="schema" name={name} />}
+          {known === 'device_types' && <TrialCounts of="type" name={name} />}
+          <History kind={known} name={name} exists={saved !== undefined} onRestored={beginAgain} />
+        </>
+      )}
       {name !== undefined && can('audit') && (
-        <Card title={t.audit.history}>
-          <Records filter={{ object: `${known}/${name}` }} />
+        <Card title={can('configure') ? t.types.records : t.audit.history}>
+          <Records key={restores} filter={{ object: `${known}/${name}` }} />
         </Card>
       )}
     </>
@@ -59,12 +80,14 @@ function inForm(kind: DefinitionKind, text: string) {
 interface EditorProps {
   kind: DefinitionKind;
   name: string | undefined;
-  saved: string;
+  loaded: string;
   /** It comes from the configuration file. Saving makes a definition that replaces it. */
   isConfigured: boolean;
 }
 
-function Editor({ kind, name, saved, isConfigured }: EditorProps) {
+function Editor({ kind, name, loaded, isConfigured }: EditorProps) {
+  const [saved] = useState(loaded);
+  const [affected, setAffected] = useState<AffectedMachine[]>();
   const [text, setText] = useState(saved);
   const [isText, setIsText] = useState(() => inForm(kind, saved) === undefined);
   const [newName, setNewName] = useState('');
@@ -83,14 +106,24 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
     onChange: (next) => setText(written(next)),
   };
 
+  /** Writes or deletes the definition, unless another user has done so meanwhile. */
+  const write = async (method: 'PUT' | 'DELETE') => {
+    const present = everyDefinition(await get(path(['site', 'definitions', kind]))).find((one) => one.name === own);
+    if (name === undefined && present) throw new Error(t.setup.taken(own));
+    if (name !== undefined && present?.text !== saved) throw new Error(t.types.changedMeanwhile);
+    await send(method, urlOf(kind, own), method === 'PUT' ? text : undefined);
+    release();
+    go(['rules'], { kind });
+  };
+  const isTypeOfAdmin = kind === 'device_types' && name !== undefined && can('configure');
   const save = (event: Event) => {
     event.preventDefault();
     void run(async () => {
-      const others = name === undefined ? everyDefinition(await get(path(['site', 'definitions', kind]))) : [];
-      if (others.some((other) => other.name === own)) throw new Error(t.setup.taken(own));
-      await send('PUT', urlOf(kind, own), text);
-      release();
-      go(['rules'], { kind });
+      const trial = isTypeOfAdmin
+        ? await change(kind, own, parsedDefinition(text), undefined, { isTrial: true })
+        : undefined;
+      if (trial?.affected) setAffected(trial.affected);
+      else await write('PUT');
     });
   };
   const tryOut = () =>
@@ -105,6 +138,11 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
           {title}
         </h1>
         <HelpLink to={ofForm(kind)} />
+        {isTypeOfAdmin && (
+          <a class="button end" href={href(['setup', kind, own])}>
+            {t.types.openForm}
+          </a>
+        )}
       </div>
       <form onSubmit={save}>
         <Card
@@ -177,16 +215,20 @@ function Editor({ kind, name, saved, isConfigured }: EditorProps) {
       </form>
       {isBusy && <Loading />}
       {tried && !isBusy && <Preview {...tried} />}
+      {affected && (
+        <ConfirmChange
+          verb={t.save}
+          affected={affected}
+          action={() => write('PUT')}
+          onClose={() => setAffected(undefined)}
+        />
+      )}
       {isDeleting && name !== undefined && (
         <Dialog
           title={t.definitions.deleteTitle(name)}
           verb={t.delete}
           isDangerous
-          action={async () => {
-            await send('DELETE', urlOf(kind, name));
-            release();
-            go(['rules'], { kind });
-          }}
+          action={() => write('DELETE')}
           onClose={() => setDeleting(false)}
         >
           <p>{t.definitions.deleteHelp}</p>

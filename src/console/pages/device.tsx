@@ -5,6 +5,7 @@ import { path, send } from '../api';
 import { CorrectionList } from '../corrections/list';
 import { DeviceChart } from '../device/chart';
 import { Commands } from '../device/commands';
+import { Guesses, notesOf, useDescription } from '../device/description';
 import { LiveDevice } from '../device/live';
 import { Messages } from '../device/messages';
 import { Twin } from '../device/twin';
@@ -20,6 +21,7 @@ import { Icon } from '../parts/icon';
 import { DeadLetters } from '../parts/not-understood';
 import { around, labelOf, machineOf } from '../plant/model';
 import { go, href, route } from '../router';
+import type { DeviceDescription } from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
 import type { Device, FoundAlerts } from '../types';
@@ -32,6 +34,7 @@ const SKEW_MS = 60_000;
 export function DevicePage({ device }: { device: string }) {
   const { data, error, reload } = useLoaded<Device>(path(['devices', device]), 5000);
   const found = useLoaded<FoundAlerts>(path(['alerts'], { device, sort: 'urgent', limit: ALERTS_LOADED }), 10_000).data;
+  const described = useDescription(device);
   const own = useMemo(() => [...(found?.alerts ?? [])].sort(byOpen), [found]);
   const live = useMemo(() => new LiveDevice(device), []);
   useEffect(() => live.start(), []);
@@ -81,7 +84,8 @@ export function DevicePage({ device }: { device: string }) {
         <div class="stack">
           <Values live={live} metric={metric} />
           <Card title={t.device.state} class="facts">
-            {data ? <Facts device={data} /> : <Loading />}
+            {data ? <Facts device={data} description={described.data?.description ?? {}} /> : <Loading />}
+            {data && <Guesses described={described} />}
           </Card>
         </div>
         <div class="stack">
@@ -108,7 +112,7 @@ export function DevicePage({ device }: { device: string }) {
   );
 }
 
-function Facts({ device }: { device: Device }) {
+function Facts({ device, description }: { device: Device; description: DeviceDescription }) {
   // Imported events are old, but that says nothing about the clock: the newest event decides.
   const delay = (device.last_seen ?? 0) - (device.last_time ?? 0);
   const skew = [device.clock_skew_ms ?? 0, delay].reduce((a, b) => (Math.abs(a) < Math.abs(b) ? a : b));
@@ -117,6 +121,7 @@ function Facts({ device }: { device: Device }) {
   const notes = [
     [t.device.name, labelOf(name) !== name && name],
     [t.device.place, around(name).map(labelOf).join(' / ')],
+    ...notesOf(description),
     ...Object.entries(device.registry ?? {}).map(([key, value]) => [
       t.setup.word(key),
       typeof value === 'string' && value,

@@ -11,8 +11,8 @@ import { Card, Loading, Problem } from '../parts/basics';
 import { everyPart, machinesIn, plant } from '../plant/model';
 import { route, setParams, useUnsaved } from '../router';
 import type { Latest } from '../schemas';
-import { List, patternOf } from '../setup/suggestions';
-import { place } from '../setup/tidy';
+import { List } from '../setup/suggestions';
+import { patternOf, place } from '../setup/tidy';
 import { t } from '../texts';
 
 /** The metrics of so many devices are offered. */

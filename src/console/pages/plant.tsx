@@ -17,11 +17,14 @@ import type { Dashboard } from '../plant/types';
 import { WallLink } from '../plant/wall-link';
 import { go, href, useUnsaved } from '../router';
 import { can } from '../session';
-import { change } from '../setup/entries';
+import { change, storedValue } from '../setup/entries';
 import { t } from '../texts';
+import type { JsonObject } from '../types';
 
 export function PlantPage({ name = SITE }: { name: string | undefined }) {
   const [draft, setDraft] = useState<Dashboard>();
+  const [base, setBase] = useState<JsonObject>({});
+  const opening = useAction();
   const [isLinking, setLinking] = useState(false);
   const board = useBoard(name, draft);
   if (!plant.value)
@@ -33,6 +36,15 @@ export function PlantPage({ name = SITE }: { name: string | undefined }) {
       <Empty title={t.noPage} />
     );
   if (!board) return <Empty title={t.noPage} />;
+  const edit = async () => {
+    const stored = await storedValue('dashboards', name);
+    setBase(stored);
+    setDraft(stored.name ? { ...board, tiles: [], ...stored } : board);
+  };
+  const create = () => {
+    setBase({});
+    setDraft({ name: Date.now().toString(36), label: t.plant.newBoard, tiles: [] });
+  };
   const isEmpty = !draft && !savedBoard(name) && plant.value.machines.length === 0;
   const own = plant.value.dashboards.filter((other) => name === SITE && other.name !== SITE && !partOf(other.name));
   const inside = parts()
@@ -42,7 +54,7 @@ export function PlantPage({ name = SITE }: { name: string | undefined }) {
     <>
       {name !== SITE && <Trail places={around(name)} />}
       {draft ? (
-        <Editing draft={draft} onChange={setDraft} />
+        <Editing draft={draft} base={base} onChange={setDraft} />
       ) : (
         <>
           <div class="title">
@@ -71,7 +83,7 @@ export function PlantPage({ name = SITE }: { name: string | undefined }) {
                   <button type="button" onClick={() => setLinking(true)}>
                     {t.plant.link}
                   </button>
-                  <button type="button" onClick={() => setDraft(board)}>
+                  <button type="button" disabled={opening.isBusy} onClick={() => opening.run(edit)}>
                     {t.plant.edit}
                   </button>
                 </>
@@ -88,11 +100,7 @@ export function PlantPage({ name = SITE }: { name: string | undefined }) {
             ))}
             {name === SITE && can('configure') && (
               <li>
-                <button
-                  type="button"
-                  class="link"
-                  onClick={() => setDraft({ name: Date.now().toString(36), label: t.plant.newBoard, tiles: [] })}
-                >
+                <button type="button" class="link" onClick={create}>
                   <Icon name="plus" />
                   {t.plant.newBoard}
                 </button>
@@ -102,7 +110,7 @@ export function PlantPage({ name = SITE }: { name: string | undefined }) {
         </>
       )}
       {isLinking && <WallLink board={board} onCancel={() => setLinking(false)} />}
-      <Problem error={valuesError.value} />
+      <Problem error={opening.error ?? valuesError.value} />
       {isEmpty ? (
         <Empty title={t.plant.none}>
           {t.plant.noneHelp}{' '}
@@ -128,7 +136,14 @@ const Trail = ({ places }: { places: string[] }) => (
   </p>
 );
 
-function Editing({ draft, onChange }: { draft: Dashboard; onChange: (draft: Dashboard | undefined) => void }) {
+interface EditingProps {
+  draft: Dashboard;
+  /** Its entry as it was loaded. It is empty for a new dashboard, and for one that comes by default or from a type. */
+  base: JsonObject;
+  onChange: (draft: Dashboard | undefined) => void;
+}
+
+function Editing({ draft, base, onChange }: EditingProps) {
   const [open, setOpen] = useState('');
   const { run, isBusy, error } = useAction();
   const [first] = useState(draft);
@@ -137,7 +152,7 @@ function Editing({ draft, onChange }: { draft: Dashboard; onChange: (draft: Dash
     if (draft === first || confirm(t.discard)) onChange(undefined);
   };
   const finish = async (value: Dashboard | null) => {
-    await change('dashboards', draft.name, value);
+    await change('dashboards', draft.name, value, base);
     release();
     onChange(undefined);
     go(['plant', value || partOf(draft.name) ? draft.name : SITE]);
@@ -153,7 +168,7 @@ function Editing({ draft, onChange }: { draft: Dashboard; onChange: (draft: Dash
           {t.plant.addTile}
         </button>
         <div class="buttons end">
-          {savedBoard(draft.name) && (
+          {base.name && (
             <button type="button" class="danger" onClick={() => setOpen('delete')}>
               {t.delete}
             </button>

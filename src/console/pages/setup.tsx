@@ -1,7 +1,10 @@
 // The configuration of the site: its kinds of entries, the entries of one kind, and one entry.
+import { useState } from 'preact/hooks';
 import { parsedObject } from '../device/patch';
 import { count, decimalMark } from '../format';
 import { useLoaded } from '../loaded';
+import { AddMachines } from '../machines/add';
+import { entriesOf, membersOf } from '../machines/types';
 import { overview } from '../node';
 import { Card, Empty, Loading, Name, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
@@ -13,7 +16,7 @@ import { Editor } from '../setup/editor';
 import { type Entry, GROUPS } from '../setup/entries';
 import { Neighbors } from '../setup/neighbors';
 import type { Root } from '../setup/schema';
-import { Joining, SiteAddress, Zone } from '../setup/site';
+import { Joining, type SettingsProps, SiteAddress, Zone } from '../setup/site';
 import { Untimed } from '../setup/untimed';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
@@ -27,6 +30,7 @@ const NEW: Record<string, JsonObject> = {
 };
 const SUMMARY = [
   'kind',
+  'type',
   'url',
   'target',
   'to',
@@ -43,17 +47,26 @@ const SUMMARY = [
 ];
 
 export function Setup({ kind, name }: { kind: string | undefined; name: string | undefined }) {
+  const [restores, setRestores] = useState(0);
   const fresh = route.value.params.get('new');
   const isEditing = name !== undefined || fresh !== null;
   const { data, error, reload } = useLoaded<{ entries: Entry[] }>('/v1/site/config');
   const root = useLoaded<Root>(isEditing ? '/v1/setup/schema' : null);
   if (!data || (isEditing && !root.data))
     return error || root.error ? <Problem error={error ?? root.error} /> : <Loading />;
-  if (!kind) return <Kinds entries={data.entries} />;
+  if (!kind) return <Kinds entries={data.entries} onChange={reload} />;
   const [title, create, help] = t.setup.kinds[kind] ?? [];
   const own = data.entries.filter((entry) => entry.kind === kind);
   const entry = own.find((entry) => entry.name === name);
   if (!title) return <Empty title={t.noPage} />;
+  if (entry && kind === 'device_types' && route.value.path[3] === 'add')
+    return <AddMachines type={entry} entries={data.entries} />;
+  const part = { sources: 'source', topics: 'topic' }[kind];
+  const types = part ? entriesOf(data.entries, 'device_types').filter(({ value }) => value[part]) : [];
+  const beginAgain = async () => {
+    await reload();
+    setRestores(restores + 1);
+  };
   const first = entry?.value ?? { ...NEW[kind], ...(name && { name }), ...parsedObject(fresh ?? '') };
   return (
     <>
@@ -62,7 +75,16 @@ export function Setup({ kind, name }: { kind: string | undefined; name: string |
         {isEditing ? title : t.pages.setup}
       </a>
       {root.data ? (
-        <Editor root={root.data} kind={kind} entries={data.entries} entry={entry} first={first} />
+        <Editor
+          key={restores}
+          root={root.data}
+          kind={kind}
+          entries={data.entries}
+          entry={entry}
+          first={first}
+          onSaved={reload}
+          onRestored={beginAgain}
+        />
       ) : (
         <>
           <div class="title">
@@ -73,10 +95,20 @@ export function Setup({ kind, name }: { kind: string | undefined; name: string |
             </a>
           </div>
           <section class="card">
-            {own.length === 0 ? (
+            {own.length + types.length === 0 ? (
               <Empty title={t.setup.none}>{help}</Empty>
             ) : (
               <ul class="rows">
+                {types.map(({ name }) => (
+                  <li key={name}>
+                    <a href={href(['setup', 'device_types', name])}>
+                      <span class="what">
+                        <Name text={t.types.ofType(name)} />
+                        <small>{t.types.count(membersOf(name, data.entries).length)}</small>
+                      </span>
+                    </a>
+                  </li>
+                ))}
                 {own.map((one, at) => (
                   <Row key={at} {...one} />
                 ))}
@@ -109,7 +141,7 @@ const Row = ({ kind, name, from, value, problem }: Entry) => (
   </li>
 );
 
-const Kinds = ({ entries }: { entries: Entry[] }) => (
+const Kinds = ({ entries, onChange }: SettingsProps) => (
   <>
     <h1>{t.pages.setup}</h1>
     <div class="columns even">
@@ -131,8 +163,8 @@ const Kinds = ({ entries }: { entries: Entry[] }) => (
           </ul>
         </Card>
       ))}
-      <Zone />
-      <SiteAddress />
+      <Zone entries={entries} onChange={onChange} />
+      <SiteAddress entries={entries} onChange={onChange} />
       <Joining />
       {!isCloud() && <Neighbors />}
     </div>

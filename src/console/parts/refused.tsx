@@ -27,7 +27,7 @@ async function permit({ user, publish }: RefusedClient) {
   const { entries } = await get<{ entries: Entry[] }>(path(['site', 'config', 'users']));
   const entry = entries.find(({ name, from }) => name === user && from === 'site');
   if (!entry) throw new Error(t.refusals.inFile);
-  await change('users', user, { ...entry.value, publish });
+  await change('users', user, { ...entry.value, publish }, entry.value);
 }
 
 export function Refused({ refusals }: { refusals: Refusals }) {

@@ -18,7 +18,7 @@ export function WallLink({ board, onCancel }: { board: Dashboard; onCancel: () =
   const create = async () => {
     const { token, token_hash } = await send<{ token: string; token_hash: string }>('POST', '/v1/setup/secrets');
     const name = `wall-${token_hash.slice(0, 6)}`;
-    await change('users', name, { role: 'viewer', token_hash, screen: board.name });
+    await change('users', name, { role: 'viewer', token_hash, screen: board.name }, {});
     isMade = true;
     setMade({ name, token });
   };
@@ -53,7 +53,7 @@ function EarlierLinks({ board }: { board: Dashboard }) {
     /^wall-[0-9a-f]{6}$/.test(name) && from === 'site' && !value.screen && !narrowed.includes(name);
   const wide = users.data?.entries.filter(isWide) ?? [];
   const narrow = async ({ name, value }: Entry) => {
-    await change('users', name, { role: 'viewer', token_hash: value.token_hash, screen: board.name });
+    await change('users', name, { role: 'viewer', token_hash: value.token_hash, screen: board.name }, value);
     setNarrowed([...narrowed, name]);
   };
   return (

@@ -14,7 +14,7 @@ export function Certificates({ source }: { source: JsonObject }) {
   const { run, isBusy, error } = useAction();
   const look = async () => setFound(await send<Exchange>('POST', '/v1/setup/certificates', { source }));
   const toggle = async ({ name, fingerprint, trusted }: Server) => {
-    await change('trusted_servers', fingerprint, trusted ? null : { label: name });
+    await change('trusted_servers', fingerprint, trusted ? null : { label: name }, undefined);
     await look();
   };
   const server = found?.server;

@@ -6,19 +6,35 @@ import { ApiError, get, path, send } from '../api';
 import { problemsIn } from '../definitions/text';
 import { HelpLink } from '../help/link';
 import { ofForm, TOPICS } from '../help/topics';
+import { MakeType } from '../machines/make-type';
+import { Members, TrialCounts } from '../machines/members';
+import { SECTIONS, TypeForm } from '../machines/type-form';
+import {
+  describesMachines,
+  entriesOf,
+  formSchema,
+  inheritedFrom,
+  membersOf,
+  objectOf,
+  sourceOf,
+  typeOf,
+} from '../machines/types';
 import { Choice, Dialog, Field, useAction } from '../parts/action';
 import { Copyable, Loading, Problem } from '../parts/basics';
 import { everyPart } from '../plant/model';
-import { go, href, useUnsaved } from '../router';
+import { go, href, route, useUnsaved } from '../router';
+import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
+import { Affected, ConfirmChange } from './affected';
 import { Certificates } from './certificates';
-import { change, type Entry, nameOf } from './entries';
+import { baseOf, change, type Entry, nameOf, storedValue } from './entries';
 import { Browse, ImportRegisters } from './equipment';
 import { Form } from './form';
+import { History } from './history';
 import { hintOf, type Root, variantsOf } from './schema';
 import { Suggestions } from './suggestions';
-import { tidy, withAddress, withName } from './tidy';
+import { tidy, withAddress, withName, withUntouched } from './tidy';
 import { TopicDevices } from './topic-devices';
 import { preview, TESTS } from './trials';
 
@@ -28,16 +44,47 @@ interface Props {
   entries: Entry[];
   entry: Entry | undefined;
   first: JsonObject;
+  /** Loads the entries again. */
+  onSaved: () => Promise<void>;
+  /** Also begins the form again. */
+  onRestored: () => Promise<void>;
 }
+
+/** An edit of these can change machines, or the meaning of a tag. */
+const PREVIEWED = ['device_types', 'places', 'machines'];
 
 /** A copy is another device, with a name and a history of its own. */
 const copyOf = ({ name, label, from, ...rest }: JsonObject): JsonObject => rest;
 
-export function Editor({ root, kind, entries, entry, first }: Props) {
+const needsCertificates = ({ kind, security }: JsonObject) => kind === 'opcua' && security !== 'none';
+
+/** Browsing needs an address, which one of the type's machines gives. */
+function TypeEquipment({
+  type,
+  member,
+  onChange,
+}: {
+  type: JsonObject;
+  member: JsonObject | undefined;
+  onChange: (source: JsonObject) => void;
+}) {
+  const source = objectOf(type.source);
+  return (
+    <div key={String(source.kind)} class="columns">
+      {member && source.kind !== 's7' && <Browse source={source} asked={sourceOf(type, member)} onChange={onChange} />}
+      {source.kind === 'modbus' && <ImportRegisters source={source} onChange={onChange} />}
+    </div>
+  );
+}
+
+export function Editor({ root, kind, entries, entry, first, onSaved, onRestored }: Props) {
   const variants = useMemo(() => variantsOf(root, kind), []);
   const [standard = ''] = variants.keys();
   const [typed, setTyped] = useState<JsonObject>({ ...(standard && { kind: standard }), ...first });
   const [stored, setStored] = useState(typed);
+  const [base, setBase] = useState(entry ? baseOf(entries, kind, entry.name) : {});
+  const [saves, setSaves] = useState(0);
+  const [pending, setPending] = useState<{ whole: JsonObject; applied: Api.Applied }>();
   const [isSaved, setSaved] = useState(entry !== undefined);
   const [password, setPassword] = useState('');
   const [result, setResult] = useState<ComponentChildren>();
@@ -45,10 +92,15 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
   const { run, isBusy, error } = useAction();
   const variant = standard && String(typed.kind);
   const test = TESTS[kind];
-  const schema = variants.get(variant) ?? {};
-  const value = withAddress(tidy(isSaved ? typed : withName(typed, kind, schema), schema, everyPart()));
+  const schema = formSchema(root, kind, variants.get(variant) ?? {}, typed, entries);
+  const tidied = (keys: JsonObject) => withAddress(tidy(keys, schema, everyPart()));
+  const value = isSaved ? withUntouched(tidied(typed), tidied(base), base) : tidied(withName(typed, kind, schema));
+  const isType = kind === 'device_types';
+  const ownType = kind === 'machines' ? typeOf(value, entriesOf(entries, 'device_types')) : undefined;
   const name = nameOf(value, kind);
-  const release = useUnsaved(JSON.stringify(typed) !== JSON.stringify(stored) || password !== '');
+  const member = isType ? membersOf(name, entries)[0]?.value : undefined;
+  const isChanged = JSON.stringify(typed) !== JSON.stringify(stored) || password !== '';
+  const release = useUnsaved(isChanged);
   const leave = () => {
     release();
     go(['setup', kind]);
@@ -59,10 +111,13 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
     setTyped({ kind, ...(name && { name }) });
     setStored({ kind });
   };
-  const problems = problemsIn(error?.message ?? '', Object.keys(schema.properties ?? {}));
+  const hasField = (key: string) => !schema.properties?.[key]?.isHidden && !(isType && SECTIONS.includes(key));
+  const problems = problemsIn(error?.message ?? '', Object.keys(schema.properties ?? {}).filter(hasField));
+  const fixed = isSaved ? (kind === 'topics' ? ['pattern', 'preset'] : ['name']) : [];
+  const form = { schema, value: typed, onChange: setTyped, problems: problems.fields, fixed };
 
-  /** Returns the token of a new user. */
-  const save = async (isTrial: boolean) => {
+  /** The entry with the secret of a user, and the token if that is a new one. */
+  const completed = async () => {
     const others = isSaved ? [] : (await get<{ entries: Entry[] }>(path(['site', 'config', kind]))).entries;
     if (others.some((other) => other.name === name)) throw new Error(t.setup.taken(name));
     const { password_hash, token_hash, ...rest } = value;
@@ -70,36 +125,60 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
     const { token, ...hash } = needsSecret
       ? await send<Record<string, string>>('POST', '/v1/setup/secrets', password ? { password } : {})
       : {};
-    const whole = needsSecret ? { ...rest, ...hash } : value;
-    await change(kind, name, whole, isTrial);
-    if (isTrial) return;
+    return { whole: needsSecret ? { ...rest, ...hash } : value, token };
+  };
+  /** The form stays open. The node may have merged the edit with others. */
+  const continueEditing = async () => {
+    const saved = await storedValue(kind, name);
     setSaved(true);
-    setTyped(whole);
-    setStored(whole);
+    setBase(saved);
+    setTyped(saved);
+    setStored(saved);
     setPassword('');
-    return token;
+    setSaves(saves + 1);
+    await onSaved();
+  };
+  const needsConsent = ({ affected = [], undated = [] }: Api.Applied) => {
+    // The patterns of a new type are listed too, but change no machine by themselves.
+    const own = kind === 'machines' ? name : isSaved ? undefined : [value.devices].flat().join(', ');
+    return undated.length > 0 || affected.some(({ machine }) => machine !== own);
+  };
+  const check = async (whole: JsonObject) => {
+    const { affected } = await change(kind, name, whole, base, { isTrial: true });
+    if (kind === 'computed') return preview(value);
+    return (
+      <>
+        <p role="status">{t.setup.valid}</p>
+        {affected && <Affected affected={affected} />}
+      </>
+    );
   };
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     const verb = event.submitter?.getAttribute('name');
     setResult(undefined);
     void run(async () => {
-      const token = await save(verb === 'check');
-      if (verb === 'check')
-        setResult(kind === 'computed' ? await preview(value) : <p role="status">{t.setup.valid}</p>);
-      else if (verb === 'test') setResult(await test?.(name));
-      else if (token)
+      const { whole, token } = await completed();
+      if (verb === 'check') return setResult(await check(whole));
+      if (PREVIEWED.includes(kind)) {
+        const applied = await change(kind, name, whole, base, { isTrial: true });
+        if (needsConsent(applied)) return setPending({ whole, applied });
+      }
+      await change(kind, name, whole, base);
+      if (verb !== 'test' && !token) return leave();
+      if (token)
         setResult(
           <>
             <p>{t.setup.token}</p>
             <Copyable text={token} />
           </>,
         );
-      else leave();
+      await continueEditing();
+      if (verb === 'test') setResult(await test?.(name));
     });
   };
   const remove = async () => {
-    await change(kind, name, null);
+    await change(kind, name, null, base);
     leave();
   };
   return (
@@ -108,7 +187,12 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
         <h1 class="name">{isSaved ? name : t.setup.kinds[kind]?.[1]}</h1>
         <HelpLink to={ofForm(kind, variant)} />
         {kind === 'computed' && <HelpLink to={TOPICS.expressions} text={t.help.expressions} />}
+        {(kind === 'machines' || (kind === 'sources' && isSaved)) && (
+          <MakeType name={nameOf(stored, kind)} entries={entries} isChanged={isChanged} />
+        )}
       </div>
+      {isSaved && isType && <Members type={name} entries={entries} />}
+      {isSaved && (isType || kind === 'schemas') && <TrialCounts of={isType ? 'type' : 'schema'} name={name} />}
       <form class="card" onSubmit={submit}>
         {standard && !isSaved && (
           <Choice
@@ -121,15 +205,12 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
         {standard && <p>{hintOf(schema, (key) => schema.properties?.[key] && `“${t.setup.word(key, kind)}”`)}</p>}
         {entry?.from === 'file' && <p>{t.definitions.configuredHelp}</p>}
         {entry?.problem && <Problem error={new Error(entry.problem)} />}
-        <Form
-          key={variant}
-          of={kind}
-          schema={schema}
-          value={typed}
-          onChange={setTyped}
-          problems={problems.fields}
-          fixed={isSaved ? (kind === 'topics' ? ['pattern', 'preset'] : ['name']) : []}
-        />
+        {describesMachines(ownType) && <p>{t.types.inherits}</p>}
+        {isType ? (
+          <TypeForm {...form} />
+        ) : (
+          <Form key={variant} of={kind} inherited={inheritedFrom(ownType)} {...form} />
+        )}
         {kind === 'topics' && !isSaved && <TopicDevices entry={value} />}
         {kind === 'users' && (
           <Field class="short" label={t.setup.newPassword} hint={t.setup.passwordHint}>
@@ -171,14 +252,41 @@ export function Editor({ root, kind, entries, entry, first }: Props) {
           )}
         </div>
         {isBusy ? <Loading /> : result}
-        <Suggestions device={kind === 'machines' ? name : String([value.devices].flat()[0] ?? '')} entries={entries} />
+        <Suggestions
+          device={kind === 'machines' ? name : String(member?.name ?? [value.devices].flat()[0] ?? '')}
+          entries={entries}
+        />
       </form>
       {kind === 'sources' && (
         <div key={variant} class="columns">
           {variant !== 's7' && variant !== 'coap' && <Browse source={value} onChange={setTyped} />}
-          {variant === 'opcua' && value.security !== 'none' && <Certificates source={value} />}
+          {needsCertificates(value) && <Certificates source={value} />}
           {variant === 'modbus' && <ImportRegisters source={value} onChange={setTyped} />}
         </div>
+      )}
+      {isType && value.source && (
+        <TypeEquipment type={value} member={member} onChange={(source) => setTyped({ ...typed, source })} />
+      )}
+      {ownType && value.type && needsCertificates(sourceOf(ownType, value)) && (
+        <Certificates source={sourceOf(ownType, value)} />
+      )}
+      {(isSaved || route.value.path[2]) && (
+        <History
+          key={saves}
+          kind={kind}
+          name={isSaved ? name : (route.value.path[2] ?? '')}
+          exists={isSaved}
+          onRestored={onRestored}
+        />
+      )}
+      {pending && (
+        <ConfirmChange
+          verb={t.save}
+          affected={pending.applied.affected}
+          undated={pending.applied.undated}
+          action={(coversPast) => change(kind, name, pending.whole, base, { coversPast }).then(leave)}
+          onClose={() => setPending(undefined)}
+        />
       )}
       {isDeleting && (
         <Dialog

@@ -1,8 +1,9 @@
 // The entries of the site's configuration, and the keys that their forms show first.
 
-import { send } from '../api';
+import { get, path, send } from '../api';
 import { reloadPlant } from '../plant/model';
 import type * as Api from '../schemas';
+import { session } from '../session';
 import type { JsonObject, Narrowed } from '../types';
 
 export type Entry = Narrowed<Api.Entry, { value: JsonObject }>;
@@ -23,12 +24,17 @@ export const FIRST: Record<string, string> = {
   registers: 'name address table type order scale unit',
   variables: 'name address type scale unit',
   topics: 'preset pattern device metric',
-  device_types: 'name devices schema',
+  device_types: 'name devices schema trial',
   schemas: 'name version metrics',
   metrics: 'label type unit decimals min max target low high',
   states: 'label kind',
   places: 'name label kind place lead from',
-  machines: 'name label place state pieces scrap cycle target short_stop max_gap product from cycles metrics states',
+  machines:
+    'name label place type parameters state pieces scrap cycle target short_stop max_gap product from cycles metrics states attributes contacts',
+  location: 'latitude longitude',
+  near: 'latitude longitude meters',
+  dashboard: 'kind title device metric place figure width height',
+  rules: 'name when for severity message',
   computed: 'name devices expr unit',
   shifts: 'name label hours breaks places dates from days',
   holidays: 'name first last places',
@@ -44,8 +50,34 @@ export const FIRST: Record<string, string> = {
 export const nameOf = ({ name, pattern, preset }: JsonObject, kind: string): string =>
   String((kind === 'topics' ? (pattern ?? preset) : name) ?? '');
 
-/** `null` removes the entry. */
-export async function change(kind: string, name: string, value: object | null, isTrial = false): Promise<void> {
-  await send('POST', '/v1/site/config', { changes: [{ kind, name, value }], dry_run: isTrial });
-  await reloadPlant();
+/** What an edit of this entry begins with. It is empty if the node that responds has no such entry. */
+export function baseOf(entries: Entry[], kind: string, name: string): JsonObject {
+  const isHere = ({ from, nodes }: Entry) => from === 'site' || nodes.includes(session.value?.node?.name ?? '');
+  return entries.find((entry) => entry.kind === kind && entry.name === name && isHere(entry))?.value ?? {};
+}
+
+export async function storedValue(kind: string, name: string): Promise<JsonObject> {
+  const { entries } = await get<{ entries: Entry[] }>(path(['site', 'config', kind]));
+  return baseOf(entries, kind, name);
+}
+
+/**
+ * `null` removes the entry. `base` is the entry as it was loaded, and empty for a new one. The node keeps what other users have
+ * changed since then, or refuses. Without a base, the value replaces any other.
+ */
+export async function change(
+  kind: string,
+  name: string,
+  value: object | null,
+  base: JsonObject | undefined,
+  { isTrial = false, coversPast }: { isTrial?: boolean; coversPast?: boolean | undefined } = {},
+): Promise<Api.Applied> {
+  const changes = [{ kind, name, value, base }];
+  const applied = await send<Api.Applied>('POST', '/v1/site/config', {
+    changes,
+    dry_run: isTrial,
+    covers_past: coversPast,
+  });
+  if (!isTrial) await reloadPlant();
+  return applied;
 }

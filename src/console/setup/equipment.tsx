@@ -53,7 +53,8 @@ function withCell(
   return source.kind === 'prometheus' && column === 'metric' ? extended(source, 'metrics', [first]) : undefined;
 }
 
-export function Browse({ source, onChange }: Props) {
+/** `asked` is the source of one machine, if `source` is that of a type. */
+export function Browse({ source, onChange, asked = source }: Props & { asked?: JsonObject }) {
   const editing = useOptions();
   const [found, setFound] = useState<Api.SourceOffer & { table?: Json }>();
   const { run, isBusy, error } = useAction();
@@ -61,7 +62,7 @@ export function Browse({ source, onChange }: Props) {
     setFound(undefined);
     setFound({
       ...editing.definition,
-      ...(await send<NonNullable<typeof found>>('POST', '/v1/setup/browse', { source, ...editing.definition })),
+      ...(await send<NonNullable<typeof found>>('POST', '/v1/setup/browse', { source: asked, ...editing.definition })),
     });
   };
   const cell = (row: Json[], column: string, at: number) => {

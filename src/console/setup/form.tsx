@@ -1,6 +1,7 @@
 // A form for any entry, made from its schema. Keys that it does not show are kept.
 import { useState } from 'preact/hooks';
 import { isObject } from '../device/patch';
+import { objectOf } from '../machines/types';
 import { Field, IconButton } from '../parts/action';
 import { Icon } from '../parts/icon';
 import { t } from '../texts';
@@ -15,6 +16,8 @@ interface Props<T = Json | undefined> {
   schema: Schema;
   value: T;
   onChange: (value: T) => void;
+  /** What a machine has from its type while it has no value. */
+  inherited?: Json | undefined;
 }
 
 const SECRETS = ['password', 'token', 'mask_key'];
@@ -24,11 +27,21 @@ const HIDDEN = ['password_hash', 'token_hash'];
 /** In the entries that grant, these lists mean a default when they are missing, and nothing when they are empty. */
 const PERMISSIONS = ['publish', 'subscribe', 'routes', 'places'];
 const GRANTING = ['users', 'roles'];
+/** A machine overrides single keys of these. Other tables replace those of its type. */
+const MERGED = ['parameters', 'source'];
 
-const objectOf = (value: Json | undefined): JsonObject => (isObject(value) ? value : {});
 const orNothing = <T extends object>(value: T): T | undefined => (Object.keys(value).length > 0 ? value : undefined);
 const rowOf = ({ items, additionalProperties: of }: Schema) =>
   items?.properties ? items : typeof of === 'object' ? of : undefined;
+
+const wordFor = (schema: Schema | undefined, key: string, within: string) => schema?.label ?? t.setup.word(key, within);
+/** A list whose items are written with commas between them. */
+const isList = ({ items }: Schema) => items !== undefined && !items.properties;
+
+function writtenOf(value: Json | undefined): string {
+  if (Array.isArray(value) && !value.some(isObject)) return value.join(', ');
+  return value && typeof value === 'object' ? JSON.stringify(value) : String(value ?? '');
+}
 
 function withKey(object: JsonObject, key: string, value: Json | undefined): JsonObject {
   const { [key]: _, ...rest } = object;
@@ -36,9 +49,14 @@ function withKey(object: JsonObject, key: string, value: Json | undefined): Json
 }
 
 /** The keys that are shown at first, and the others. */
-function keysOf(of: string, { properties = {}, required = [] }: Schema, values: JsonObject[]): [string[], string[]] {
+function keysOf(of: string, schema: Schema, values: JsonObject[]): [string[], string[]] {
+  const { properties = {}, required = [] } = schema;
   const all = Object.keys(properties).filter((key) => !HIDDEN.includes(key));
-  const first = new Set([...(FIRST[of]?.split(' ') ?? all), ...required, ...values.flatMap(Object.keys)]);
+  const first = new Set([
+    ...((schema.first ?? FIRST[of])?.split(' ') ?? all),
+    ...required,
+    ...values.flatMap(Object.keys),
+  ]);
   return [[...first].filter((key) => all.includes(key)), all.filter((key) => !first.has(key))];
 }
 
@@ -49,32 +67,37 @@ export function Form({
   onChange,
   problems,
   fixed = [],
-}: Props<JsonObject> & { problems?: Map<string, string>; fixed?: string[] }) {
+  inherited,
+  isOptional = false,
+}: Props<JsonObject> & {
+  problems?: Map<string, string> | undefined;
+  fixed?: string[];
+  /** It needs its required keys only when it has any key. */
+  isOptional?: boolean;
+}) {
   const [[first, others]] = useState(() => keysOf(of, schema, [value]));
+  const required = isOptional && !orNothing(value) ? [] : (schema.required ?? []);
   const field = (key: string) => {
     const inner = schema.properties?.[key] ?? {};
+    if (inner.isHidden) return null;
     const props = {
       of: key,
       schema: inner,
       value: value[key],
+      inherited: objectOf(inherited)[key],
       onChange: (next: Json | undefined) => onChange(withKey(value, key, next)),
     };
-    const label = t.setup.word(key, of);
+    const label = wordFor(inner, key, of);
     const labelOf = (other: string) =>
       schema.properties?.[other] && !inner.enum?.includes(other) ? `“${t.setup.word(other, of)}”` : undefined;
-    const hint = t.setup.hint(key, of, value.kind) ?? hintOf(inner, labelOf);
+    const hint = (inner.label ? undefined : t.setup.hint(key, of, value.kind)) ?? hintOf(inner, labelOf);
     const error = problems?.get(key);
     if (PERMISSIONS.includes(key) && GRANTING.includes(of))
       return <Permission key={key} {...props} within={of} hint={hint} error={error} />;
     if (!inner.properties && !rowOf(inner) && !inner.items?.enum) {
       return (
         <Field key={key} label={label} hint={hint} error={error}>
-          <Input
-            {...props}
-            within={of}
-            isRequired={schema.required?.includes(key) ?? false}
-            isFixed={fixed.includes(key)}
-          />
+          <Input {...props} within={of} isRequired={required.includes(key)} isFixed={fixed.includes(key)} />
         </Field>
       );
     }
@@ -83,7 +106,15 @@ export function Form({
         <legend>{label}</legend>
         {error ? <em role="alert">{error}</em> : <small>{hint}</small>}
         {inner.properties ? (
-          <Form {...props} value={objectOf(value[key])} onChange={(next) => props.onChange(orNothing(next))} />
+          <Form
+            key={Object.keys(inner.properties).join()}
+            of={inner.wordsOf ?? key}
+            schema={inner}
+            value={objectOf(value[key])}
+            inherited={MERGED.includes(key) ? props.inherited : undefined}
+            onChange={(next) => props.onChange(orNothing(next))}
+            isOptional
+          />
         ) : rowOf(inner) ? (
           <Rows {...props} />
         ) : (
@@ -131,13 +162,19 @@ function Permission({
   );
 }
 
-function read(text: string, { type, items }: Schema): Json | undefined {
+function read(text: string, schema: Schema): Json | undefined {
+  const { type, items } = schema;
   if (text.trim() === '') return undefined;
-  if (items) return text.split(',').flatMap((part) => read(part.trim(), items) ?? []);
+  if (items && isList(schema)) return text.split(',').flatMap((part) => read(part.trim(), items) ?? []);
   if (type === 'boolean') return text === 'true';
   if (type === 'integer' || type === 'number') return Number.isNaN(Number(text)) ? text : Number(text);
+  if (type === 'scalar') {
+    if (text === 'true' || text === 'false') return text === 'true';
+    // 007 and 1.10 would lose a digit.
+    return Number.isFinite(Number(text)) && String(Number(text)) === text ? Number(text) : text;
+  }
   try {
-    return type ? text : (JSON.parse(text) as Json);
+    return type === 'string' ? text : (JSON.parse(text) as Json);
   } catch {
     return text;
   }
@@ -151,31 +188,30 @@ function Input({
   onChange,
   isRequired,
   isFixed,
-  placeholder = schema.items ? t.setup.commas : '',
+  inherited,
+  placeholder = writtenOf(inherited) || (isList(schema) ? t.setup.commas : ''),
 }: Props & { within: string; isRequired?: boolean; isFixed?: boolean; placeholder?: string }) {
   // What is typed stays as it is while it means the value.
   const [typed, setTyped] = useState('');
-  const written = Array.isArray(value)
-    ? value.join(', ')
-    : isObject(value)
-      ? JSON.stringify(value)
-      : String(value ?? '');
+  const written = writtenOf(value);
   const take = ({ currentTarget: { value } }: { currentTarget: { value: string } }) => {
     setTyped(value);
     onChange(schema.enum ? value || undefined : read(value, schema));
   };
-  const common = { 'aria-label': t.setup.word(of, within), required: isRequired, disabled: isFixed };
+  const common = { 'aria-label': wordFor(schema, of, within), required: isRequired, disabled: isFixed };
   const options =
     schema.type === 'boolean'
       ? [
           ['true', t.setup.yes],
           ['false', t.setup.no],
         ]
-      : schema.enum?.map((word) => [word, word.replaceAll('_', ' ')]);
+      : schema.enum?.map((word) => [word, schema.hasNames ? word : word.replaceAll('_', ' ')]);
   if (options) {
+    if (written && !options.some(([word]) => word === written)) options.push([written, written]);
+    const standard = schema.hasNames ? t.types.noType : t.setup.standard;
     return (
       <select {...common} value={written} onChange={take}>
-        <option value="">{isRequired ? '' : t.setup.standard}</option>
+        <option value="">{isRequired ? '' : placeholder ? t.types.inherited(placeholder) : standard}</option>
         {options.map(([word, text]) => (
           <option key={word} value={word}>
             {text}
@@ -190,7 +226,9 @@ function Input({
     onInput: take,
   };
   if (SECRETS.includes(of)) return <input {...text} type="password" autoComplete="new-password" />;
-  if (schema.type === 'integer' || schema.type === 'number') return <input {...text} type="number" step="any" />;
+  const isNumber = schema.type === 'integer' || schema.type === 'number';
+  if (isNumber && !schema.hasPlaceholders)
+    return <input {...text} type="number" step="any" placeholder={placeholder} />;
   const isDate = of === 'from' ? DATED.includes(within) : within === 'holidays' && (of === 'first' || of === 'last');
   // A field for dates would hide a value that also has a time.
   if (isDate && /^(\d+-\d+-\d+)?$/.test(written)) return <input {...text} type="date" />;
@@ -207,7 +245,7 @@ function Input({
   );
 }
 
-function Several({ of, schema, value, onChange }: Props) {
+function Several({ of, schema, value, onChange, inherited }: Props) {
   // No sink delivers the node's own state.
   const all = schema.items?.enum?.filter((word) => of !== 'classes' || word !== 'state') ?? [];
   const has = (word: string) => Array.isArray(value) && value.includes(word);
@@ -220,16 +258,56 @@ function Several({ of, schema, value, onChange }: Props) {
             checked={has(word)}
             onChange={() => onChange(orNothing(all.filter((one) => has(one) !== (one === word))))}
           />
-          {t.setup.word(word)}
+          {schema.items?.hasNames ? word : t.setup.word(word)}
         </label>
       ))}
+      {!value && inherited && <small>{t.types.inherited(writtenOf(inherited))}</small>}
     </div>
   );
 }
 
+type Row = [string, Json];
+
+/** The rows that a machine has from its type. Its own list replaces that of the type, and its own values replace single ones. */
+function Inherited({
+  inherited,
+  rows,
+  row,
+  onOverride,
+}: {
+  inherited: Json;
+  rows: Row[];
+  row: Schema;
+  onOverride: (...rows: Row[]) => void;
+}) {
+  const line = (text: string, ...copies: Row[]) => (
+    <li key={text}>
+      <small class="what name">{t.types.inherited(text)}</small>
+      <button type="button" class="link" onClick={() => onOverride(...copies)}>
+        {t.types.override}
+      </button>
+    </li>
+  );
+  const inWords = (cells: Json) =>
+    isObject(cells)
+      ? Object.entries(cells)
+          .map(([key, cell]) => `${key} ${writtenOf(cell)}`)
+          .join(', ')
+      : cells;
+  // Cells that are not required stay those of the type until they are filled.
+  const isMerged = row.properties && !row.required?.length;
+  const names = Array.isArray(inherited) && inherited.map((cells) => objectOf(cells).name).join(', ');
+  const missing = Object.entries(objectOf(inherited)).filter(([name]) => rows.every(([own]) => own !== name));
+  return (
+    <ul class="inherited">
+      {names && rows.length === 0 && line(names, ...Object.entries(inherited))}
+      {missing.map(([name, cells]) => line(`${name} (${inWords(cells)})`, [name, isMerged ? {} : cells]))}
+    </ul>
+  );
+}
+
 /** A list of tables, or values by name. */
-function Rows({ of, schema, value, onChange }: Props) {
-  type Row = [string, Json];
+export function Rows({ of, schema, value, onChange, inherited }: Props) {
   const [typed, setTyped] = useState<Row[]>([]);
   const [hasAll, setAll] = useState(false);
   const row = rowOf(schema) ?? {};
@@ -243,6 +321,7 @@ function Rows({ of, schema, value, onChange }: Props) {
   };
   const [first, others] = keysOf(of, row, hasAll ? [] : rows.map(([, row]) => objectOf(row)));
   const keys = hasAll ? [...first, ...others] : first;
+  const kept: Row[] = rows.length === 0 && Array.isArray(inherited) ? Object.entries(inherited) : [];
   const titles = [...(schema.items ? [] : ['key']), ...(row.properties ? keys : ['value'])];
   return (
     <>
@@ -252,7 +331,7 @@ function Rows({ of, schema, value, onChange }: Props) {
             <tr>
               {titles.map((key) => (
                 <th key={key} title={hintOf(row.properties?.[key] ?? {})}>
-                  {t.setup.word(key, of)}
+                  {wordFor(row.properties?.[key], key, of)}
                 </th>
               ))}
             </tr>
@@ -290,6 +369,7 @@ function Rows({ of, schema, value, onChange }: Props) {
                       within={of}
                       schema={row.properties?.[key] ?? {}}
                       value={objectOf(cells)[key]}
+                      inherited={objectOf(objectOf(inherited)[name])[key]}
                       isRequired={row.required?.includes(key) ?? false}
                       onChange={(next) => put(at, [name, withKey(objectOf(cells), key, next)])}
                     />
@@ -303,8 +383,16 @@ function Rows({ of, schema, value, onChange }: Props) {
           </tbody>
         </table>
       </div>
+      {inherited && (
+        <Inherited
+          inherited={inherited}
+          rows={rows}
+          row={row}
+          onOverride={(...copies) => put(rows.length, ...copies)}
+        />
+      )}
       <div class="buttons">
-        <button type="button" onClick={() => put(rows.length, ['', row.properties ? {} : ''])}>
+        <button type="button" onClick={() => put(rows.length, ...kept, ['', row.properties ? {} : ''])}>
           <Icon name="plus" />
           {t.setup.add(t.setup.word(of))}
         </button>

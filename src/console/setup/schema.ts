@@ -12,6 +12,18 @@ export interface Schema {
   required?: string[];
   items?: Schema;
   additionalProperties?: Schema | boolean;
+  // The console adds the rest.
+  /** In place of the word for its key. It has no hint besides its description. */
+  label?: string;
+  /** The keys that its form shows first. */
+  first?: string;
+  /** The kind of entries whose labels and hints its fields have. */
+  wordsOf?: string;
+  /** The words of `enum` are names of entries, and are shown as they are. */
+  hasNames?: boolean;
+  /** A text can stand for a number. */
+  hasPlaceholders?: boolean;
+  isHidden?: boolean;
 }
 
 export interface Root extends Schema {
@@ -25,9 +37,11 @@ function plain(root: Root, { $ref, anyOf, ...own }: Schema): Schema {
   if (inner) return { ...plain(root, inner), ...own };
   const { type, properties, items, additionalProperties: others, oneOf } = own;
   const words = oneOf?.flatMap((one) => one.const ?? one.enum ?? []) ?? [];
+  const types = [type].flat();
+  const isScalar = ['string', 'number', 'boolean'].every((one) => types.includes(one));
   return {
     ...own,
-    type: [type].flat()[0] ?? '',
+    type: isScalar ? 'scalar' : (types[0] ?? ''),
     ...(words.length > 0 && { enum: words }),
     ...(oneOf && { oneOf: oneOf.map((one) => plain(root, one)) }),
     ...(items && { items: plain(root, items) }),
@@ -38,9 +52,12 @@ function plain(root: Root, { $ref, anyOf, ...own }: Schema): Schema {
   };
 }
 
+const wholes = new WeakMap<Root, Schema>();
+
 /** The schemas of a kind of entries, by their key `kind`. One without variants has the empty name. */
 export function variantsOf(root: Root, kind: string): Map<string, Schema> {
-  const whole = plain(root, root);
+  const whole = wholes.get(root) ?? plain(root, root);
+  wholes.set(root, whole);
   const lists = root['x-lists'].filter(([of]) => of === kind);
   return new Map(
     lists.flatMap(([, variant, place]): [string, Schema][] => {

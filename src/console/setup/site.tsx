@@ -12,10 +12,20 @@ import { plant } from '../plant/model';
 import type * as Api from '../schemas';
 import { session } from '../session';
 import { t } from '../texts';
-import { change } from './entries';
+import { baseOf, change, type Entry } from './entries';
 import { List } from './suggestions';
 
-export function Zone() {
+export interface SettingsProps {
+  entries: Entry[];
+  onChange: () => Promise<void>;
+}
+
+/** An empty value removes the setting. After a refusal, the next attempt begins with the other user's value. */
+async function set(name: string, value: string, { entries, onChange }: SettingsProps): Promise<void> {
+  await change('settings', name, value ? { value } : null, baseOf(entries, 'settings', name)).finally(onChange);
+}
+
+export function Zone(settings: SettingsProps) {
   const [typed, setTyped] = useState<string>();
   const { run, isBusy, error } = useAction();
   const saved = plant.value?.time_zone;
@@ -30,7 +40,7 @@ export function Zone() {
         <button
           type="button"
           disabled={isBusy || value === saved}
-          onClick={() => run(() => change('settings', 'ingest.time_zone', { value }))}
+          onClick={() => run(() => set('ingest.time_zone', value, settings))}
         >
           {value === saved ? t.setup.saved : t.save}
         </button>
@@ -41,13 +51,13 @@ export function Zone() {
   );
 }
 
-export function SiteAddress() {
+export function SiteAddress(settings: SettingsProps) {
   const [typed, setTyped] = useState<string>();
   const { run, isBusy, error } = useAction();
   const saved = siteAddress.value ?? '';
   const value = typed ?? saved;
   const save = async () => {
-    await change('settings', 'site.address', value ? { value } : null);
+    await set('site.address', value, settings);
     siteAddress.value = value || null;
   };
   return (

@@ -22,15 +22,15 @@ const LISTS: Record<string, string> = {
   receiver: 'receivers',
   role: 'roles',
   schema: 'schemas',
+  trial: 'schemas',
+  'dashboard.device': 'own',
+  'dashboard.place': 'own',
+  'dashboard.metric': 'metrics',
   device_types: 'device_types',
 };
 const ROLES = ['viewer', 'operator', 'admin', 'device'];
 
 export const listFor = (within: string, key: string): string | undefined => LISTS[`${within}.${key}`] ?? LISTS[key];
-
-/** `*` stands for any characters. */
-export const patternOf = (text: string): RegExp =>
-  new RegExp(`^${text.replace(/[^\w*]/g, '\\$&').replace(/\*+/g, '.*')}$`);
 
 export const List = ({ id, names }: { id: string; names: string[] }) => (
   <datalist id={id}>
@@ -52,6 +52,7 @@ export function Suggestions({ device, entries = [] }: { device: string; entries?
       <List id="devices" names={devices} />
       <List id="metrics" names={values.map(({ metric }) => metric)} />
       <List id="parts" names={parts().map(([name]) => name)} />
+      <List id="own" names={[`\${name}`]} />
       <List id="roles" names={[...ROLES, ...named('roles')]} />
       {['places', 'receivers', 'schemas', 'device_types'].map((kind) => (
         <List key={kind} id={kind} names={named(kind)} />

@@ -44,6 +44,10 @@ export function nameFor(text: string): string {
   return words?.join('-') ?? text;
 }
 
+/** `*` stands for any characters. */
+export const patternOf = (text: string): RegExp =>
+  new RegExp(`^${text.replace(/[^\w*]/g, '\\$&').replace(/\*+/g, '.*')}$`);
+
 const SCHEMES: Record<string, string> = {
   modbus: 'tcp',
   opcua: 'opc.tcp',
@@ -69,6 +73,7 @@ function decoded(text: string): string {
 
 /** A source or sink whose address has its scheme. The login of a connection string moves to `login`, where it is a secret. */
 export function withAddress(entry: JsonObject): JsonObject {
+  if (isObject(entry.source)) return { ...entry, source: withAddress(entry.source) };
   const key = 'url' in entry ? 'url' : 'target';
   const typed = entry[key];
   const scheme = SCHEMES[String(entry.kind)];
@@ -111,6 +116,20 @@ export function tidy(
     tidyValue(key in properties ? key : '', value, properties[key] ?? other, known),
   ];
   return Object.fromEntries(Object.entries(object).map(one));
+}
+
+/** `edited` with all as it was `loaded` that does not differ from `unedited`. Those two are tidied alike. */
+export function withUntouched(edited: JsonObject, unedited: JsonObject, loaded: JsonObject): JsonObject {
+  const one = ([key, value]: [string, Json]) => {
+    const before = unedited[key];
+    const stored = loaded[key];
+    if (stored !== undefined && JSON.stringify(value) === JSON.stringify(before)) return [key, stored];
+    return [
+      key,
+      isObject(value) && isObject(before) && isObject(stored) ? withUntouched(value, before, stored) : value,
+    ];
+  };
+  return Object.fromEntries(Object.entries(edited).map(one));
 }
 
 /** Other systems know these by their exact names. */

@@ -12,7 +12,7 @@ import { href } from '../router';
 import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { Devices, JsonObject, Points, Reading } from '../types';
-import { patternOf } from './suggestions';
+import { patternOf } from './tidy';
 
 const said = (isGood: boolean, text: string) => (
   <p key={text} role="status" class={isGood ? 'good' : 'bad'}>

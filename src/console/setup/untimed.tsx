@@ -6,7 +6,7 @@ import { Card, Name, Problem } from '../parts/basics';
 import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { UntimedTopic } from '../types';
-import { change } from './entries';
+import { change, storedValue } from './entries';
 
 const SHOWN = 20;
 
@@ -16,7 +16,8 @@ export function Untimed({ onChange }: { onChange: () => Promise<void> }) {
   if (!data?.topics.length) return null;
   const use = ({ topic, entry }: UntimedTopic) =>
     run(async () => {
-      await change('topics', topic, entry);
+      const base = await storedValue('topics', topic);
+      await change('topics', topic, { ...base, ...entry }, base);
       await Promise.all([reload(), onChange()]);
     });
   return (

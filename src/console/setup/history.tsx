@@ -1,0 +1,90 @@
+// The edits of an entry or a definition in words, and the way back to an earlier version.
+
+import { useState } from 'preact/hooks';
+import { path, send } from '../api';
+import { fullTime } from '../format';
+import { useLoaded } from '../loaded';
+import { Dialog, useAction } from '../parts/action';
+import { Card, Name, Problem, Time } from '../parts/basics';
+import { reloadPlant } from '../plant/model';
+import type * as Api from '../schemas';
+import { t } from '../texts';
+import { Affected } from './affected';
+
+interface Props {
+  kind: string;
+  name: string;
+  /** Without the entry, an empty history is not shown. */
+  exists: boolean;
+  onRestored: () => Promise<void>;
+}
+
+interface Wanted {
+  edit: Api.PastEdit;
+  before: boolean;
+}
+
+export function History({ kind, name, exists, onRestored }: Props) {
+  const entry = ['site', 'config', kind, name];
+  const { data, error, reload } = useLoaded<Api.EntryHistory>(path([...entry, 'history']));
+  const [pending, setPending] = useState<Wanted & Pick<Api.Applied, 'affected'>>();
+  const trial = useAction();
+  const edits = data?.edits ?? [];
+  if (!exists && edits.length === 0) return null;
+  const post = ({ edit, before }: Wanted, isTrial: boolean) =>
+    send<Api.Applied>('POST', path([...entry, 'restore']), { id: edit.id, before, dry_run: isTrial });
+  const restore = async (wanted: Wanted) => {
+    await post(wanted, false);
+    await Promise.all([reload(), reloadPlant(), onRestored()]);
+  };
+  const button = (text: string, wanted: Wanted) => (
+    <button
+      type="button"
+      disabled={trial.isBusy}
+      onClick={() => trial.run(async () => setPending({ ...wanted, ...(await post(wanted, true)) }))}
+    >
+      {text}
+    </button>
+  );
+  const way = (edit: Api.PastEdit, isNewest: boolean) => {
+    const words = edit.changes.join();
+    if (words === 'removed') return button(t.types.restore, { edit, before: true });
+    if (!isNewest) return button(t.types.restore, { edit, before: false });
+    return words !== 'added' && button(t.types.undo, { edit, before: true });
+  };
+  return (
+    <Card title={t.audit.history}>
+      <Problem error={error ?? trial.error} />
+      {data && edits.length === 0 && <p>{t.types.noEdits}</p>}
+      <ul class="rows history" aria-label={t.audit.history}>
+        {edits.map((edit, at) => (
+          <li key={edit.id}>
+            <span class="what">
+              <Name
+                text={`${edit.login || t.audit.someone} ${edit.changes.join('; ').replace(/^(added|removed)$/, '$1 it')}`}
+              />
+              <small>
+                <Time at={edit.time} />
+              </small>
+            </span>
+            {way(edit, at === 0)}
+          </li>
+        ))}
+      </ul>
+      {pending && (
+        <Dialog
+          title={`${t.types.restore}: ${name}`}
+          verb={t.types.restore}
+          action={() => restore(pending)}
+          onClose={() => setPending(undefined)}
+        >
+          <p>
+            {(pending.before ? t.types.restoreBefore : t.types.restoreAfter)(name, fullTime(pending.edit.time))}{' '}
+            {t.types.restoreHelp}
+          </p>
+          {pending.affected && <Affected affected={pending.affected} />}
+        </Dialog>
+      )}
+    </Card>
+  );
+}
