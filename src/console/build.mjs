@@ -12,9 +12,8 @@ const bundled = ['@preact/signals', 'marked', 'minisearch', 'preact', 'smol-toml
 const here = new URL('.', import.meta.url);
 const built = new URL('built/', process.argv[2] ? pathToFileURL(`${process.argv[2]}/`) : here);
 await rm(built, { recursive: true, force: true });
-await build({
+const options = {
   absWorkingDir: here.pathname,
-  entryPoints: { app: 'main.tsx', help: 'help/manual.ts' },
   outdir: fileURLToPath(built),
   bundle: true,
   format: 'esm',
@@ -22,7 +21,10 @@ await build({
   minify: true,
   legalComments: 'none',
   banner: { js: '/* Licenses of the included packages: LICENSES.txt */' },
-});
+};
+// The editors become a file of their own, and so does the code that they share with the other pages.
+await build({ ...options, entryPoints: { app: 'main.tsx' }, splitting: true });
+await build({ ...options, entryPoints: { help: 'help/manual.ts' } });
 await copyFile(new URL('index.html', here), new URL('index.html', built));
 
 async function licenseOf(name) {
@@ -34,7 +36,8 @@ const licenses = await Promise.all(bundled.map(licenseOf));
 await writeFile(new URL('LICENSES.txt', built), licenses.join('\n\n'));
 
 let total = 0;
-for (const name of ['index.html', 'app.js', 'app.css']) {
+const shared = (await readdir(built)).filter((name) => name.startsWith('chunk-'));
+for (const name of ['index.html', 'app.js', 'app.css', ...shared]) {
   const bytes = gzipSync(await readFile(new URL(name, built))).length;
   total += bytes;
   console.log(`${name}: ${bytes} bytes compressed`);

@@ -6,7 +6,6 @@ import { startPage } from './operate/places';
 import { Operate } from './pages/operate';
 import { PlantPage } from './pages/plant';
 import { Reports } from './pages/reports';
-import { Setup } from './pages/setup';
 import { Wall } from './pages/wall';
 import { watchPlant } from './plant/model';
 import 'uplot/dist/uPlot.min.css';
@@ -17,7 +16,6 @@ import { isWall, watchNode } from './node';
 import { Alerts } from './pages/alerts';
 import { Audit } from './pages/audit';
 import { Cloud } from './pages/cloud';
-import { Definition } from './pages/definition';
 import { Definitions } from './pages/definitions';
 import { DevicePage } from './pages/device';
 import { Devices } from './pages/devices';
@@ -32,6 +30,7 @@ import { Sources } from './pages/sources';
 import { Empty, Loading, Problem } from './parts/basics';
 import { Frame, viewOf } from './parts/frame';
 import { LoginAgain, LoginPage } from './parts/login';
+import { WithEditors } from './parts/with-editors';
 import { href, route } from './router';
 import { openSession, session } from './session';
 import './parts/parts.css';
@@ -49,7 +48,10 @@ function Page() {
   if (page === 'operate') return <Operate name={name} />;
   if (page === 'plant') return <PlantPage name={name} />;
   if (page === 'reports') return <Reports />;
-  if (page === 'setup') return <Setup key={route.value.params.get('new')} kind={name} name={more[0]} />;
+  if (page === 'setup') {
+    const fresh = route.value.params.get('new');
+    return <WithEditors>{({ Setup }) => <Setup key={fresh} kind={name} name={more[0]} />}</WithEditors>;
+  }
   if (page === 'overview') return <Overview />;
   const site = route.value.params.get('site');
   if (page === 'devices' && name && site) return <SiteDevicePage key={`${site}/${name}`} site={site} device={name} />;
@@ -57,7 +59,8 @@ function Page() {
   if (page === 'alerts') return <Alerts />;
   if (page === 'explore') return <Explore />;
   if (page === 'rules') {
-    return name === undefined ? <Definitions /> : <Definition key={`${name}/${more[0]}`} kind={name} name={more[0]} />;
+    if (name === undefined) return <Definitions />;
+    return <WithEditors>{({ Definition }) => <Definition kind={name} name={more[0]} />}</WithEditors>;
   }
   if (page === 'firmware') return <Firmware />;
   if (page === 'sources') return <Sources />;

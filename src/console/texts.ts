@@ -73,6 +73,7 @@ export const t = {
   refused: 'Your role does not allow all of this page. The node refuses these requests:',
   noOverview: 'Your role does not allow the overview',
   noOverviewHelp: 'Choose another page.',
+  notLoaded: 'The node has not sent this part of the console. Reload the page.',
   noPage: 'This page does not exist',
   loading: 'Loading',
   cancel: 'Cancel',
