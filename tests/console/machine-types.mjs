@@ -162,6 +162,49 @@ async function forms() {
   }
 }
 
+async function scratch() {
+  await open('setup/device_types?new=1');
+  await field('Name').fill('meter');
+  await section('Source').locator('summary').click();
+  await field('Kind of source').selectOption('modbus');
+  await field('Unit ID').fill(`\${unit}`);
+  await field('Unit', section('Parameters')).fill('2');
+  const list = Buffer.from('Address;Name;Type\n102;flow;UINT16\n');
+  await field('CSV or xlsx file').setInputFiles({ name: 'list.csv', mimeType: 'text/csv', buffer: list });
+  await page.getByRole('combobox', { name: 'The list counts' }).selectOption('zero');
+  await button('Import').click();
+  await sees('Imported registers: 1');
+  await button('Save').click();
+  await saved();
+
+  await open('setup/machines?new=1');
+  await field('Device').fill('meter-1');
+  await field('Place').fill('hall');
+  await field('Type').selectOption('meter');
+  await field('Address').fill(modbus);
+  await button('Save').click();
+  await saved();
+
+  await open('setup/places/hall');
+  await page.getByText('More settings').click();
+  await button('Add to attributes').click();
+  await field('Name').last().fill('floor');
+  await field('Value').fill('north');
+  await button('Save').click();
+  await sees('1 machine: set attributes.floor to north', dialog);
+  await button('Save', dialog).click();
+  await saved();
+
+  await open('rules/windows/minute');
+  await page.getByRole('combobox', { name: 'Together' }).selectOption('attribute');
+  await field('Attribute').fill('floor');
+  await button('Save').click();
+  await saved();
+
+  await open('devices/meter-1');
+  await sees('north', page.locator('.facts'));
+}
+
 async function concurrent() {
   const press = { state: 'state', pieces: 'parts' };
   await open('setup/machines/press');
@@ -239,6 +282,12 @@ async function guess() {
   await button('Read as text').click();
   await sees(/^“batch” is read as text$/);
   await picture('guess');
+
+  await button('Log out').click();
+  await logIn(page, address, 'guest:first password');
+  await open('devices/oven');
+  await sees('Last event');
+  assert.equal(await page.locator('.problem, .incomplete').count(), 0);
 }
 
 try {
@@ -246,7 +295,7 @@ try {
   let clicks = 0;
   await page.exposeFunction('clicked', () => clicks++);
   await page.evaluate(() => addEventListener('mousedown', () => window.clicked(), true));
-  await { forty, register, forms, concurrent, history, past, guess }[task]();
+  await { forty, register, forms, scratch, concurrent, history, past, guess }[task]();
   assert.deepEqual(errors, []);
   console.log(clicks);
 } finally {

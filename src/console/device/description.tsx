@@ -33,6 +33,7 @@ export function Guesses({ described }: { described: Loaded<Api.DescribedDevice> 
   );
   const all = [...data.guesses.map((guess) => ({ ...guess, isGuess: true })), ...declared];
   if (all.length === 0) return null;
+  all.sort((a, b) => a.metric.localeCompare(b.metric));
   const declare = async (metric: string, type: Api.QuotedDigits) => {
     const base = await storedValue('machines', data.device_id);
     const metrics = objectOf(base.metrics);

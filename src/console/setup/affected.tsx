@@ -73,8 +73,10 @@ export function ConfirmChange({ verb, affected, undated = [], action, onClose, c
       {undated.length > 0 && (
         <fieldset class="field whole">
           <legend>{t.types.past(undated.join(', ').replace(/`([^`]*)`/g, '“$1”'))}</legend>
-          {option(true, t.types.always)}
-          {option(false, t.types.fromNow)}
+          <div class="buttons">
+            {option(true, t.types.always)}
+            {option(false, t.types.fromNow)}
+          </div>
         </fieldset>
       )}
     </Dialog>
