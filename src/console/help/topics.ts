@@ -18,6 +18,8 @@ export const TOPICS = {
   zone: 'guides/plant#the-time-zone',
   address: 'guides/address',
   nodes: 'guides/site#in-the-console',
+  makeType: 'guides/machine-types#make-a-type',
+  addMachines: 'guides/machine-types#add-machines',
   otherSites: 'guides/other-sites#in-the-console',
 };
 
@@ -48,7 +50,7 @@ export const OF_FORMS: Record<string, string> = {
   'sources/sparkplug': 'guides/connect/sparkplug',
   'sources/coap': 'guides/connect/coap',
   topics: 'guides/connect/devices#store-its-messages',
-  device_types: 'guides/plant#device-types-and-schemas',
+  device_types: 'guides/machine-types#change-a-type',
   schemas: 'guides/plant#device-types-and-schemas',
   places: 'guides/plant#lines-and-areas',
   machines: 'guides/plant#machines',

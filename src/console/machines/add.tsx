@@ -2,6 +2,8 @@
 
 import { useState } from 'preact/hooks';
 import { path, send } from '../api';
+import { HelpLink } from '../help/link';
+import { TOPICS } from '../help/topics';
 import { Field, useAction } from '../parts/action';
 import { Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
@@ -56,6 +58,7 @@ export function AddMachines({ type, entries }: { type: Entry; entries: Entry[] }
       </a>
       <div class="title">
         <h1 class="name">{t.types.addTitle(type.name)}</h1>
+        <HelpLink to={TOPICS.addMachines} />
       </div>
       <section class="card">
         <p>{t.types.addHelp}</p>

@@ -2,6 +2,7 @@
 
 import { useState } from 'preact/hooks';
 import { send } from '../api';
+import { TOPICS } from '../help/topics';
 import { Dialog, Field } from '../parts/action';
 import { reloadPlant } from '../plant/model';
 import { go, href } from '../router';
@@ -41,7 +42,13 @@ export function MakeType({ name, entries, isChanged }: { name: string; entries: 
         {t.types.make}
       </button>
       {typed !== undefined && (
-        <Dialog title={t.types.make} verb={t.types.makeVerb} action={make} onClose={() => setTyped(undefined)}>
+        <Dialog
+          title={t.types.make}
+          verb={t.types.makeVerb}
+          help={TOPICS.makeType}
+          action={make}
+          onClose={() => setTyped(undefined)}
+        >
           <p>{t.types.makeHelp(name)}</p>
           <Field label={t.types.typeName}>
             <input required value={typed} spellcheck={false} onInput={(event) => setTyped(event.currentTarget.value)} />
