@@ -4,6 +4,11 @@ export type Acceptance = {
   policy?: SharingPolicyRequest;
   token: string;
 }
+export type AffectedMachine = {
+  changes: string[];
+  machine: string;
+  overrides: string[];
+}
 export type Aggregates = {
   count: number;
   doubts?: DoubtReason[];
@@ -57,8 +62,10 @@ export type Alerts = {
 }
 export type Applied = {
   added: string[];
+  affected?: AffectedMachine[];
   changed: string[];
   removed: string[];
+  undated?: string[];
   warnings?: Warnings;
 }
 export type Archive = {
@@ -136,6 +143,7 @@ export type Certificates = {
   server: ServerCertificate | null;
 }
 export type Change = {
+  base?: Json;
   kind: string;
   name: string;
   value?: Json;
@@ -152,6 +160,7 @@ export type ChangedFigure = {
 }
 export type Changes = {
   changes?: Change[];
+  covers_past?: boolean;
   dry_run?: boolean;
   prune?: boolean;
 }
@@ -418,6 +427,11 @@ export type Deleted = {
   deleted: boolean;
   device_id: string;
 }
+export type DescribedDevice = {
+  description: DeviceDescription;
+  device_id: string;
+  guesses: PayloadGuess[];
+}
 export type Device = {
   accepted?: number;
   clock_skew_ms?: number;
@@ -450,6 +464,20 @@ export type Device = {
 export type DeviceCount = {
   connected: number;
   known: number;
+}
+export type DeviceDescription = {
+  attributes?: {
+    [k: string]: string;
+  };
+  contacts?: string[];
+  label?: string;
+  location?: Location;
+  metrics?: {
+    [k: string]: MetricDescription;
+  };
+  places?: Surrounding[];
+  type?: string;
+  withheld?: boolean;
 }
 export type DeviceToken = {
   device_id: string;
@@ -570,6 +598,18 @@ export type Entry = {
   nodes: string[];
   problem: string | null;
   value: Json;
+}
+export type EntryHistory = {
+  edits: PastEdit[];
+  warnings?: Warnings;
+}
+export type EntryRestore = {
+  before?: boolean;
+  dry_run?: boolean;
+  id: string;
+}
+export type EntryTemplate = {
+  [k: string]: Json;
 }
 export type Event = {
   device?: string;
@@ -935,6 +975,10 @@ export type Left = {
   raw: number;
   results: number;
 }
+export type Location = {
+  latitude: number;
+  longitude: number;
+}
 export type LoginMethods = {
   oidc: boolean;
 }
@@ -963,27 +1007,37 @@ export type Losses = {
   slow_s: number;
 }
 export type MachineSpec = {
+  attributes?: {
+    [k: string]: string | number | boolean;
+  };
+  contacts?: string[];
   cycle?: Duration;
   cycles?: {
     [k: string]: Duration;
   };
   from?: string;
   label?: string;
+  location?: Location;
   max_gap?: Duration;
   metrics?: {
     [k: string]: MetricLook;
   };
   name: string;
+  parameters?: {
+    [k: string]: string | number | boolean;
+  };
   pieces?: string;
   place?: string;
   product?: string;
   scrap?: string;
   short_stop?: Duration;
+  source?: EntryTemplate;
   state?: string;
   states?: {
     [k: string]: StateSpec;
   };
   target?: number;
+  type?: string;
 }
 export type Member = {
   address: string;
@@ -1005,9 +1059,23 @@ export type Members = {
   members: Member[];
   site: string;
 }
+export type MetricDescription = {
+  expected_rate?: number;
+  from?: string;
+  high?: number;
+  kind?: MetricKind;
+  low?: number;
+  max?: number;
+  max_gap?: Duration;
+  max_rate?: number;
+  min?: number;
+  type?: QuotedDigits;
+  unit?: string;
+}
 export type MetricKind = ('measurement' | 'state' | 'counter') | 'amount';
 export type MetricLook = {
   decimals?: number;
+  from?: string;
   high?: number;
   kind?: MetricKind;
   label?: string;
@@ -1015,6 +1083,7 @@ export type MetricLook = {
   max_gap?: Duration;
   max_rate?: number;
   target?: number;
+  type?: QuotedDigits;
   unit?: string;
 }
 export type Missing = ('events' | 'panes' | 'alerts') | 'devices' | 'device_state' | 'audit' | 'node_state';
@@ -1106,6 +1175,11 @@ export type NewInvitation = {
   policy?: SharingPolicyRequest;
   replaces?: string;
   tenant?: string;
+}
+export type NewMachineType = {
+  dry_run?: boolean;
+  machine: string;
+  name: string;
 }
 export type NewMute = {
   device?: string;
@@ -1204,16 +1278,31 @@ export type Panes = {
   warnings?: Warnings;
   window: string;
 }
+export type PastEdit = {
+  changes: string[];
+  id: string;
+  login: string;
+  time: number;
+}
 export type PayloadFormat = ('json' | 'ndjson' | 'msgpack') | 'unknown' | 'block';
+export type PayloadGuess = {
+  device: string;
+  metric: string;
+  type: QuotedDigits;
+}
 export type Piece = {
   hash: string;
 }
 export type PlaceKind = 'line' | 'area';
 export type PlaceSpec = {
+  attributes?: {
+    [k: string]: string | number | boolean;
+  };
   from?: string;
   kind: PlaceKind;
   label?: string;
   lead?: string;
+  location?: Location;
   name: string;
   place?: string;
 }
@@ -1353,6 +1442,7 @@ export type QueryAnswer = {
   truncated?: boolean;
   warnings?: Warning[];
 }
+export type QuotedDigits = 'number' | 'text';
 export type RankedReason = {
   is_given: boolean;
   reason: string;
@@ -1591,6 +1681,18 @@ export type RolloutEvent = {
 export type Rollouts = {
   rollouts: Rollout[];
 }
+export type SchemaTrial = {
+  checked: number;
+  reasons: TrialRejections[];
+  rejected: number;
+  schema: string;
+  since: number | null;
+  type: string;
+}
+export type SchemaTrials = {
+  trials: SchemaTrial[];
+  warnings?: Warnings;
+}
 export type ScrapEntry = {
   at: number | null;
   pieces: number;
@@ -1822,6 +1924,10 @@ export type Straggler = {
   step: FirmwareStep;
   version: string;
 }
+export type Surrounding = {
+  kind: PlaceKind;
+  name: string;
+}
 export type Test = {
   answer: string;
   delivered: boolean;
@@ -1880,6 +1986,12 @@ export type TopicSettings = {
 export type Topics = {
   topics: UntakenTopic[];
   warnings?: Warnings;
+}
+export type TrialRejections = {
+  count: number;
+  device: string;
+  example: string;
+  reason: string;
 }
 export type Twin = {
   conflicts: Conflict[];
