@@ -5,12 +5,14 @@ Needs Python.
 
 import http.server
 import json
+import random
 import threading
 from typing import Any
 
 from support import START, Case, Node, until
 
 MINUTE = 60_000
+DAY = 1440 * MINUTE
 # The first whole minute after START.
 FIRST = START - START % MINUTE + MINUTE
 PRESS = {
@@ -139,6 +141,22 @@ class Descriptions(Case):
             put(node, "machines", "m", {})
             assert "undated" not in put(node, "machines", "m", amount, covers_past=covers_past)
             assert figures(node, "device_id=m&by=device") == {"m": expected}
+
+    def test_the_rollups_of_deleted_events_keep_the_sum_of_an_amount(self) -> None:
+        node = Node(self, "retention.raw = { max_bytes = 1_100_000, floor_bytes = 65_536 }")
+        put(node, "machines", "m", {"metrics": {"kwh": {"kind": "amount"}}})
+        dice, days = random.Random(1), 10
+        begin = FIRST - FIRST % DAY - days * DAY
+        amounts = [dice.randrange(1, 50) for _ in range(days * 1440)]
+        for first in range(0, len(amounts), 360):
+            minutes = range(first, first + 360)
+            events = [{"device": "m", "ts": begin + n * MINUTE + 1, "kwh": amounts[n], "note": "x" + dice.randbytes(100).hex()} for n in minutes]
+            node.call("/v1/telemetry", events)
+            node.call("/v1/journal/seal", {})
+        query = f"/v1/query?device_id=m&metric=kwh&start={begin}&end={begin + days * DAY}&step={days}d&origin=start&aggregate="
+        until("deleted events", lambda: node.call(query + "count").get("summarized"))
+        found = node.call(query + "increase")
+        assert (found["points"][0][1], found.get("doubts")) == (sum(amounts), None), found
 
     def test_an_entry_has_a_history_and_can_be_restored(self) -> None:
         north = Node(self, "", "north", in_site=True)

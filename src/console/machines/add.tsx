@@ -30,7 +30,7 @@ export function AddMachines({ type, entries }: { type: Entry; entries: Entry[] }
   const release = useUnsaved(isFilled);
   const page = ['setup', 'device_types', type.name];
   const post = (body: Blob, isTrial: boolean) =>
-    send<Api.Applied>('POST', path(['setup', 'machines'], { type: type.name, dry_run: String(isTrial) }), body);
+    send<Api.Applied>('POST', path(['site', 'machines'], { type: type.name, dry_run: String(isTrial) }), body);
   const preview = (body: Blob) => {
     setIsFile(body instanceof File);
     void run(async () => setPending({ body, applied: await post(body, true) }));

@@ -26,7 +26,7 @@ export function MakeType({ name, entries, isChanged }: { name: string; entries: 
   if (!machine && !OF_ONE_DEVICE.includes(String(find('sources')?.kind))) return null;
   const make = async () => {
     const type = nameFor(typed ?? '');
-    await send('POST', '/v1/setup/types', { machine: name, name: type });
+    await send('POST', '/v1/site/machine-types', { machine: name, name: type });
     await reloadPlant();
     go(['setup', 'device_types', type]);
   };
