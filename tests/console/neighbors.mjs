@@ -46,6 +46,16 @@ try {
   assert.equal(await forge.locator('[data-metric="badge"]').count(), 0);
   await forge.screenshot({ path: join(folder, 'device.png') });
 
+  await forge.goto(`${forgeAddress}/#/export`);
+  await forge.getByRole('combobox', { name: 'Site' }).selectOption('mill');
+  const ofMill = forge.waitForRequest(/\/v1\/query\?.*site=mill/);
+  await forge.getByLabel('strokes').check();
+  await forge.locator('form button[type="submit"]').click();
+  await ofMill;
+  await forge.goto(`${forgeAddress}/#/alerts`);
+  await forge.getByRole('combobox', { name: 'Site' }).selectOption('mill');
+  await forge.getByRole('heading', { name: 'at mill' }).waitFor();
+
   await press(mill, 'Disconnect');
   await mill.getByRole('dialog').waitFor();
   await mill.getByRole('dialog').getByRole('button', { name: 'Disconnect' }).click();

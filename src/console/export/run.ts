@@ -15,6 +15,8 @@ const DEVICES_PAGE = 5000;
 const TRIES = 10;
 
 export interface Wanted {
+  /** Empty for the own one. */
+  site: string;
   devices: string[];
   metrics: string[];
   /** As `2026-03-01`. */
@@ -37,12 +39,12 @@ export interface Listed {
   lacking: string[];
 }
 
-export async function allDevices(): Promise<Listed> {
+export async function allDevices(site: string): Promise<Listed> {
   const names: string[] = [];
   const lacking: string[] = [];
   for (;;) {
     const { devices, warnings = [] } = await get<Devices>(
-      path(['devices'], { limit: DEVICES_PAGE, after: names.at(-1) }),
+      path(['devices'], { site, limit: DEVICES_PAGE, after: names.at(-1) }),
     );
     lacking.push(...warnings.map(({ message }) => message));
     if (devices.length === 0) return { names, lacking };
@@ -65,7 +67,7 @@ async function load(url: string, signal: AbortSignal): Promise<Points> {
 
 /** Returns the files only when all are whole. `lacking` is what the list of devices may lack. */
 export async function runExport(
-  { devices, metrics, first, last, step, aggregate }: Wanted,
+  { site, devices, metrics, first, last, step, aggregate }: Wanted,
   lacking: string[],
   signal: AbortSignal,
   onProgress: (progress: Progress) => void,
@@ -73,6 +75,7 @@ export async function runExport(
   const start = new Date(`${first}T00:00`).getTime();
   const end = new Date(`${last}T24:00`).getTime();
   const asked = {
+    site,
     start,
     end,
     limit: Math.ceil(PAGE_POINTS / metrics.length),
@@ -106,6 +109,7 @@ export async function runExport(
   onProgress({ share: 1, rows, warnings: [...warnings] });
   return files.map((parts, at) => {
     const words = [
+      site,
       step ? `${aggregate}-${step}` : 'values',
       first,
       last,

@@ -3,6 +3,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { AcknowledgeAll } from '../alerts/acknowledge-all';
 import { AlertDetail } from '../alerts/detail';
 import { Mutes } from '../alerts/mutes';
+import { AlertsOfSite } from '../alerts/of-site';
 import { Receivers } from '../alerts/receivers';
 import { path } from '../api';
 import { count } from '../format';
@@ -10,6 +11,7 @@ import { useLoaded } from '../loaded';
 import { AlertList, byUrgency } from '../parts/alert-list';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
+import { SiteChoice } from '../parts/site-choice';
 import { route, setParams } from '../router';
 import { t } from '../texts';
 import type { Alert, FoundAlerts } from '../types';
@@ -27,6 +29,19 @@ const Newest = ({ shown, total }: { shown: number; total: number }) =>
   total > shown ? <p>{t.alerts.newest(count(shown), count(total))}</p> : null;
 
 export function Alerts() {
+  const site = route.value.params.get('site') ?? '';
+  return (
+    <>
+      <div class="title">
+        <h1>{t.pages.alerts}</h1>
+        <SiteChoice site={site} onChange={(chosen) => setParams({ site: chosen })} />
+      </div>
+      {site ? <AlertsOfSite key={site} site={site} /> : <AllAlerts />}
+    </>
+  );
+}
+
+function AllAlerts() {
   const [shown, setShown] = useState(HISTORY_SHOWN);
   const [id, search] = [route.value.path[1], route.value.params.get('search') ?? ''];
   const firing = useAlerts('firing', search, OPEN_SHOWN, 3000);
@@ -50,7 +65,6 @@ export function Alerts() {
   useEffect(() => void resolved.reload(), [openTotal]);
   return (
     <>
-      <h1>{t.pages.alerts}</h1>
       <div class="tools">
         <label class="search">
           <Icon name="search" />

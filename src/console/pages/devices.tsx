@@ -8,7 +8,7 @@ import { overview } from '../node';
 import { Ago, Empty, Loading, Name, Problem } from '../parts/basics';
 import { DeviceState } from '../parts/device-state';
 import { Icon } from '../parts/icon';
-import { isCloud, useOtherSites } from '../parts/other-sites';
+import { SiteChoice } from '../parts/site-choice';
 import { useDeviceTypes } from '../parts/types';
 import { around, labelOf, plant } from '../plant/model';
 import { go, href, route, setParams } from '../router';
@@ -24,7 +24,6 @@ export function Devices() {
   const [search, type] = [params.get('search') ?? '', params.get('type') ?? ''];
   const place = params.get('place') ?? '';
   const site = params.get('site') ?? '';
-  const sites = useOtherSites().names;
   const [limit, setLimit] = useState(FIRST);
   const [chosen, setChosen] = useState(-1);
   const [isOpening, setOpening] = useState(false);
@@ -69,21 +68,13 @@ export function Devices() {
           onMove={move}
           onOpen={() => setOpening(true)}
         />
-        {sites.length > 0 && (
-          <select
-            aria-label={t.plant.ofSite}
-            value={site}
-            onChange={(event) => {
-              setParams({ type: '', place: '' });
-              change('site', event.currentTarget.value);
-            }}
-          >
-            <option value="">{isCloud() ? t.plant.allSites : t.sites.own}</option>
-            {sites.map((name) => (
-              <option key={name}>{name}</option>
-            ))}
-          </select>
-        )}
+        <SiteChoice
+          site={site}
+          onChange={(chosen) => {
+            setParams({ type: '', place: '' });
+            change('site', chosen);
+          }}
+        />
         {!site && types.length > 0 && (
           <select
             aria-label={t.devices.type}

@@ -8,6 +8,7 @@ import { HelpLink } from '../help/link';
 import { TOPICS } from '../help/topics';
 import { Field, useAction } from '../parts/action';
 import { Card, Loading, Problem } from '../parts/basics';
+import { SiteChoice } from '../parts/site-choice';
 import { everyPart, machinesIn, plant } from '../plant/model';
 import { route, setParams, useUnsaved } from '../router';
 import type { Latest } from '../schemas';
@@ -21,8 +22,9 @@ const SUGGESTED = 500;
 
 const listed = (text: string): string[] => text.split(',').flatMap((name) => name.trim() || []);
 
-function matching(text: string, all: string[]): string[] {
-  const machines = new Set(machinesIn(place(text, everyPart())).map(({ name }) => name));
+/** The places of the plant are those of the own site. */
+function matching(text: string, all: string[], site: string): string[] {
+  const machines = new Set(site ? [] : machinesIn(place(text, everyPart())).map(({ name }) => name));
   const pattern = patternOf(text);
   return all.filter((name) => machines.has(name) || pattern.test(name));
 }
@@ -34,12 +36,14 @@ function lastMonth(): { first: string; last: string } {
   return { first: day(-1, 1), last: day(0, 0) };
 }
 
-function useMetrics(devices: string[], onError: (error: Error) => void): string[] | undefined {
+function useMetrics(site: string, devices: string[], onError: (error: Error) => void): string[] | undefined {
   const [metrics, setMetrics] = useState<string[]>();
   const sample = devices.filter((_, at) => at % Math.ceil(devices.length / SAMPLED) === 0);
   useEffect(() => {
     const loading = new AbortController();
-    Promise.all(sample.map((device) => get<Latest>(path(['devices', device, 'values']), loading.signal))).then(
+    Promise.all(
+      sample.map((device) => get<Latest>(path(['devices', device, 'values'], { site }), loading.signal)),
+    ).then(
       (all) => setMetrics([...new Set(all.flatMap(({ values }) => values.map(({ metric }) => metric)))].sort()),
       (error) => loading.signal.aborted || onError(error),
     );
@@ -49,22 +53,32 @@ function useMetrics(devices: string[], onError: (error: Error) => void): string[
 }
 
 export function Export() {
-  const [all, setAll] = useState<Listed>();
-  const [error, setError] = useState<Error>();
-  useEffect(() => void allDevices().then(setAll, setError), []);
+  const site = route.value.params.get('site') ?? '';
   return (
     <>
       <div class="title">
         <h1>{t.pages.export}</h1>
         <HelpLink to={TOPICS.export} />
+        <SiteChoice site={site} onChange={(chosen) => setParams({ site: chosen })} />
       </div>
-      <Problem error={error} />
-      {all ? <Form {...all} onError={setError} /> : !error && <Loading />}
+      <OfSite key={site} site={site} />
     </>
   );
 }
 
-function Form({ names: all, lacking, onError }: Listed & { onError: (error: Error) => void }) {
+function OfSite({ site }: { site: string }) {
+  const [all, setAll] = useState<Listed>();
+  const [error, setError] = useState<Error>();
+  useEffect(() => void allDevices(site).then(setAll, setError), []);
+  return (
+    <>
+      <Problem error={error} />
+      {all ? <Form {...all} site={site} onError={setError} /> : !error && <Loading />}
+    </>
+  );
+}
+
+function Form({ site, names: all, lacking, onError }: Listed & { site: string; onError: (error: Error) => void }) {
   const { params } = route.value;
   const [typed, setTyped] = useState({
     devices: '',
@@ -83,10 +97,10 @@ function Form({ names: all, lacking, onError }: Listed & { onError: (error: Erro
   useEffect(() => () => running.current?.abort(), []);
   const names = all.includes(typed.devices) ? [typed.devices] : listed(typed.devices);
   const devices = useMemo(
-    () => (names.length > 0 ? [...new Set(names.flatMap((name) => matching(name, all)))] : all),
+    () => (names.length > 0 ? [...new Set(names.flatMap((name) => matching(name, all, site)))] : all),
     [typed.devices, plant.value],
   );
-  const offered = [...new Set([...(useMetrics(devices, onError) ?? []), ...checked])];
+  const offered = [...new Set([...(useMetrics(site, devices, onError) ?? []), ...checked])];
   const metrics = [...new Set([...checked, ...listed(typed.other)])];
   const field = (key: keyof typeof typed) => ({
     value: typed[key],
@@ -95,16 +109,16 @@ function Form({ names: all, lacking, onError }: Listed & { onError: (error: Erro
   const start = (event: Event) => {
     event.preventDefault();
     // A bookmark then repeats the export for the month that has ended.
-    setParams({ ...typed, first: '', last: '', metrics: checked.join('\n') });
+    setParams({ ...typed, site, first: '', last: '', metrics: checked.join('\n') });
     setFiles(undefined);
     void run(async () => {
       running.current = new AbortController();
-      const unknown = names.find((name) => matching(name, all).length === 0);
+      const unknown = names.find((name) => matching(name, all, site).length === 0);
       const isEachNamed = names.length > 0 && names.every((name) => all.includes(name));
       if (unknown) throw new Error(t.export.noDevice(unknown));
       setFiles(
         await runExport(
-          { ...typed, devices, metrics },
+          { ...typed, site, devices, metrics },
           isEachNamed ? [] : lacking,
           running.current.signal,
           setProgress,

@@ -1,13 +1,13 @@
 // A device of another site. A device of this site may have the same name, so nothing here comes from the model of the plant.
 
 import { useEffect, useState } from 'preact/hooks';
+import { AlertsOfSite } from '../alerts/of-site';
 import { path } from '../api';
 import { Commands } from '../device/commands';
 import { Twin } from '../device/twin';
 import { decimal } from '../format';
 import { useLoaded } from '../loaded';
-import { byOpen, Severe } from '../parts/alert-list';
-import { Ago, Card, Empty, Loading, Name, Problem, Time } from '../parts/basics';
+import { Ago, Card, Empty, Loading, Name, Problem } from '../parts/basics';
 import { Chart } from '../parts/chart';
 import { Icon } from '../parts/icon';
 import { isCloud } from '../parts/other-sites';
@@ -15,13 +15,10 @@ import { QualityMark } from '../parts/quality';
 import { RangeBar } from '../parts/range-bar';
 import { showRange, useRange } from '../range';
 import { href, route, setParams } from '../router';
-import type * as Api from '../schemas';
 import { asCsv, deviceLines, type Lines } from '../series';
 import { t } from '../texts';
 import type { Reading } from '../types';
 
-const ALERTS_LOADED = 1000;
-const ALERTS_SHOWN = 5;
 const CSV_MAX = 500_000;
 
 interface Props {
@@ -57,7 +54,7 @@ export function SiteDevicePage({ site, device }: Props) {
           </Card>
           <div class="stack">
             {chosen && <Trend key={chosen.metric} site={site} device={device} reading={chosen} />}
-            <Alerts site={site} device={device} />
+            <AlertsOfSite site={site} device={device} />
           </div>
         </div>
       )}
@@ -135,31 +132,6 @@ function Trend({ site, device, reading: { metric, unit } }: Props & { reading: R
           onRange={showRange}
         />
       )}
-    </Card>
-  );
-}
-
-/** The alerts of another site cannot be requested by device. */
-function Alerts({ site, device }: Props) {
-  const { data, error } = useLoaded<Api.Alerts>(path(['alerts'], { site, limit: ALERTS_LOADED }), 10_000);
-  const own = data?.alerts.filter(({ key }) => key === device).sort(byOpen) ?? [];
-  const isCut = data?.alerts.length === ALERTS_LOADED;
-  return (
-    <Card title={t.pages.alerts}>
-      <Problem error={error} />
-      {data && own.length === 0 && !isCut && <Empty title={t.alerts.neverHere} />}
-      <ul class="rows">
-        {own.slice(0, ALERTS_SHOWN).map((alert) => (
-          <li key={alert.id}>
-            <Severe severity={alert.severity} isPast={alert.state === 'resolved'} />
-            <Name text={alert.message} />
-            <small class="end">
-              <Time at={alert.since} />
-            </small>
-          </li>
-        ))}
-      </ul>
-      {isCut && <p>{t.sites.someAlerts(ALERTS_LOADED)}</p>}
     </Card>
   );
 }
