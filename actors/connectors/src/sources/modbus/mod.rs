@@ -57,7 +57,7 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect_pause: Option<Span>,
     /// The values to read.
-    pub registers: std::sync::Arc<Vec<Register>>,
+    pub registers: Vec<std::sync::Arc<Register>>,
 }
 
 /// One value of a Modbus device.
@@ -187,7 +187,7 @@ impl Settings {
     }
 }
 
-/// A check refuses NaN. With this, lists that are shared compare by their address.
+/// A check refuses NaN. With this, a shared register compares by its address.
 impl Eq for Register {}
 
 impl Register {

@@ -10,7 +10,7 @@ use millpond_payload::Reading;
 use millpond_query::Json;
 
 use super::{
-    Register, Settings,
+    ByteOrder, Register, Settings,
     bus::Silent,
     device::{Device, Refusal},
     registers,
@@ -35,7 +35,7 @@ pub struct Modbus {
     node: Arc<Node>,
     device: Device,
     /// A register that has been read. It tells a device that is away from a request that it ignores.
-    witness: Option<Register>,
+    witness: Option<Arc<Register>>,
     attempts: usize,
     /// The last attempt has ended without a response.
     is_silent: bool,
@@ -44,7 +44,7 @@ pub struct Modbus {
 
 /// The registers of one request.
 struct Read {
-    registers: Vec<Register>,
+    registers: Vec<Arc<Register>>,
     has_worked: bool,
     failures: u32,
     /// Why it has failed, and until when it is skipped.
@@ -52,10 +52,17 @@ struct Read {
 }
 
 impl Read {
-    fn new(mut registers: Vec<Register>) -> Read {
-        registers.shrink_to_fit();
+    fn new(registers: Vec<Arc<Register>>) -> Read {
         Read { registers, has_worked: false, failures: 0, paused: None }
     }
+}
+
+/// The register with the order of its device, unless it has one. Most stay shared with the configuration.
+fn with_order(register: &Arc<Register>, order: ByteOrder) -> Arc<Register> {
+    if register.order.is_some() || order == ByteOrder::default() {
+        return register.clone();
+    }
+    Arc::new(Register { order: Some(order), ..Register::clone(register) })
 }
 
 /// Registers with the same interval.
@@ -79,13 +86,12 @@ impl Modbus {
     }
 
     async fn groups(&self) -> (Vec<Group>, Rhythm) {
-        let (settings, mut groups) = (&self.device.settings, BTreeMap::<Span, Vec<Register>>::new());
-        for register in settings.registers.iter() {
-            let order = register.order.or(Some(settings.order));
+        let (settings, mut groups) = (&self.device.settings, BTreeMap::<Span, Vec<Arc<Register>>>::new());
+        for register in &settings.registers {
             groups
                 .entry(register.every.unwrap_or(settings.every))
                 .or_default()
-                .push(Register { order, ..register.clone() });
+                .push(with_order(register, settings.order));
         }
         let rhythm = Rhythm::new(&self.node, groups.keys().copied());
         let due = rhythm.first().await;
@@ -93,7 +99,7 @@ impl Modbus {
         (groups.into_iter().map(|(every, all)| Group { every, due, reads: reads(all) }).collect(), rhythm)
     }
 
-    async fn read(&self, registers: &[Register]) -> Result<Vec<u16>> {
+    async fn read(&self, registers: &[Arc<Register>]) -> Result<Vec<u16>> {
         let (first, count) = registers::extent(registers);
         self.device.read(registers[0].table, first, count).await
     }
@@ -192,14 +198,15 @@ impl Modbus {
             else {
                 bail!("`{name}` is not a register with `writable = true`");
             };
-            let register = Register { order: register.order.or(Some(settings.order)), ..register.clone() };
+            let register = with_order(register, settings.order);
             writes.push((
                 registers::encode(&register, value).with_context(|| format!("`{name}` cannot hold {value}"))?,
                 register,
             ));
         }
-        for (words, Register { name, table, address, .. }) in writes {
-            self.device.write(table, address, &words).await.with_context(|| format!("writing `{name}`"))?;
+        for (words, register) in writes {
+            let Register { name, table, address, .. } = &*register;
+            self.device.write(*table, *address, &words).await.with_context(|| format!("writing `{name}`"))?;
         }
         Ok(command.body.clone())
     }

@@ -1,5 +1,7 @@
 //! Converts between registers and values, and joins registers into requests.
 
+use std::sync::Arc;
+
 use millpond_payload::Datum;
 use millpond_query::Json;
 
@@ -33,16 +35,19 @@ pub fn end(register: &Register) -> u32 {
 }
 
 /// The first address of a request, and the number of addresses.
-pub fn extent(read: &[Register]) -> (u16, u16) {
-    (read[0].address, (read.iter().map(end).max().unwrap_or_default() - u32::from(read[0].address)) as u16)
+pub fn extent(read: &[Arc<Register>]) -> (u16, u16) {
+    (
+        read[0].address,
+        (read.iter().map(|register| end(register)).max().unwrap_or_default() - u32::from(read[0].address)) as u16,
+    )
 }
 
-pub fn join(mut registers: Vec<Register>, max: Option<u16>) -> Vec<Vec<Register>> {
+pub fn join(mut registers: Vec<Arc<Register>>, max: Option<u16>) -> Vec<Vec<Arc<Register>>> {
     registers.sort_by_key(|register| (register.table, register.address));
-    let mut reads: Vec<Vec<Register>> = Vec::new();
+    let mut reads: Vec<Vec<Arc<Register>>> = Vec::new();
     for next in registers {
         let per_register = if has_bits(next.table) { 16 } else { 1 };
-        let fits = |read: &&mut Vec<Register>| {
+        let fits = |read: &&mut Vec<Arc<Register>>| {
             read[0].table == next.table
                 && end(&next) - u32::from(read[0].address) <= u32::from(max.unwrap_or(125)) * per_register
                 && u32::from(next.address) <= end(&read[read.len() - 1]) + GAP_MAX * per_register
@@ -56,7 +61,7 @@ pub fn join(mut registers: Vec<Register>, max: Option<u16>) -> Vec<Vec<Register>
 }
 
 /// Splits at the widest gap, which the device probably rejects, or else in the middle. Returns the later part.
-pub fn split(read: &mut Vec<Register>) -> Vec<Register> {
+pub fn split(read: &mut Vec<Arc<Register>>) -> Vec<Arc<Register>> {
     let gap =
         |at: &usize| (u32::from(read[*at].address).saturating_sub(end(&read[at - 1])), (*at).min(read.len() - at));
     read.split_off((1..read.len()).max_by_key(gap).unwrap_or(1))
@@ -170,7 +175,7 @@ mod tests {
     fn near_registers_share_a_request_and_no_value_is_cut() {
         let mut all = [0, 2, 20, 29, 500, 65534].map(|address| register(address, "type = 'u32'")).to_vec();
         all.push(register(1, "table = 'input'"));
-        let mut reads = join(all, Some(30));
+        let mut reads = join(all.into_iter().map(Arc::new).collect(), Some(30));
         assert_eq!(
             Vec::from_iter(reads.iter().map(|read| extent(read))),
             [(0, 22), (29, 2), (500, 2), (65534, 2), (1, 1)]
