@@ -58,7 +58,7 @@ pub async fn make_type(MakeType { machine, name, dry_run, remote }: MakeType) ->
 }
 
 pub async fn import(Import { file, device_type, sheet, dry_run, remote }: Import) -> anyhow::Result<()> {
-    let table = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let table = crate::world::os::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
     let mut path = format!("/v1/site/machines?dry_run={dry_run}");
     for (key, value) in [("type", device_type), ("sheet", sheet)] {
         path.extend(value.map(|value| format!("&{key}={}", escape(&value))));

@@ -53,7 +53,8 @@ pub fn changes(wanted: &NewType, site: &Site, of_file: &Site, plant: &Plant) -> 
     }
     let present = plant.type_of(name).and_then(|spec| find(DEVICE_TYPES, &spec.name));
     let named = find(DEVICE_TYPES, &wanted.name);
-    for taken in named.iter().chain(&present).filter(|keys| OF_MACHINES.iter().any(|key| keys.get(key).is_some())) {
+    if let Some(taken) = named.iter().chain(&present).find(|keys| OF_MACHINES.iter().any(|key| keys.get(key).is_some()))
+    {
         return Err(ApiError::Invalid(format!(
             "the type {} describes machines already: edit it instead",
             taken["name"]
