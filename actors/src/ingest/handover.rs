@@ -148,7 +148,7 @@ impl Handover {
 
     async fn ask(&self, env: &Env, site: &dyn Homes, ingress: &Ingress, devices: Vec<String>) {
         let arrived = env.timeout(TIMEOUT + GRACE, site.arrive(&devices, TIMEOUT)).await;
-        let Arrived { known, homes, unverified } = arrived.unwrap_or_else(|_| Arrived {
+        let Arrived { known, homes, unverified, mut to_look_up } = arrived.unwrap_or_else(|_| Arrived {
             homes: devices.iter().map(|device| Home { device: device.clone(), moves: UNKNOWN_MOVES }).collect(),
             unverified: devices.iter().cloned().collect(),
             ..Arrived::default()
@@ -160,6 +160,7 @@ impl Handover {
             );
             self.unverified.fetch_add(unverified.len() as u64, Ordering::Relaxed);
         }
+        to_look_up.extend(unverified);
         // The reports are one unit and precede the devices' events, because the journal writes units in order.
         let mut arrivals = by_device(homes, known);
         // The stages from an earlier stay of a device are outdated, even if no node has told the present ones.
@@ -183,7 +184,7 @@ impl Handover {
             }
             for (shard, arrivals) in plane.shards.iter().zip(by_shard).filter(|(_, arrivals)| !arrivals.is_empty()) {
                 let devices = arrivals.iter().map(|(home, _)| &home.device);
-                let unverified = Vec::from_iter(devices.filter(|device| unverified.contains(*device)).cloned());
+                let unverified = Vec::from_iter(devices.filter(|device| to_look_up.contains(*device)).cloned());
                 let _ = shard.cast(ShardMsg::Arrive(arrivals));
                 if !unverified.is_empty() {
                     let _ = shard.cast(ShardMsg::Unverified(unverified));
@@ -303,6 +304,8 @@ pub struct Arrived {
     pub homes: Vec<Home>,
     /// The devices for which a node that may know more did not respond in time.
     pub unverified: BTreeSet<String>,
+    /// The devices that may have more events in the branch of a restored node. These are looked up one by one.
+    pub to_look_up: BTreeSet<String>,
 }
 
 #[cfg(test)]

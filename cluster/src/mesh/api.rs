@@ -158,10 +158,11 @@ impl Homes for MeshApi {
             let devices = wanted.clone();
             let arrival =
                 call(&self.actor, move |mesh, reply| mesh.arrivals.0.push(Arriving { devices, again, reply }));
-            let Some((Arrival { homes: all, known, ask }, links)) = arrival.await else { break };
+            let Some((Arrival { homes: all, known, ask, to_look_up }, links)) = arrival.await else { break };
             let ask = ask.into_iter().zip(links).collect();
             homes.get_or_insert(all);
             arrived.known.extend(known);
+            arrived.to_look_up.extend(to_look_up);
             let left = Span(patience.0 - self.env.now().since(begun).0);
             let (unanswered, known) = self.ask_seen(ask, if again { left } else { left.min(FIRST) }).await;
             arrived.known.extend(known);

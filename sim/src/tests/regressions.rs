@@ -215,6 +215,15 @@ fn events_that_a_lost_disk_had_count_once_when_they_are_resent_to_the_new_one() 
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn events_in_the_branch_of_a_restored_node_are_stored_once_when_they_are_resent_to_its_peer() {
+    for seed in SEEDS {
+        let report = run(include_str!("../../regressions/resent_after_restore.toml"), seed).report;
+        assert!(report.kept(), "{:#?}", report.broken);
+    }
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn a_node_that_can_reach_nothing_that_knows_better_may_repeat() {
     for (scenario, promise, excuse) in [
         (include_str!("../../regressions/repeated_while_apart.toml"), Promise::NothingTwice, Excuse::ResentWhileApart),

@@ -22,6 +22,8 @@ pub struct Arrival {
     pub homes: Vec<Home>,
     pub known: Vec<Known>,
     pub ask: Vec<Asked>,
+    /// Devices that may have events in a replica here that is not read, because another node recovers it.
+    pub to_look_up: Vec<String>,
 }
 
 /// Devices whose home was another node.
@@ -94,7 +96,11 @@ impl<R: RngExt> MeshCore<R> {
             // return.
             let mut peers =
                 self.reachable(self.replication.who_offers(Track::Raw, |of| is_wanted(of) && !self.is_recalled(of)));
-            let known = self.known_of(&here, &devices);
+            let is_moving = self.epochs.moving.keys().any(|trunk| trunk.origin == origin);
+            let known = self.known_of(&here, &devices).filter(|_| !is_moving);
+            if here.iter().any(|journal_id| self.is_recalled(*journal_id) && self.failover.is_unread(*journal_id)) {
+                arrival.to_look_up.extend(devices.iter().cloned());
+            }
             let mut needed = peers.len() + usize::from(known.is_none());
             let is_refilled =
                 || self.epochs.timelines.iter().any(|of| of.origin == origin && of.is_refilled && !of.is_branch());
