@@ -304,7 +304,7 @@ pub struct Arrived {
     pub homes: Vec<Home>,
     /// The devices for which a node that may know more did not respond in time.
     pub unverified: BTreeSet<String>,
-    /// The devices that may have more events in the branch of a restored node. These are looked up one by one.
+    /// The devices that may have more events than the nodes have reported. These are looked up one by one.
     pub to_look_up: BTreeSet<String>,
 }
 

@@ -128,6 +128,11 @@ impl Devices {
         self.former.get(device).map(|(_, origin)| *origin)
     }
 
+    /// Whether the device has arrived at two nodes at once, so that its home may not know the events of the other.
+    pub fn is_contested(&self, device: &str) -> bool {
+        self.homes.get(device).zip(self.former.get(device)).is_some_and(|(home, former)| home.0 == former.0)
+    }
+
     /// The home to record when the device publishes to this node. The number of moves increases only if its home was
     /// another node.
     pub fn arrive(&self, device: &str) -> Home {
@@ -251,6 +256,19 @@ mod tests {
         assert_eq!((a.is_here("d"), a.elsewhere("d")), (true, None));
         assert!(!a.subscribed("d", false) && !a.subscribed("d", false));
         assert_eq!((a.is_here("d"), a.elsewhere("d")), (false, Some(node(2))));
+    }
+
+    #[test]
+    fn a_device_that_has_arrived_at_two_nodes_at_once_is_contested_until_it_moves() {
+        for (first, second) in [(2, 3), (3, 2)] {
+            let mut a = devices(1);
+            let mut is_contested_after = |at, moves| {
+                a.learn(node(at), &Home { device: "d".to_owned(), moves });
+                a.is_contested("d")
+            };
+            let found = [(1, 1), (first, 2), (second, 2), (1, 3)].map(|(at, moves)| is_contested_after(at, moves));
+            assert_eq!(found, [false, false, true, false]);
+        }
     }
 
     #[test]

@@ -22,7 +22,8 @@ pub struct Arrival {
     pub homes: Vec<Home>,
     pub known: Vec<Known>,
     pub ask: Vec<Asked>,
-    /// Devices that may have events in a replica here that is not read, because another node recovers it.
+    /// Devices that may have events which no node reports: at the rival of their home, or in a replica that another node
+    /// recovers.
     pub to_look_up: Vec<String>,
 }
 
@@ -66,6 +67,9 @@ impl<R: RngExt> MeshCore<R> {
         let mut elsewhere: BTreeMap<Origin, Vec<String>> = BTreeMap::new();
         for device in devices {
             arrival.homes.push(self.devices.arrive(device));
+            if self.devices.is_contested(device) {
+                arrival.to_look_up.push(device.clone());
+            }
             if let Some(home) = self.devices.bound_for(device) {
                 elsewhere.entry(home).or_default().push(device.clone());
             }
