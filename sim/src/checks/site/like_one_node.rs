@@ -205,6 +205,13 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     said.tell(&repeated, "responses had a time slot twice");
 }
 
+/// A node that is told to stop polls no more, while it waits for peers to confirm what it has.
+fn is_stopping(site: &Site<'_>, member: &Member<'_>, (from, to): (Instant, Instant)) -> bool {
+    let started = member.node.up.iter().map(|(begin, _)| *begin).rfind(|begin| *begin <= from);
+    let stops = |fault: &Fault| matches!(fault, Fault::Restart { node, .. } if *node == member.node.name);
+    faults::during(site.evidence, (started.unwrap_or(from).after(1), to), stops).is_some()
+}
+
 fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let (evidence, mut gaps) = (site.evidence, Tally::default());
     let kept_from = Instant(site.deleted_until().since(EPOCH).0.max(0) as u64);
@@ -226,7 +233,8 @@ fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
                 let starts = (pair[0].0..pair[1].0).step_by(SLOT_MAX.0 as usize).map(Instant);
                 let periods = starts.map(|from| (from, from.after(every.0 as u64 + GAP_MAX_NS)));
                 periods.take_while(|(_, to)| *to < pair[1]).any(|period| {
-                    is_up(member, period) && !is_cut(site, &member.node.name, host, period) && !is_failing(host, period)
+                    let is_running = is_up(member, period) && !is_stopping(site, member, period);
+                    is_running && !is_cut(site, &member.node.name, host, period) && !is_failing(host, period)
                 })
             };
             if pollers(site, *device).any(could_poll) {
