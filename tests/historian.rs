@@ -131,6 +131,7 @@ fn check_plant(node: &Node, device: usize, machine: &Machine, readings: &[Readin
     for period in machine.borders.windows(2) {
         let mut expected = Share::default();
         steps.iter().for_each(|step| expected.add(&step.share(period[0], period[1])));
+        let expected = expected.finish();
         let range = format!("start={}&end={}", period[0].as_millis(), period[1].as_millis());
         let step = format!("step={}ms&origin=start&fill=0", period[1].since(period[0]).as_millis());
         let found = query(node, &format!("device_id=machine-{device}&metric=made&aggregate=increase&{range}&{step}"));

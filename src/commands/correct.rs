@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use millpond_api::corrections::{Correction, CorrectionPreview, NewCorrection, PreviewedFigure, Time, ValueAction};
+use millpond_api::corrections::{
+    ChangedFigure, Correction, CorrectionPreview, NewCorrection, PreviewedFigure, Time, ValueAction,
+};
 use millpond_client::http::{escape, query_string};
 use millpond_core::{time::Timestamp, value::rounded};
 use serde_json::{Value, json};
@@ -45,6 +47,8 @@ enum What {
         range: Range,
     },
     /// Multiply the numbers of a range by a factor, and then add an offset
+    ///
+    /// What a counter has counted in the range is multiplied too, and the times before and after it keep their figures.
     Scale {
         #[command(flatten)]
         subject: Subject,
@@ -134,6 +138,9 @@ struct Range {
     end: String,
 }
 
+/// A preview shows so many days at each end.
+const DAYS_SHOWN: usize = 4;
+
 const COLUMNS: [Column; 9] = [
     Column("ID", "id"),
     Column("SITE", "site"),
@@ -206,19 +213,24 @@ impl Subject {
 
 fn changes(preview: &CorrectionPreview) -> String {
     let [start, end] = [preview.start, preview.end].map(Timestamp::from_millis);
-    if preview.figures.is_empty() {
+    if preview.figures.is_empty() && preview.days.is_empty() {
         return format!("no figure changes from {start} to {end}\n");
     }
     let shown = |figure: &PreviewedFigure| match figure.value {
         Some(value) => format!("{}{}", if figure.is_doubted { "≈ " } else { "" }, rounded(value, 4)),
         None => "none".to_owned(),
     };
-    let rows = preview.figures.iter();
-    let rows =
-        Vec::from_iter(rows.map(|of| json!({"name": of.name, "before": shown(&of.before), "after": shown(&of.after)})));
+    let row = |name: String, of: &ChangedFigure| json!({"name": name, "before": shown(&of.before), "after": shown(&of.after)});
+    let mut rows = Vec::from_iter(preview.figures.iter().map(|of| row(of.name.clone(), of)));
+    let left_out = preview.days.len().saturating_sub(2 * DAYS_SHOWN);
+    let days = preview.days.iter().take(DAYS_SHOWN).chain(preview.days.iter().skip(DAYS_SHOWN + left_out));
+    for day in days {
+        rows.extend(day.figures.iter().map(|of| row(format!("{} on {}", of.name, day.date), of)));
+    }
     let columns = [Column("FIGURE", "name"), Column("BEFORE", "before"), Column("AFTER", "after")];
     let readings = count(preview.readings, "reading");
-    format!("{readings} in the range; figures from {start} to {end}:\n{}", table::render(&columns, &rows))
+    let more = if left_out > 0 { format!("{left_out} more days change; --json lists all\n") } else { String::new() };
+    format!("{readings} in the range; figures from {start} to {end}:\n{}{more}", table::render(&columns, &rows))
 }
 
 async fn list(

@@ -1,10 +1,12 @@
 //! `millpond import`.
 
+mod amounts;
 mod columns;
 mod comparison;
 mod events;
 mod known;
 mod registers;
+mod repeats;
 mod room;
 pub(super) mod sending;
 #[cfg(test)]
@@ -19,7 +21,7 @@ use std::{
     sync::Arc,
 };
 
-use columns::Role;
+use columns::{Asked, Role};
 use events::{Event, Survey};
 use indicatif::{ProgressBar, ProgressStyle};
 use known::{Against, Known};
@@ -55,6 +57,7 @@ use crate::{
   millpond import press-1.xlsx --device press-1 --time-zone UTC  a file about one device
   millpond import meter.csv --replace --reason 'wrong factor'    a corrected file
   millpond import log.csv --columns 'device=Line,time=Measured at,-=Remark'
+  millpond import gas.csv --device gas --split-by Unit           rows in m³ and in kWh
   millpond import log.csv --columns device,time,temperature,-    by position, without a header
 
 Names for --columns:
@@ -75,6 +78,12 @@ pub struct Args {
     /// Meaning of the columns: NAME=COLUMN for some of them, or the names of all columns from the left
     #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
     columns: Option<String>,
+    /// A column that tells series apart, such as a unit or a meter: its cell is appended to the names of the metrics. Can be repeated
+    #[arg(long, value_name = "COLUMN")]
+    split_by: Vec<String>,
+    /// In a file with only dates, an amount is that of the day before its date
+    #[arg(long)]
+    stamped_at_end: bool,
     /// Show how the file is read, with the first events, and send nothing
     #[arg(long)]
     dry_run: bool,
@@ -127,6 +136,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     }
     if !args.dry_run && !args.force {
         room::check(&args.remote, &files, &form).await?;
+    }
+    for file in files.iter().filter(|_| !args.dry_run && !args.stamped_at_end) {
+        amounts::check(&args.remote, file).await?;
     }
     let mut lost = 0;
     for file in &files {
@@ -212,7 +224,9 @@ impl File {
     fn survey(path: &Path, args: &Args, form: &Form) -> anyhow::Result<File> {
         let (name, source) = (path.display().to_string(), Source::of(path)?);
         let table = table_file::open(&name, source.open()?, form, 2)?;
-        let survey = Survey::of(table, args.columns.as_deref(), args.device.as_deref(), form);
+        let asked =
+            Asked { columns: args.columns.as_deref(), device: args.device.as_deref(), split_by: &args.split_by };
+        let survey = Survey::of(table, asked, form);
         Ok(File { survey: survey.map_err(|problem| table_file::told(&name, problem))?, name, source })
     }
 
@@ -228,6 +242,7 @@ impl File {
         eprintln!("{}: {events} of {devices}, from {} to {}", self.name, rows.range.0, rows.range.1);
         for (at, role) in columns.roles.iter().enumerate() {
             let what = match role {
+                _ if columns.splits.contains(&at) => "names of series".to_owned(),
                 Role::Device => "device".to_owned(),
                 Role::Time => "time".to_owned(),
                 Role::Date => "date".to_owned(),
@@ -236,13 +251,18 @@ impl File {
                 Role::Value => "values".to_owned(),
                 Role::Quality => "quality".to_owned(),
                 Role::Unit => "units".to_owned(),
-                Role::Named(name) => match metrics.all.iter().find(|(known, _)| known == name) {
-                    Some((_, value_type)) => format!("metric `{name}` ({})", value_type.name()),
-                    None => "empty".to_owned(),
-                },
+                Role::Named(name) => {
+                    let is_split = |known: &str| !columns.splits.is_empty() && known.starts_with(&format!("{name}."));
+                    let own = metrics.all.iter().filter(|(known, _)| known == name || is_split(known));
+                    let own = Vec::from_iter(own.map(|(known, kind)| format!("metric `{known}` ({})", kind.name())));
+                    if own.is_empty() { "empty".to_owned() } else { own.join(", ") }
+                }
                 Role::Out(why) => format!("ignored: {why}"),
             };
             eprintln!("  {}: {what}", columns.name(at));
+        }
+        for note in self.survey.notes() {
+            eprintln!("  {note}");
         }
         if *empty > 0 {
             eprintln!("  {} without a value", count(*empty, "row"));

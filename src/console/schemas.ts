@@ -153,6 +153,10 @@ export type Changed = {
   kind: string;
   name: string;
 }
+export type ChangedDay = {
+  date: string;
+  figures: ChangedFigure[];
+}
 export type ChangedFigure = {
   after: PreviewedFigure;
   before: PreviewedFigure;
@@ -333,6 +337,7 @@ export type CorrectionMark = {
   start: number;
 }
 export type CorrectionPreview = {
+  days?: ChangedDay[];
   end: number;
   figures: ChangedFigure[];
   readings: number;
@@ -1026,16 +1031,22 @@ export type MachineSpec = {
   parameters?: {
     [k: string]: string | number | boolean;
   };
+  per_stroke?: number;
+  per_stroke_of?: {
+    [k: string]: number;
+  };
   pieces?: string;
   place?: string;
   product?: string;
   scrap?: string;
   short_stop?: Duration;
+  silence?: StateKind;
   source?: EntryTemplate;
   state?: string;
   states?: {
     [k: string]: StateSpec;
   };
+  stopped_after?: Duration;
   target?: number;
   type?: string;
 }
@@ -1072,7 +1083,15 @@ export type MetricDescription = {
   type?: QuotedDigits;
   unit?: string;
 }
-export type MetricKind = ('measurement' | 'state' | 'counter') | 'amount';
+export type MetricKind =
+  | ('measurement' | 'state')
+  | 'counter'
+  | 'lifetime_counter'
+  | 'resetting_counter'
+  | 'net_counter'
+  | 'down_counter'
+  | 'amount'
+  | 'amount_at_start';
 export type MetricLook = {
   decimals?: number;
   from?: string;

@@ -48,6 +48,10 @@ class RegisterLists(Case):
             self.assertRaisesRegex(AssertionError, expected, run, MILLPOND, "import", "registers", self.folder / "list", "--numbering=zero")
         assert peak_mib(node) - before < 128
 
+    def test_a_total_row_is_no_register(self) -> None:
+        found = Node(self, "").call(PATH, b"name,address,type\nflow,100,u16\nTotal,101,u32\nTotal,2,\n")
+        assert [register["address"] for register in found["registers"]] == [100, 101] and not found["unreadable"]
+
     def test_the_longest_list_is_read(self) -> None:
         assert len(Node(self, "").call(PATH, gzip.compress(registers(19_999)))["registers"]) == 19_999
 

@@ -290,12 +290,22 @@ async function guess() {
   assert.equal(await page.locator('.problem, .incomplete').count(), 0);
 }
 
+async function kinds() {
+  for (const metric of ['total', 'order', 'left', 'grid_kwh', 'used_kwh']) {
+    await open(`devices/press?metric=${metric}`);
+    await sees(/looks like/);
+    await picture('kind');
+    await button('Count it that way').click();
+    await button('Count it that way').waitFor({ state: 'detached' });
+  }
+}
+
 try {
   await logIn(page, address, `admin:${token}`);
   let clicks = 0;
   await page.exposeFunction('clicked', () => clicks++);
   await page.evaluate(() => addEventListener('mousedown', () => window.clicked(), true));
-  await { forty, register, forms, scratch, concurrent, history, past, guess }[task]();
+  await { forty, register, forms, scratch, concurrent, history, past, guess, kinds }[task]();
   assert.deepEqual(errors, []);
   console.log(clicks);
 } finally {

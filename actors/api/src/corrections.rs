@@ -166,8 +166,19 @@ pub struct CorrectionPreview {
     /// The number of readings in the range of the correction.
     pub readings: u64,
     pub figures: Vec<ChangedFigure>,
+    /// What changes in single days, unless that is only the one day of `figures`. It includes the days beside the range, to
+    /// which a counter's step or a state can reach.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub days: Vec<ChangedDay>,
     #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedDay {
+    /// In the site's time zone, such as `2027-03-01`.
+    pub date: String,
+    pub figures: Vec<ChangedFigure>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

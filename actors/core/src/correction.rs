@@ -6,6 +6,7 @@
 //! | [`Book`] | the entries of one site, and which of them a query needs |
 //! | [`Overlay`] | what these do to the readings that a search finds, at any node |
 //! | [`Selected`] | the overlay, and the values that only the corrections have |
+//! | [`Adjustments`] | what a reader of a counter needs besides the corrected readings |
 //!
 //! Invariants
 //! 1. An entry never changes. Undoing adds one, so nodes that have the same entries read the same, in whichever order
@@ -14,6 +15,7 @@
 //!    afterwards or concurrently, and when a rename is undone.
 //! 3. Each reading appears under one name.
 
+mod adjustments;
 mod book;
 mod overlay;
 mod periods;
@@ -27,17 +29,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    adjustments::{Added, Adjustments, Scale},
     book::{Book, Books, Scope},
     overlay::{Changes, Overlay, Placed},
     selected::Selected,
 };
 use crate::{
-    admission::bad_name,
-    ids::device_hash,
-    limits::METRIC_NAME_BYTES_MAX,
-    record,
-    signal::Datum,
-    time::{Span, Timestamp},
+    admission::bad_name, ids::device_hash, limits::METRIC_NAME_BYTES_MAX, record, signal::Datum, time::Timestamp,
 };
 
 /// All corrections of a site are in the memory of each node. These limits keep that below about 150 MB.
@@ -128,13 +126,6 @@ pub struct Row {
     /// At a cloud, the site that has delivered it. Empty for the node's own site.
     pub site: String,
     pub entry: Entry,
-}
-
-/// An amount that a counter has counted besides its readings. Like a reading, it closes the time before it.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Added {
-    pub time: Timestamp,
-    pub amount: f64,
 }
 
 impl Action {
@@ -260,13 +251,6 @@ impl Row {
             Entry::Undone { .. } | Entry::Erased { .. } => (0, 0),
         };
         (matches!(self.entry, Entry::Erased { .. }), targets, values, record::encode(self))
-    }
-}
-
-impl Added {
-    /// The last instant of the time in which it counts.
-    pub fn counts_at(&self) -> Timestamp {
-        self.time.saturating_sub(Span(1))
     }
 }
 

@@ -4,6 +4,7 @@ pub mod calendar;
 mod check;
 pub mod clock;
 pub mod computed;
+pub mod course;
 pub mod day;
 pub mod figures;
 pub mod history;
@@ -14,9 +15,11 @@ mod spans;
 mod spec;
 pub mod states;
 pub mod stops;
+pub mod strokes;
 #[cfg(test)]
 mod tests;
 pub mod totals;
+mod value_range;
 pub mod week;
 pub mod worked;
 

@@ -8,28 +8,36 @@
 //! | [`Sample`] | the form of a reading, and of what [`Remains`] of deleted ones |
 //! | [`Stays`] | for which time a value is known, assumed or missing |
 //! | [`Latest`] | the last values for rules, computed metrics and models |
-//! | [`Counter`] | what a glitch, a wrap, a restart, a dip, a replacement and a jump count |
+//! | [`Counter`], with its `judge` | what a glitch, a wrap, a restart, a dip, a replacement and a jump count |
+//! | [`context_length`] | which readings beside a range a reader needs |
 //! | [`Step::share`] | on which side of a border an amount counts |
 //! | [`Outline`] | what a part of a counter must keep, so that it can be merged with others |
 //! | [`Digest`] | what a rollup keeps of an hour of a series |
 //! | [`Doubts`] | what a figure says when the readings cannot tell |
 //!
 //! Invariants, which `tests` checks with the plants of [`generator`]:
-//! 1. A figure equals the truth, lies within its doubts, or is not fully known. Only a step at each border and at each
-//!    restart is excused, and a fault that looks like a possible step.
-//! 2. Clean signals have no doubts, and a lone glitch changes nothing.
-//! 3. Any order and division of the readings gives the same total, or a doubt.
-//! 4. Correcting the faults restores the figures of the clean signal, and undoing restores the former ones.
+//! 1. A figure is within one percent of the truth, lies within its doubts, or is not fully known. Only a fault that looks
+//!    like a possible step is excused.
+//! 2. A counter that never falls counts its last reading minus its first one, within a declared limit.
+//! 3. A return to the old course cancels what lay between.
+//! 4. Clean signals have no doubts, unless restarts lose one percent of a figure.
+//! 5. A figure does not depend on the range that is asked for, and the figures of periods add up to that of the whole.
+//! 6. Any order and division of the readings gives the same total, or a doubt.
+//! 7. Correcting the faults restores the figures of the clean signal, and undoing restores the former ones.
 
 mod cadence;
+mod context;
 mod counter;
 mod digest;
 mod doubt;
 pub mod generator;
+mod judge;
 mod latest;
 mod outline;
+mod pace;
 mod sample;
 mod stays;
+mod step;
 #[cfg(test)]
 mod tests;
 
@@ -37,13 +45,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    counter::{CONTEXT_LEVELS, Counter, LastReading, RateLimit, Share, Step},
+    context::{CONTEXT_LEVELS, Edge, context_length},
+    counter::{Counter, LastReading},
     digest::Digest,
     doubt::{Doubt, Doubts, Reason},
     latest::{Latest, Turn},
     outline::Outline,
-    sample::{Datum, Remains, Sample, Total, unit_hash},
+    sample::{Datum, Remains, Sample, Total, is_outage, unit_hash},
     stays::{Stay, Stays},
+    step::{Share, Shortfall, Step},
 };
 use crate::time::{Span, Timestamp};
 
@@ -51,6 +61,8 @@ use crate::time::{Span, Timestamp};
 pub const KNOWN_MIN: Span = Span::from_secs(300);
 /// So many intervals or rises show what is usual.
 pub const SAMPLES: usize = 5;
+/// From this share of a figure on, a possible error is marked.
+pub const NOTICEABLE: f64 = 0.01;
 /// Beyond [`KNOWN_MIN`], a value is known for so many of its usual intervals.
 const KNOWN_INTERVALS: i64 = 3;
 
@@ -73,9 +85,31 @@ pub struct Meaning {
 pub enum Kind {
     Measurement,
     State,
+    /// The node recognizes what its falls are.
     Counter,
+    /// It never restarts.
+    LifetimeCounter,
+    /// It begins at 0 again, for example with each shift or order.
+    ResettingCounter,
+    /// It also runs backward, and its falls are subtracted.
+    NetCounter,
+    /// It counts by falling, and is set to a higher value now and then.
+    DownCounter,
     /// Each reading is what was made or used since the one before.
     Amount,
+    /// Each reading is what was made or used until the next one.
+    AmountAtStart,
+}
+
+/// How much a counter can rise in a second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RateLimit {
+    #[default]
+    Unknown,
+    /// From the cycle of a machine, which may be too long. So it drops only what is unusual too.
+    Expected(f64),
+    Declared(f64),
 }
 
 /// What a reader makes of samples. It decides which remains of deleted events serve it best.
@@ -87,10 +121,21 @@ pub enum Purpose {
     Amounts,
 }
 
+impl Kind {
+    pub fn is_amount(self) -> bool {
+        matches!(self, Kind::Amount | Kind::AmountAtStart)
+    }
+
+    /// Whether it is a counter or an amount.
+    pub fn counts(self) -> bool {
+        !matches!(self, Kind::Measurement | Kind::State)
+    }
+}
+
 impl Meaning {
     pub fn is_amount_at(&self, time: Timestamp) -> bool {
         let is_earlier = self.since.is_some_and(|since| time < since);
-        self.kind == Some(if is_earlier { Kind::Counter } else { Kind::Amount })
+        self.kind.is_some_and(|kind| kind.counts() && kind.is_amount() != is_earlier)
     }
 
     /// After this time without a reading, a gap begins.

@@ -31,6 +31,7 @@ mod pairs;
 mod quality;
 mod reading;
 mod row;
+mod series_keys;
 mod sheet;
 mod shown;
 mod single;

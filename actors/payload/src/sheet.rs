@@ -3,7 +3,11 @@
 //! Cells may have their own time and quality; cells that share both become one event. A record is written completely or
 //! not at all.
 
-use std::{borrow::Cow, collections::BTreeSet, ops::Range};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use millpond_core::{
     batch::{BatchBuilder, UNTIMED},
@@ -20,6 +24,7 @@ use crate::{
     names::{Key, Undecided},
     number::{self, Quoted},
     row::Field,
+    series_keys::{Place, SeriesKeys, is_series_key},
     tape::View,
     time::{Moment, Zone},
     unit::{self, Conversion},
@@ -36,12 +41,20 @@ pub(super) struct Output<'b> {
     /// In the order of the payload, each once.
     pub undecided: Vec<Undecided>,
     undecided_keys: BTreeSet<Key>,
+    series_keys: SeriesKeys,
 }
 
 impl<'b> Output<'b> {
     pub fn new(builder: &'b mut BatchBuilder) -> Output<'b> {
         let shapes = builder.shapes();
-        Output { builder, rows: 0, shapes, undecided: Vec::new(), undecided_keys: BTreeSet::new() }
+        Output {
+            builder,
+            rows: 0,
+            shapes,
+            undecided: Vec::new(),
+            undecided_keys: BTreeSet::new(),
+            series_keys: SeriesKeys::default(),
+        }
     }
 }
 
@@ -252,6 +265,39 @@ impl<'t> Sheet<'t> {
         }
     }
 
+    /// A key tells the series of the first number of its time, or else of the first text.
+    fn check_series(&self, known: &mut SeriesKeys) -> Result<(), PayloadError> {
+        let text = |range: &Range<u32>| &self.names[range.start as usize..range.end as usize];
+        let time = |cell: &Cell<'_>| if cell.own.time == UNTIMED { self.time } else { cell.own.time };
+        let mut keys = self.cells.iter().filter(|cell| is_series_key(text(&cell.name))).peekable();
+        if keys.peek().is_none() {
+            return Ok(());
+        }
+        let mut metrics = BTreeMap::<Timestamp, &Cell<'_>>::new();
+        for cell in self.cells.iter().filter(|cell| !is_series_key(text(&cell.name))) {
+            let first = metrics.entry(time(cell)).or_insert(cell);
+            if first.value.is_text() && !cell.value.is_text() {
+                *first = cell;
+            }
+        }
+        for cell in keys {
+            let value = match &cell.value {
+                Held::Field(Field::Text(value)) | Held::Declared(value) => value,
+                Held::Copied(range) => text(range),
+                Held::Field(_) => continue,
+            };
+            let Some(metric) = metrics.get(&time(cell)) else { continue };
+            let place = Place {
+                device: self.device.to_string(),
+                time: time(cell),
+                metric: text(&metric.name).to_owned(),
+                key: text(&cell.name).to_owned(),
+            };
+            known.check(place, value)?;
+        }
+        Ok(())
+    }
+
     /// Writes the record.
     pub fn write(&mut self, out: &mut Output<'_>) -> Result<(), PayloadError> {
         for undecided in self.undecided.drain(..) {
@@ -259,6 +305,7 @@ impl<'t> Sheet<'t> {
                 out.undecided.push(undecided);
             }
         }
+        self.check_series(&mut out.series_keys)?;
         if self.has_samples {
             // Texts next to the list describe the message, and so does the sequence number.
             self.cells.retain(|cell| cell.own.is_sample || !cell.value.is_text());

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{
-    correction::{Added, Book, Correction, Scope, Selected},
+    correction::{Adjustments, Book, Correction, Scope, Selected},
     readings::Event,
     time::Timestamp,
     value::Quality,
@@ -111,17 +111,22 @@ pub fn select(book: &Book, site: &str, query: &Query) -> Selected {
     selected
 }
 
-/// All amounts that were added to the query's metric of a device. Those outside its range may still end a doubt.
-pub fn added(book: &Book, site: &str, device: &str, query: &Query) -> Vec<Added> {
+/// All those of the query's metric of a device. An amount outside its range may still end a doubt.
+pub fn adjustments(book: &Book, site: &str, device: &str, query: &Query) -> Adjustments {
     if !book.has_any() && query.view.trial.is_none() {
-        return Vec::new();
+        return Adjustments::default();
     }
     let view = query.view.unmarked();
     let all = Query { device_id: device.to_owned(), metric: query.metric.clone(), view, ..Query::default() };
-    let added = select(book, site, &Query { start: Timestamp::MIN, end: Timestamp::MAX, ..all }).added;
+    let Selected { added, scaled, .. } =
+        select(book, site, &Query { start: Timestamp::MIN, end: Timestamp::MAX, ..all });
     let within = added.iter().filter(|(_, added, _)| (query.start..query.end).contains(&added.counts_at()));
     query.view.mark(site, within.map(|(_, _, correction)| correction));
-    added.into_iter().map(|(_, added, _)| added).collect()
+    let scaled = scaled.into_iter().filter(|(name, ..)| name == device);
+    Adjustments {
+        added: added.into_iter().map(|(_, added, _)| added).collect(),
+        scaled: scaled.map(|(_, range, scale)| (range, scale)).collect(),
+    }
 }
 
 /// The part of a result that comes from the corrections' own values.

@@ -17,7 +17,7 @@ mod values;
 
 use std::sync::Arc;
 
-use millpond_core::{correction::Added, description::Description, limits::QUERY_POINTS_MAX, time::Span};
+use millpond_core::{correction::Adjustments, description::Description, limits::QUERY_POINTS_MAX, time::Span};
 use millpond_macros::boxed_async;
 
 pub use self::described::Wanted;
@@ -41,9 +41,9 @@ use crate::{
 pub trait Pages: Send + Sync {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError>;
 
-    /// What corrections have added to the query's metric of a device, at any time.
-    fn added(&self, _device: &str, _: &Query) -> Vec<Added> {
-        Vec::new()
+    /// What corrections have added to and scaled in the query's metric of a device, at any time.
+    fn adjustments(&self, _device: &str, _: &Query) -> Adjustments {
+        Adjustments::default()
     }
 }
 

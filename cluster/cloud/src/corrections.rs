@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_api::corrections::Correction;
 use millpond_core::{
-    correction::{Added, Entry, Row, Selected},
+    correction::{Adjustments, Entry, Row, Selected},
     time::Timestamp,
 };
 use millpond_query::{ApiError, DEFAULT_TENANT, Query, corrected, corrected::View};
@@ -22,12 +22,12 @@ impl Cloud {
         all
     }
 
-    /// What the sites of the query's tenant have added to its metric of a device.
-    pub fn added(&self, device: &str, query: &Query) -> Vec<Added> {
-        let mut all = Vec::new();
+    /// What the sites of the query's tenant have added to and scaled in its metric of a device.
+    pub fn adjustments(&self, device: &str, query: &Query) -> Adjustments {
+        let mut all = Adjustments::default();
         self.context.each_book(Some(query.tenant.as_deref().unwrap_or(DEFAULT_TENANT)), |site, book| {
             if book.concerns(device) {
-                all.extend(corrected::added(book, site, device, query));
+                all.extend(corrected::adjustments(book, site, device, query));
             }
         });
         all

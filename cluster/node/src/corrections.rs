@@ -114,7 +114,7 @@ impl Corrector {
         if plant.machine(device).is_none() {
             self.own_device(device).await?;
         }
-        let (action, range) = new.action(plant.meaning(device, &new.metric).kind == Some(Kind::Amount))?;
+        let (action, range) = new.action(plant.meaning(device, &new.metric).kind.is_some_and(Kind::is_amount))?;
         let made = self.sign(by, &new.reason);
         self.place(Draft { id: new.id, device, metric: new.metric, range, action, made })
     }

@@ -48,7 +48,7 @@ impl DirtyCounters {
                 }
                 Dirt::Offset(offset) => spoiled.offset = (spoiled.offset + offset).max(-*value),
                 // `Mischief` delays and repeats whole readings.
-                Dirt::Outage(_) | Dirt::Repeat => {}
+                Dirt::Outage(_) | Dirt::Repeat | Dirt::Ramp { .. } => {}
             }
         }
         *value = if spoiled.glitches_left > 0 { spoiled.glitch.max(0.0) } else { *value + spoiled.offset };

@@ -34,6 +34,19 @@ pub enum Role {
     Out(&'static str),
 }
 
+impl Role {
+    pub const IGNORED: Role = Role::Out("by --columns");
+}
+
+/// What the user says about a table.
+#[derive(Clone, Copy, Default)]
+pub struct Asked<'a> {
+    pub columns: Option<&'a str>,
+    /// For all rows.
+    pub device: Option<&'a str>,
+    pub split_by: &'a [String],
+}
+
 /// The columns of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Columns {
@@ -44,6 +57,8 @@ pub struct Columns {
     pub width: Option<usize>,
     /// Rows above the first event.
     pub above: usize,
+    /// The columns whose cells are appended to the names of the metrics.
+    pub splits: Vec<usize>,
 }
 
 /// Rows among which the first event is searched.
@@ -54,8 +69,7 @@ const NAME_THEM: &str =
     "name the columns, for example --columns time=Zeit,device=Machine or --columns device,time,temperature,-";
 
 impl Columns {
-    /// `wanted` is the user's list of columns, and `device` the user's device for all rows.
-    pub fn find(rows: &[&Row], wanted: Option<&str>, device: Option<&str>) -> Result<Columns, Problem> {
+    pub fn find(rows: &[&Row], Asked { columns: wanted, device, split_by }: Asked<'_>) -> Result<Columns, Problem> {
         if rows.is_empty() {
             return Err(Problem::new(
                 "the file has no rows",
@@ -73,7 +87,8 @@ impl Columns {
         let width = data.iter().take(ROWS_SEEN).map(|row| row.width()).max().unwrap_or(0).max(names.len());
         let listed = if let Wanted::Positions(roles) = &wanted { roles.len() } else { 0 };
         let seen = Seen { data, names: &names };
-        let roles = match wanted {
+        let splits = split_by.iter().map(|column| seen.position(column, width)).collect::<Result<Vec<_>, _>>()?;
+        let mut roles = match wanted {
             Wanted::Positions(mut roles) => {
                 roles.resize(width.max(roles.len()), Role::Out("not in --columns"));
                 // In a wide table it is a metric.
@@ -86,14 +101,35 @@ impl Columns {
             }
             Wanted::Names(wanted) => seen.roles(width, &wanted, device)?,
         };
+        for at in &splits {
+            roles[*at] = match roles[*at] {
+                Role::Named(_) | Role::Out(_) => Role::IGNORED,
+                Role::Unit => Role::Unit,
+                _ => {
+                    return Err(Problem::new(
+                        format!("column {} cannot tell series apart", at + 1),
+                        "it has another meaning; --dry-run shows which",
+                    ));
+                }
+            };
+        }
         let most = (!names.is_empty()).then_some(names.len().max(listed));
-        let columns = Columns { roles, header: names, width: most, above };
+        let columns = Columns { roles, header: names, width: most, above, splits };
         columns.check(device)?;
         Ok(columns)
     }
 
     pub fn position(&self, role: &Role) -> Option<usize> {
         self.roles.iter().position(|known| known == role)
+    }
+
+    /// The name of a row's metric in a long table, and the cells of the splits.
+    pub fn series(&self, row: &Row) -> String {
+        let mut name = self.position(&Role::Metric).map(|at| row.cell(at).to_string()).unwrap_or_default();
+        for cell in self.splits.iter().map(|at| row.cell(*at)).filter(|cell| **cell != Cell::Empty) {
+            name.extend([".", &cell.to_string()]);
+        }
+        name
     }
 
     /// The zone that the header states for the times.
@@ -206,7 +242,7 @@ fn role(name: &str) -> Role {
         "metric" => Role::Metric,
         "value" => Role::Value,
         "quality" => Role::Quality,
-        "-" | "" => Role::Out("by --columns"),
+        "-" | "" => Role::IGNORED,
         other => Role::Named(other.to_owned()),
     }
 }
@@ -251,7 +287,16 @@ fn header_of<'a>(rows: &[&'a Row], wanted: &[(Role, String)]) -> Result<(Option<
         rows[*row].filled() > 1
             && (0..rows[*row].cells.len()).any(|column| (0..3).all(|below| is_time(row + below, column)))
     });
-    let header = first.and_then(|first| first.checked_sub(1)).map(|header| rows[header]);
+    // Rows with units or types may lie between the names and the values. They repeat their cells.
+    let different = |row: &&&Row| BTreeSet::from_iter(row.cells.iter().map(ToString::to_string)).len();
+    let has_names = |row: &&&Row| different(row) + 1 >= row.cells.len();
+    let above = first.map_or(&[][..], |first| &rows[..first]);
+    let nearest = above.last();
+    let fullest = above
+        .iter()
+        .filter(|row| nearest.is_some_and(|nearest| different(row) > different(&nearest)))
+        .max_by_key(different);
+    let header = nearest.filter(has_names).or(fullest).or(nearest).copied();
     match (header.filter(|row| row.filled() > 1), first) {
         (Some(header), Some(first)) => Ok((Some(header), first)),
         (None, Some(_)) => Err(Problem::new("the file has no header that names its columns", NAME_THEM)),
@@ -277,15 +322,21 @@ struct Seen<'a> {
 }
 
 impl Seen<'_> {
+    /// Of the column with a name, or else with a number.
+    fn position(&self, column: &str, width: usize) -> Result<usize, Problem> {
+        let exact = self.names.iter().position(|name| name == column);
+        let named = exact.or_else(|| self.names.iter().position(|name| plain(name) == plain(column)));
+        let numbered = || column.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < width);
+        named.or_else(numbered).ok_or_else(|| {
+            let names = self.names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
+            Problem::new(format!("no column is called `{column}`"), format!("the file has {names}"))
+        })
+    }
+
     fn roles(&self, width: usize, wanted: &[(Role, String)], device: Option<&str>) -> Result<Vec<Role>, Problem> {
         let mut roles: Vec<Option<Role>> = vec![None; width];
         for (role, column) in wanted {
-            let exact = self.names.iter().position(|name| name == column);
-            let Some(at) = exact.or_else(|| self.names.iter().position(|name| plain(name) == plain(column))) else {
-                let names = self.names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
-                return Err(Problem::new(format!("no column is called `{column}`"), format!("the file has {names}")));
-            };
-            roles[at] = Some(role.clone());
+            roles[self.position(column, width)?] = Some(role.clone());
         }
         if !roles.contains(&Some(Role::Time)) {
             self.find_time(&mut roles)?;
@@ -374,6 +425,15 @@ impl Seen<'_> {
                 _ => {}
             }
         }
+        // Home Assistant calls the value of an entity its state.
+        let titled =
+            |title: &str| (0..self.names.len()).find(|at| roles[*at].is_none() && plain(&self.names[*at]) == title);
+        if let Some((metric, value)) =
+            titled("entityid").zip(titled("state")).filter(|_| !roles.contains(&Some(Role::Metric)))
+        {
+            roles[metric] = Some(Role::Metric);
+            roles[value] = Some(Role::Value);
+        }
         if let [value] = of(Word::Value, roles)[..]
             && !roles.contains(&Some(Role::Metric))
         {
@@ -457,7 +517,9 @@ impl Seen<'_> {
         let ([name], [value]) = (&names[..], &values[..]) else { return None };
         let is_titled = self.word(*name) == Some(Word::Metric) || self.word(*value) == Some(Word::Value);
         let is_state = self.names.get(*name).is_some_and(|title| words::is_state(title));
-        let are_names = self.tells_rows_apart(*name, roles) || is_titled && !is_state && self.take_turns(*name);
+        let is_sure = self.names.get(*name).is_some_and(|title| words::is_metric_for_sure(title));
+        let are_names =
+            is_sure || self.tells_rows_apart(*name, roles) || is_titled && !is_state && self.take_turns(*name);
         are_names.then_some((*name, *value))
     }
 

@@ -7,12 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
     limits::{DEVICE_NAME_BYTES_MAX, METRIC_NAME_BYTES_MAX},
-    time::Timestamp,
+    signal,
+    time::{Span, Timestamp},
     value::{Quality, Value, ValueType},
 };
-use millpond_payload::tables::{Cell, Form, Number, Numbers, Problem, Row, Small, Table, Times};
+use millpond_payload::tables::{Cell, Form, Looks, Number, Numbers, Problem, Row, Small, Table, Times};
 
-use super::columns::{Columns, Role};
+use super::{
+    columns::{Asked, Columns, Role},
+    repeats::Repeats,
+};
+use crate::commands::table_file::count;
 
 /// One event, with its position in the file.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +39,15 @@ pub enum Datum {
 }
 
 impl Datum {
+    /// The value of a bad reading.
+    fn placeholder(value_type: ValueType) -> Datum {
+        match value_type {
+            ValueType::I64 => Datum::I64(0),
+            ValueType::Bool => Datum::Bool(false),
+            _ => Datum::F64(0.0),
+        }
+    }
+
     pub fn value(&self) -> Value<'_> {
         match self {
             Datum::F64(x) => Value::F64(*x),
@@ -55,10 +69,10 @@ pub struct Metrics {
 }
 
 /// The name of a metric with the unit in its row. No name contains a line break.
-fn with_unit(metric: &Cell, unit: Option<&Cell>) -> String {
+fn with_unit(metric: &str, unit: Option<&Cell>) -> String {
     match unit {
         Some(unit) if *unit != Cell::Empty => format!("{metric}\n{unit}"),
-        _ => metric.to_string(),
+        _ => metric.to_owned(),
     }
 }
 
@@ -95,12 +109,29 @@ pub struct Survey {
     pub metrics: Metrics,
     /// The rows that are events.
     pub rows: Rows,
-    /// Rows in which only these metrics have values, and those are words: they are events if one of the metrics is text.
-    wordy: BTreeMap<Vec<String>, Rows>,
+    /// The rows whose events depend on the types of their metrics.
+    wordy: BTreeMap<Wordy, Rows>,
     pub unreadable: Places,
     /// Rows without any value.
     pub empty: u64,
+    /// No row has a time of day.
+    pub has_only_dates: bool,
+    /// Cells that say that there is no reading.
+    outages: u64,
+    /// See [`Reading::at_end_of_day`].
+    day_ends: u64,
+    /// The header has another zone than the user has named.
+    has_other_zone: bool,
     reading: Reading,
+}
+
+/// The metrics that have words in a row.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Wordy {
+    /// Another metric has a value there.
+    has_value: bool,
+    words: Vec<String>,
+    outages: Vec<String>,
 }
 
 /// A number of rows, with their devices.
@@ -118,6 +149,8 @@ enum CellKind {
     Value,
     /// It can only be used if the metric is text.
     Word,
+    /// The same, or it is a bad reading.
+    Outage,
 }
 
 /// What both passes need to know of a row.
@@ -129,6 +162,9 @@ struct Reading {
     device: Option<String>,
     /// The maximum number of columns in a row.
     width: usize,
+    /// The last two different times.
+    last: [Timestamp; 2],
+    day_ends: u64,
 }
 
 /// Statistics of a metric's cells.
@@ -139,10 +175,10 @@ struct Tally {
     large: u64,
     fractions: u64,
     bools: u64,
-    /// Cells that are not numbers, and the first of them.
+    /// Cells with other words, and the first of them.
     texts: u64,
     first_text: Option<Problem>,
-    /// Those of `texts` that only say that there is no reading.
+    /// Cells that only say that there is no reading.
     outages: u64,
     /// A number whose format is still ambiguous.
     open: Option<(Cell, u64)>,
@@ -155,12 +191,14 @@ impl Survey {
     ///
     /// # Errors
     /// When the table cannot be read to its end, has no events, or has an ambiguity that the user must resolve.
-    pub fn of(mut table: Table, wanted: Option<&str>, device: Option<&str>, form: &Form) -> Result<Survey, Problem> {
-        let columns = match Columns::find(&table.ahead().iter().collect::<Vec<_>>(), wanted, device) {
+    pub fn of(mut table: Table, asked: Asked<'_>, form: &Form) -> Result<Survey, Problem> {
+        let columns = match Columns::find(&table.ahead().iter().collect::<Vec<_>>(), asked) {
             Ok(columns) => columns,
             Err(problem) => return Err(table.failure().cloned().unwrap_or(problem)),
         };
-        let mut reading = Reading::new(&mut table, columns, device, form);
+        let mut repeats = Repeats::new(&columns);
+        let has_other_zone = columns.zone().zip(form.zone.as_ref()).is_some_and(|(own, named)| own != *named);
+        let mut reading = Reading::new(&mut table, columns, asked.device, form);
         let mut survey = Survey {
             columns: reading.columns.clone(),
             metrics: Metrics::default(),
@@ -168,13 +206,19 @@ impl Survey {
             wordy: BTreeMap::new(),
             unreadable: Places::default(),
             empty: 0,
+            has_only_dates: reading.columns.position(&Role::Date).is_none(),
+            outages: 0,
+            day_ends: 0,
+            has_other_zone,
             reading: reading.clone(),
         };
         let mut tallies = BTreeMap::new();
         skip(&mut table, reading.columns.above)?;
         while let Some(row) = table.next_row()? {
-            survey.row(&mut reading, &row, &mut tallies).map_err(|problem| problem.at(row.line))?;
+            survey.row(&mut reading, &row, &mut tallies, &mut repeats).map_err(|problem| problem.at(row.line))?;
         }
+        repeats.check(&survey.columns)?;
+        survey.day_ends = reading.day_ends;
         survey.decide(reading, tallies)?;
         if survey.rows.count == 0 {
             return Err(survey.unreadable.first.into_iter().next().unwrap_or_else(|| {
@@ -184,7 +228,29 @@ impl Survey {
         Ok(survey)
     }
 
-    fn row(&mut self, reading: &mut Reading, row: &Row, tallies: &mut BTreeMap<String, Tally>) -> Result<(), Problem> {
+    /// What is read otherwise than it is written.
+    pub fn notes(&self) -> Vec<String> {
+        let notes = [
+            (self.has_other_zone, "the zone in the header applies, and --time-zone does not".to_owned()),
+            (
+                self.outages > 0,
+                format!("{} stored as bad, for words such as `unavailable`", count(self.outages, "reading")),
+            ),
+            (
+                self.day_ends > 0,
+                format!("00:00 is the end of its day in {}, which follow its last hour", count(self.day_ends, "row")),
+            ),
+        ];
+        notes.into_iter().filter(|(holds, _)| *holds).map(|(_, note)| note).collect()
+    }
+
+    fn row(
+        &mut self,
+        reading: &mut Reading,
+        row: &Row,
+        tallies: &mut BTreeMap<String, Tally>,
+        repeats: &mut Repeats,
+    ) -> Result<(), Problem> {
         if reading.columns.is_note(row) {
             self.empty += 1;
             return Ok(());
@@ -197,7 +263,12 @@ impl Survey {
                 return Ok(());
             }
         };
-        let (mut has_value, mut words) = (false, Vec::new());
+        repeats.add(&reading.columns, row, &device, time);
+        let is_date = |at: usize| Times::looks(row.cell(at)) == Some(Looks::Date);
+        self.has_only_dates = self.has_only_dates && reading.columns.position(&Role::Time).is_some_and(is_date);
+        let mut has_value = false;
+        let mut words = Vec::new();
+        let mut outages = Vec::new();
         for (name, cell) in reading.columns.metrics(row) {
             if *cell == Cell::Empty {
                 continue;
@@ -218,15 +289,14 @@ impl Survey {
                     CellKind::Nothing => {}
                     CellKind::Value => has_value = true,
                     CellKind::Word => words.push(name.into_owned()),
+                    CellKind::Outage => outages.push(name.into_owned()),
                 }
             }
         }
-        if has_value {
-            self.rows.add(device, time);
-        } else if words.is_empty() {
-            self.empty += 1;
+        if words.is_empty() && outages.is_empty() {
+            if has_value { self.rows.add(device, time) } else { self.empty += 1 }
         } else {
-            self.wordy.entry(words).or_default().add(device, time);
+            self.wordy.entry(Wordy { has_value, words, outages }).or_default().add(device, time);
         }
         Ok(())
     }
@@ -238,6 +308,7 @@ impl Survey {
             if let (ValueType::F64, Some((cell, line))) = (value_type, &tally.open) {
                 reading.numbers.read(cell).map_err(|problem| problem.at(*line))?;
             }
+            self.outages += if value_type == ValueType::Text { 0 } else { tally.outages };
             if matches!(value_type, ValueType::F64 | ValueType::I64)
                 && let Some(problem) = tally.first_text
             {
@@ -250,12 +321,14 @@ impl Survey {
             self.metrics.units.push(unit.to_owned());
             self.metrics.numbers.insert(name, self.metrics.all.len() - 1);
         }
-        for (words, rows) in std::mem::take(&mut self.wordy) {
+        for (Wordy { has_value, words, outages }, rows) in std::mem::take(&mut self.wordy) {
             let is_text = |name: &String| {
                 self.metrics.numbers.get(name).is_some_and(|at| self.metrics.all[*at].1 == ValueType::Text)
             };
-            if words.iter().any(is_text) {
-                self.rows.merge(rows);
+            let has_good = has_value || words.iter().chain(&outages).any(is_text);
+            let events = u64::from(has_good) + u64::from(!outages.iter().all(is_text));
+            if events > 0 {
+                self.rows.merge(Rows { count: events * rows.count, ..rows });
             }
         }
         // Times are read again from the start.
@@ -266,7 +339,7 @@ impl Survey {
     /// The events of the same file, which is opened again.
     pub fn events(&self, mut table: Table) -> Result<Events<'_>, Problem> {
         skip(&mut table, self.columns.above)?;
-        Ok(Events { table, reading: self.reading.clone(), metrics: &self.metrics })
+        Ok(Events { table, reading: self.reading.clone(), metrics: &self.metrics, bad: None })
     }
 }
 
@@ -316,9 +389,12 @@ impl Tally {
                 self.fractions += 1;
                 self.open.get_or_insert_with(|| (cell.clone(), line));
             }
+            Err(_) if is_outage(cell) => {
+                self.outages += 1;
+                return CellKind::Outage;
+            }
             Err(problem) => {
                 self.texts += 1;
-                self.outages += u64::from(is_outage(cell));
                 self.first_text.get_or_insert_with(|| problem.at(line));
                 return CellKind::Word;
             }
@@ -330,8 +406,7 @@ impl Tally {
         let numbers = self.integers + self.fractions;
         // A few words among numbers are sensor faults. Names have no fractions, so fractions allow more words.
         let faults_max = if self.fractions > 0 { numbers / 2 } else { numbers / 20 };
-        let words = self.texts - self.outages;
-        let is_number = numbers > 0 && self.codes == 0 && self.bools == 0 && words <= faults_max;
+        let is_number = numbers > 0 && self.codes == 0 && self.bools == 0 && self.texts <= faults_max;
         match self {
             _ if is_number && self.large > 0 && self.fractions == 0 => ValueType::I64,
             _ if is_number => ValueType::F64,
@@ -343,8 +418,8 @@ impl Tally {
 
 impl Reading {
     fn new(table: &mut Table, columns: Columns, device: Option<&str>, form: &Form) -> Reading {
-        let zone = columns.zone();
-        let mut times = Times::new(form, zone, Small::Refused);
+        let zone = columns.zone().or_else(|| form.zone.clone());
+        let mut times = Times::new(&Form { zone, ..form.clone() }, None, Small::Refused);
         let (date, time) = (columns.position(&Role::Date), columns.position(&Role::Time).unwrap_or(0));
         table.learn(|row| {
             times.learn(date.map(|at| row.cell(at)), row.cell(time));
@@ -352,7 +427,20 @@ impl Reading {
         });
         let (numbers, device) = (table.numbers(form), device.map(str::to_owned));
         let width = columns.width.filter(|_| table.separator().is_some()).unwrap_or(usize::MAX);
-        Reading { columns, times, numbers, device, width }
+        Reading { columns, times, numbers, device, width, last: [Timestamp::MAX; 2], day_ends: 0 }
+    }
+
+    /// Some loggers write the end of a day as 00:00 of that same day. The rows before it show that.
+    fn at_end_of_day(&mut self, time: Timestamp, next_day: impl FnOnce(&Times) -> Option<Timestamp>) -> Timestamp {
+        let [earlier, last] = self.last;
+        let is_next = |end: &Timestamp| *end == last || end.since(last) == last.since(earlier);
+        let end = (earlier < last && time < earlier).then(|| next_day(&self.times)).flatten().filter(is_next);
+        self.day_ends += u64::from(end.is_some());
+        let time = end.unwrap_or(time);
+        if time != last {
+            self.last = [last, time];
+        }
+        time
     }
 
     /// Device, time and quality.
@@ -367,30 +455,24 @@ impl Reading {
             (None, device) => device.map(ToString::to_string).unwrap_or_default(),
         };
         let (date, time) = (cell(Role::Date), cell(Role::Time).unwrap_or(&Cell::Empty));
-        let series = match cell(Role::Metric) {
-            Some(metric) => format!("{device}\n{metric}"),
-            None => device.clone(),
-        };
-        let time = self.times.read(&series, date, time)?;
+        let millis = cell(Role::Millis).filter(|cell| **cell != Cell::Empty);
+        let written = self.times.read(&format!("{device}\n{}", self.columns.series(row)), date, time)?;
+        let time = self.at_end_of_day(written, |times| times.end_of_day(date, time));
         check_name("device", &device, DEVICE_NAME_BYTES_MAX)?;
-        let millis = cell(Role::Millis)
-            .filter(|cell| **cell != Cell::Empty)
-            .map_or(Ok(0), |cell| cell.to_string().parse::<u16>());
+        let millis = millis.map_or(Ok(0), |cell| cell.to_string().parse::<u16>());
         let millis = millis.map_err(|_| Problem::new("the milliseconds are not a whole number", "correct the cell"))?;
-        Ok((
-            device,
-            time.saturating_add(millpond_core::time::Span::from_millis(millis.into())),
-            self.columns.quality(row),
-        ))
+        Ok((device, time.saturating_add(Span::from_millis(millis.into())), self.columns.quality(row)))
     }
 }
 
 impl Columns {
     /// Names and cells of a row's metrics.
-    fn metrics<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = (std::borrow::Cow<'a, str>, &'a Cell)> {
+    pub(super) fn metrics<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = (std::borrow::Cow<'a, str>, &'a Cell)> {
         let unit = self.position(&Role::Unit).map(|at| row.cell(at));
-        let metric = self.position(&Role::Metric).map(|at| with_unit(row.cell(at), unit));
+        let series = self.series(row);
+        let metric = self.position(&Role::Metric).map(|_| with_unit(&series, unit));
         self.roles.iter().zip(&row.cells).filter_map(move |(role, cell)| match (role, &metric) {
+            (Role::Named(name), None) if !series.is_empty() => Some((format!("{name}{series}").into(), cell)),
             (Role::Named(name), _) => Some((name.as_str().into(), cell)),
             (Role::Value, Some(metric)) => Some((metric.clone().into(), cell)),
             (Role::Value, None) => Some(("value".into(), cell)),
@@ -404,22 +486,34 @@ pub struct Events<'a> {
     table: Table,
     reading: Reading,
     metrics: &'a Metrics,
+    /// The bad readings of the last row.
+    bad: Option<Event>,
 }
 
 impl Events<'_> {
     pub fn next(&mut self) -> Result<Option<Event>, Problem> {
+        if let Some(bad) = self.bad.take() {
+            return Ok(Some(bad));
+        }
         while let Some(row) = self.table.next_row()? {
             let Ok((device, time, quality)) = self.reading.head(&row) else { continue };
             let mut values = Vec::new();
+            let mut bad = Vec::new();
             for (name, cell) in self.reading.columns.metrics(&row) {
-                if let Some(at) = self.metrics.numbers.get(&*name)
-                    && let Some(datum) = datum(cell, self.metrics.all[*at].1, &mut self.reading.numbers)
-                {
-                    values.push((*at, datum));
+                let Some(at) = self.metrics.numbers.get(&*name).copied() else { continue };
+                let value_type = self.metrics.all[at].1;
+                match datum(cell, value_type, &mut self.reading.numbers) {
+                    Some(datum) => values.push((at, datum)),
+                    None if is_outage(cell) => bad.push((at, Datum::placeholder(value_type))),
+                    None => {}
                 }
             }
-            if !values.is_empty() {
-                return Ok(Some(Event { line: row.line, device, time, quality, values }));
+            let event = |quality, values: Vec<(usize, Datum)>| {
+                (!values.is_empty()).then(|| Event { line: row.line, device: device.clone(), time, quality, values })
+            };
+            self.bad = event(Quality::Bad, bad);
+            if let Some(event) = event(quality, values).or_else(|| self.bad.take()) {
+                return Ok(Some(event));
             }
         }
         Ok(None)
@@ -440,8 +534,7 @@ fn datum(cell: &Cell, value_type: ValueType, numbers: &mut Numbers) -> Option<Da
 
 /// However many of these a column has, its numbers stay numbers.
 fn is_outage(cell: &Cell) -> bool {
-    const WORDS: [&str; 6] = ["unavailable", "unknown", "undefined", "invalid", "offline", "bad"];
-    matches!(cell, Cell::Text(text) if WORDS.iter().any(|word| text.eq_ignore_ascii_case(word)))
+    matches!(cell, Cell::Text(text) if signal::is_outage(text))
 }
 
 /// As spreadsheets write them, in English, German, French, Spanish and Italian.

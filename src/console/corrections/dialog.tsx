@@ -144,7 +144,9 @@ function Changes({ url, body }: { url: string; body: object }) {
   }, [url, JSON.stringify(body)]);
   if (answer === undefined) return <Loading />;
   if (answer instanceof Error) return <Problem error={answer} />;
-  if (answer.figures.length === 0) return <p>{t.corrections.unchanged}</p>;
+  const ofDays = (answer.days ?? []).flatMap(({ date, figures }) => figures.map((figure) => ({ ...figure, date })));
+  const rows = [...answer.figures.map((figure) => ({ ...figure, date: '' })), ...ofDays];
+  if (rows.length === 0) return <p>{t.corrections.unchanged}</p>;
   const shown = (name: string, { value, is_doubted }: Previewed) =>
     value === null ? '–' : (is_doubted ? '≈\u00a0' : '') + (RATIOS.includes(name) ? percent(value, 1) : decimal(value));
   return (
@@ -160,9 +162,9 @@ function Changes({ url, body }: { url: string; body: object }) {
         </tr>
       </thead>
       <tbody>
-        {answer.figures.map(({ name, before, after }) => (
-          <tr key={name}>
-            <th scope="row">{NAMES[name] ?? name}</th>
+        {rows.map(({ name, date, before, after }) => (
+          <tr key={name + date}>
+            <th scope="row">{(NAMES[name] ?? name) + (date && `, ${date}`)}</th>
             <td class="number">{shown(name, before)}</td>
             <td class="number">{shown(name, after)}</td>
           </tr>

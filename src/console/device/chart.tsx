@@ -11,13 +11,14 @@ import { Chart } from '../parts/chart';
 import { Icon } from '../parts/icon';
 import { RangeBar } from '../parts/range-bar';
 import { isPinned, togglePin } from '../pins';
-import { machineOf, metricLabel, unitFor } from '../plant/model';
+import { isCoded, metricLabel, unitFor } from '../plant/model';
 import { type Range, showRange, useRange } from '../range';
 import { href } from '../router';
 import { asCsv, deviceLines, type Lines } from '../series';
 import { can } from '../session';
 import { t } from '../texts';
 import type { Alert } from '../types';
+import { KindSuggestion } from './kind';
 import type { LiveDevice } from './live';
 import { States } from './states';
 
@@ -38,7 +39,7 @@ export function DeviceChart(props: Props) {
   const reading = live.reading(metric)?.peek();
   const isShown = isPinned({ device, metric });
   const pin = isShown ? t.pins.unpin : t.pins.pin;
-  const isText = ['string', 'boolean'].includes(typeof reading?.value) || machineOf(device)?.state === metric;
+  const isText = ['string', 'boolean'].includes(typeof reading?.value) || isCoded(device, metric);
   const unit = unitFor(device, reading);
   const all = { device_id: device, metric, start: Math.round(range.from), end: Math.round(range.to), limit: CSV_MAX };
   const [isMarking, setMarking] = useState(false);
@@ -87,6 +88,9 @@ export function DeviceChart(props: Props) {
       }
     >
       <RangeBar range={range} />
+      {!isText && reading && can('configure') && (
+        <KindSuggestion key={metric} device={device} metric={metric} unit={unit} />
+      )}
       {isMarking && (
         <p role="status">
           {t.corrections.mark}{' '}

@@ -63,6 +63,15 @@ export const types = {
     text: (tag: string) => `“${tag}” is read as text`,
     number: (tag: string) => `Digits in quotes of “${tag}” are read as numbers`,
   },
+  looksLike: {
+    lifetime_counter: 'This looks like a counter that never restarts.',
+    resetting_counter: 'This looks like a counter that is reset to 0.',
+    net_counter: 'This looks like a meter that also runs backward.',
+    down_counter: 'This looks like a counter that counts down.',
+    amount: 'Each reading looks like the amount since the one before.',
+    amount_at_start: 'Each reading looks like the amount of its day.',
+  },
+  countSo: 'Count it that way',
   guess: ': a guess',
   changeTo: { text: 'Read as text', number: 'Read as numbers' },
 

@@ -1,10 +1,10 @@
 // Which lines and machines have an operator's page, and who begins there.
-import { machinesIn, partOf, plant, plantError } from '../plant/model';
+import { courseOf, machinesIn, partOf, plant, plantError } from '../plant/model';
 import { can, isLimited, session } from '../session';
 
 const KEY = 'millpond.operate';
 
-const hasStates = (place: string): boolean => machinesIn(place).some(({ state }) => state);
+const hasStates = (place: string): boolean => machinesIn(place).some(courseOf);
 
 /** An empty `place` is the site. */
 export const canOperate = (place: string): boolean => can('stops') && hasStates(place);
@@ -20,7 +20,7 @@ export function startPage(): 'operate' | 'plant' | 'overview' | undefined {
 
 /** The lines with states, and the machines that are in none. */
 export function lines(): string[] {
-  const machines = machinesIn('').filter(({ state }) => state);
+  const machines = machinesIn('').filter(courseOf);
   return [...new Set(machines.map(({ name, place = '' }) => (partOf(place) ? place : name)))];
 }
 

@@ -4,7 +4,7 @@ import { DAY, duration, MINUTE, SECOND } from '../format';
 import { Problem } from '../parts/basics';
 import { Icon, type IconName } from '../parts/icon';
 import { nodeNow, nodeTime, readingsOf } from '../plant/live';
-import { labelOf } from '../plant/model';
+import { courseOf, isCoded, labelOf } from '../plant/model';
 import { useTimeline } from '../plant/strip';
 import type { Machine, StateKind } from '../plant/types';
 import { t } from '../texts';
@@ -18,9 +18,9 @@ export interface State {
   since?: number;
 }
 
-/** It changes when the machine reports another state. */
+/** It changes when the machine reports another state. A measurement or a counter would change it all the time. */
 export function signOf({ name, state }: Machine): string {
-  const reading = readingsOf(name).find(({ metric }) => metric === state);
+  const reading = readingsOf(name).find(({ metric }) => metric === state && isCoded(name, metric));
   return JSON.stringify([reading?.value, reading?.quality]);
 }
 
@@ -35,7 +35,7 @@ export function MachineState({ machine, onState }: { machine: Machine; onState: 
   const tick = Math.floor(nodeNow.value / (30 * SECOND));
   const isRead = readingsOf(machine.name).length > 0;
   const to = useMemo(() => nodeTime() + SECOND, [signOf(machine), isRead, tick]);
-  const { data, error, isCurrent } = useTimeline(machine.name, machine.state ?? '', { from: to - DAY, to });
+  const { data, error, isCurrent } = useTimeline(machine.name, courseOf(machine) ?? '', { from: to - DAY, to });
   const last = useMemo((): State | undefined => {
     if (!data) return undefined;
     const [since = 0, end = 0, at = -1] = data.stays.at(-1) ?? [];

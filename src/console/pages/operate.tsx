@@ -9,7 +9,7 @@ import { MachineState, Said, type State, signOf, summaryOf } from '../operate/st
 import { Stops } from '../operate/stops';
 import { Empty, Loading, Problem } from '../parts/basics';
 import { heardAt, useValues, valuesError } from '../plant/live';
-import { labelOf, leadOf, machinesIn, partOf, plant, plantError } from '../plant/model';
+import { courseOf, labelOf, leadOf, machinesIn, partOf, plant, plantError } from '../plant/model';
 import type { Report } from '../plant/types';
 import { href, route } from '../router';
 import { can } from '../session';
@@ -45,7 +45,7 @@ const Lines = () => (
 function Line({ place }: { place: string }) {
   const lead = leadOf(place)?.name;
   const machines = machinesIn(place).sort((a, b) => Number(b.name === lead) - Number(a.name === lead));
-  const withState = machines.filter(({ state }) => state);
+  const withState = machines.filter(courseOf);
   const shown = withState.slice(0, MACHINES_MAX);
   const [states, setStates] = useState(new Map<string, State>());
   const day = useLoaded<Report>(path(['plant', 'report'], { place, last: '24h' }), EVERY_MS);

@@ -1,7 +1,7 @@
 // Finds a dashboard: a saved one, or the one that the site, a place or a machine has by default.
 import { t } from '../texts';
 import { readingsOf, useValues } from './live';
-import { labelOf, machineOf, machinesIn, partOf, plant } from './model';
+import { courseOf, isCoded, labelOf, machineOf, machinesIn, partOf, plant } from './model';
 import { STRIPS_MAX } from './tiles';
 import type { Dashboard, Figure, Tile } from './types';
 
@@ -22,11 +22,7 @@ export function useBoard(name: string, draft?: Dashboard): Dashboard | undefined
     (partOf(name) || name === SITE ? { name, tiles: standard(partOf(name) ? name : '') } : undefined);
   const tiles = found?.tiles ?? [];
   const strips = tiles.flatMap(({ kind, device, place = '' }) =>
-    kind === 'timeline' && !device
-      ? machinesIn(place)
-          .filter(({ state }) => state)
-          .slice(0, STRIPS_MAX)
-      : [],
+    kind === 'timeline' && !device ? machinesIn(place).filter(courseOf).slice(0, STRIPS_MAX) : [],
   );
   const sources = [...tiles, ...tiles.flatMap(({ more = [] }) => more)];
   const devices = [machineOf(name)?.name, ...sources.map(({ device }) => device), ...strips.map(({ name }) => name)];
@@ -36,9 +32,8 @@ export function useBoard(name: string, draft?: Dashboard): Dashboard | undefined
 
 function standard(place: string): Tile[] {
   const [machines, own, of] = [machinesIn(place), machineOf(place), place ? { place } : {}];
-  const [states, counters] = (['state', 'pieces'] as const).map(
-    (key) => machines.filter((machine) => machine[key]).length,
-  );
+  const states = machines.filter(courseOf).length;
+  const counters = machines.filter(({ pieces }) => pieces).length;
   const cycles = machines.some((machine) => machine.cycle ?? machine.cycles);
   const figures: Figure[] = cycles ? ['oee', 'availability', 'performance', 'pieces'] : [];
   if (!cycles && states) figures.push('availability');
@@ -46,7 +41,7 @@ function standard(place: string): Tile[] {
   const named = place
     ? machines.flatMap(({ name, metrics = {} }) => Object.keys(metrics).map((metric) => ({ device: name, metric })))
     : [];
-  const numbers = readingsOf(place).filter(({ metric, value }) => typeof value === 'number' && metric !== own?.state);
+  const numbers = readingsOf(place).filter(({ metric, value }) => typeof value === 'number' && !isCoded(place, metric));
   const values = (named.length > 0 ? named : numbers.map(({ metric }) => ({ device: place, metric }))).slice(
     0,
     VALUES_MAX,

@@ -66,7 +66,18 @@ export function reasonsFor(device: string): Reason[] {
   return plant.value?.reasons?.filter(applies) ?? [];
 }
 
-export const hasProducts = (machine: Machine): boolean => Boolean(machine.product ?? machine.cycles);
+/** The metric that tells whether a machine runs. Without a state, that is its counter if it has a cycle. */
+export const courseOf = ({ state, pieces, cycle, cycles }: Machine): string | undefined =>
+  state ?? ((cycle ?? cycles) ? pieces : undefined) ?? undefined;
+
+/** Whether a metric is the state of its machine, and no measurement with a threshold. */
+export function isCoded(device: string, metric: string): boolean {
+  const { state, states = {} } = machineOf(device) ?? {};
+  return state === metric && !Object.keys(states).some((key) => /^[<>]/.test(key));
+}
+
+export const hasProducts = (machine: Machine): boolean =>
+  Boolean(machine.product ?? machine.cycles ?? machine.per_stroke_of);
 
 export const metricLabel = (device: string, metric: string): string =>
   machineOf(device)?.metrics?.[metric]?.label ?? metric;

@@ -12,7 +12,7 @@ import { Curve } from './curve';
 import { caveat, FigureTable, figureOf, Legend, nameOf } from './figures';
 import { nodeNow, readingsOf, useAfterFigures, useLast, useShared } from './live';
 import { judgeFigure, marksOf } from './marks';
-import { isStale, labelOf, machinesIn, metricLabel, written } from './model';
+import { courseOf, isCoded, isStale, labelOf, machinesIn, metricLabel, written } from './model';
 import { Notices } from './notices';
 import { Strip, TimeAxis, useTimeline } from './strip';
 import type { Report, Tile } from './types';
@@ -69,9 +69,15 @@ function OfReport(tile: Tile) {
   return <Large text={figureOf(row, figure, 0)} verdict={verdict} note={caveat(row) || nameOf(data)} />;
 }
 
+const SILENT = '(silent)';
+
 function Strips({ device, metric, place = '', range = '' }: Tile) {
   const span = useLast(parseDuration(range) ?? 8 * HOUR);
-  const all = device ? [{ name: device, state: metric }] : machinesIn(place).filter(({ state }) => state);
+  const all = device
+    ? [{ name: device, state: metric }]
+    : machinesIn(place)
+        .filter(courseOf)
+        .map((machine) => ({ name: machine.name, state: courseOf(machine) }));
   if (all.length === 0) return <Empty title={t.plant.noFigures} />;
   return (
     <>
@@ -98,7 +104,14 @@ function OneStrip({ device, metric, ...span }: Span & { device: string; metric: 
   // A state that is sent only on change holds to the end of the strip.
   const isHeld = reading?.quality !== 'bad' && (data?.stays.at(-1)?.[1] ?? 0) >= span.to - MINUTE;
   const isKnown = reading && (isHeld || !isStale(device, reading, nodeNow.value));
-  const state = isKnown ? data?.states.find(({ value }) => value === String(reading.value)) : undefined;
+  // A threshold, a counter or silence gives a state that is no reading.
+  const last = isHeld ? data?.states[data.stays.at(-1)?.[2] ?? -1] : undefined;
+  const sent = data?.states.find(({ value }) => value === String(reading?.value));
+  const state = isKnown
+    ? last?.value === SILENT
+      ? last
+      : (sent ?? (isCoded(device, metric) ? undefined : last))
+    : undefined;
   const strip = useMemo(() => <Strip timeline={data} {...span} label={t.chart.label(metric, device)} />, [data, error]);
   return (
     <>

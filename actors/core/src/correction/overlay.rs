@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{overlap, periods::Periods};
 use crate::{
     readings::{Aggregate, Event, Run, Values},
-    signal::{Datum, Doubt, Doubts, Remains, Sample},
+    signal::{Datum, Doubts, Remains, Sample},
     value::{Quality, Value},
 };
 
@@ -299,9 +299,7 @@ fn scale_sample(sample: &mut Sample, factor: f64, offset: f64) {
         Some(Remains::Total(total)) => {
             total.amount *= factor;
             let mut doubts = Doubts::default();
-            for doubt in total.doubts.iter() {
-                doubts.add(Doubt { amount: doubt.amount.map(|amount| amount * factor.abs()), ..*doubt });
-            }
+            doubts.extend(total.doubts.iter().map(|doubt| doubt.times(factor)));
             total.doubts = doubts;
         }
         _ => {}

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use super::{
-    Action, Added, Changes, Correction, Overlay, overlap,
+    Action, Added, Changes, Correction, Overlay, Scale, overlap,
     overlay::Effect,
     periods::{Draft, Periods},
 };
@@ -20,6 +20,8 @@ pub struct Selected {
     pub applied: Vec<Arc<Correction>>,
     /// With the names of their devices.
     pub added: Vec<(String, Added, Arc<Correction>)>,
+    /// The same for the ranges that are scaled.
+    pub scaled: Vec<(String, Range<Timestamp>, Scale)>,
     values: Vec<OwnValues>,
 }
 
@@ -94,6 +96,12 @@ impl Selected {
         for (name, Metric { layers, readings }) in metrics {
             let layers = layers.finish();
             for (range, Layer { replacement, effect }) in layers.iter() {
+                if let Effect::Scale { factor, offset } = *effect {
+                    for (part, device) in changes.names_within(stored, range.clone()) {
+                        let part = Timestamp(part.start)..Timestamp(part.end);
+                        self.scaled.push((device.to_owned(), part, Scale { factor, offset }));
+                    }
+                }
                 let Some(of) = replacement else { continue };
                 let owned = of.owned_by(stored, &range).into_iter();
                 for (range, device) in owned.flat_map(|range| changes.names_within(stored, range)) {

@@ -7,13 +7,28 @@ use super::Level;
 /// By the kind of entries.
 const OF_DESCRIPTIONS: [(&str, &[&str]); 7] = [
     ("device_types", &["trial", "source", "topic", "parameters", "machine", "computed", "rules", "dashboard"]),
-    ("machines", &["type", "parameters", "source", "location", "attributes", "contacts"]),
+    (
+        "machines",
+        &[
+            "type",
+            "parameters",
+            "source",
+            "location",
+            "attributes",
+            "contacts",
+            "per_stroke",
+            "per_stroke_of",
+            "stopped_after",
+            "silence",
+        ],
+    ),
     ("places", &["location", "attributes"]),
     ("windows", &["attribute", "places", "attributes", "near"]),
     ("rules", &["attributes", "near"]),
     ("sinks", &["attributes", "near", "enrich"]),
     ("receivers", &["enrich", "every_device"]),
 ];
+const EARLIER_KINDS: [&str; 4] = ["measurement", "state", "counter", "amount"];
 const PLACEHOLDERS: [&str; 5] = ["{type}", "{place}", "{latitude}", "{longitude}", "{attributes."];
 
 impl Level {
@@ -40,7 +55,15 @@ fn key_of_descriptions(kind: &str, value: &Value) -> Option<String> {
             let by = value["by"].as_str().filter(|by| ["place", "line", "area", "location"].contains(by))?;
             Some(format!("by = \"{by}\""))
         }
+        "machines"
+            if value.get("state").is_none() && ["cycle", "cycles"].iter().any(|key| value.get(key).is_some()) =>
+        {
+            Some("a cycle without a `state`".into())
+        }
         "machines" => value["metrics"].as_object()?.iter().find_map(|(name, metric)| {
+            if let Some(kind) = metric["kind"].as_str().filter(|kind| !EARLIER_KINDS.contains(kind)) {
+                return Some(format!("kind = \"{kind}\""));
+            }
             let key = ["type", "from"].into_iter().find(|key| metric.get(key).is_some())?;
             Some(format!("`metrics.{name}.{key}`"))
         }),
@@ -68,6 +91,9 @@ mod tests {
             ),
             ("machines", json!({"metrics": {"order": {"type": "text"}}}), true),
             ("machines", json!({"type": "press"}), true),
+            ("machines", json!({"metrics": {"kwh": {"kind": "net_counter"}}}), true),
+            ("machines", json!({"pieces": "parts", "cycle": "2s"}), true),
+            ("machines", json!({"pieces": "parts", "cycle": "2s", "state": "mode"}), false),
             ("device_types", json!({"devices": ["press-*"]}), false),
             ("device_types", json!({"schema": "press"}), true),
             ("windows", json!({"by": "type"}), false),

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{DEPTH_MAX, MachineSpec, PlaceKind, Plant, PlantSpec, TileKind, TileSpec, clock::Clock, computed, shifts};
+use super::{
+    DEPTH_MAX, MachineSpec, PlaceKind, Plant, PlantSpec, StateKind, TileKind, TileSpec, clock::Clock, computed, shifts,
+};
 use crate::{
     description::{Location, Scalar},
     expr::Expr,
@@ -92,9 +94,24 @@ impl Check {
         self.that(machine.max_gap.is_none_or(|gap| gaps.contains(&gap)), "max_gap", "must be from 1s to 7d");
         self.that(machine.cycle.is_none_or(|cycle| cycle > Span::ZERO), "cycle", "must be longer than 0s");
         let is_counted = machine.pieces.is_some();
-        let can_be_rated = is_counted && machine.state.is_some();
-        self.that(machine.cycle.is_none() || can_be_rated, "cycle", "needs `pieces` and `state`");
-        self.that(machine.cycles.is_empty() || can_be_rated, "cycles", "needs `pieces` and `state`");
+        self.that(machine.cycle.is_none() || is_counted, "cycle", "needs `pieces`");
+        self.that(machine.cycles.is_empty() || is_counted, "cycles", "needs `pieces`");
+        self.that(machine.per_stroke.is_none() || is_counted, "per_stroke", "needs `pieces`");
+        self.that(machine.per_stroke != Some(0), "per_stroke", "must be at least 1");
+        self.that(machine.per_stroke_of.is_empty() || is_counted, "per_stroke_of", "needs `pieces`");
+        self.that(machine.per_stroke_of.values().all(|count| *count > 0), "per_stroke_of", "must be at least 1");
+        if let Some(length) = machine.stopped_after {
+            self.that(machine.runs_by_pieces(), "stopped_after", "is for a machine with a cycle and without a `state`");
+            self.that(
+                (Span::from_secs(1)..=SHORT_STOP_MAX).contains(&length),
+                "stopped_after",
+                "must be from 1s to 1h",
+            );
+        }
+        if let Some(kind) = machine.silence {
+            self.that(machine.course_metric().is_some(), "silence", "needs `state`, or `pieces` and a cycle");
+            self.that(kind != StateKind::Running, "silence", "a machine that sends nothing cannot count as running");
+        }
         self.that(machine.cycles.values().all(|cycle| *cycle > Span::ZERO), "cycles", "must be longer than 0s");
         let is_short = |length: Span| (Span::ZERO..=SHORT_STOP_MAX).contains(&length);
         self.that(machine.short_stop.is_none_or(is_short), "short_stop", "must be from 0s to 1h");
@@ -107,8 +124,8 @@ impl Check {
             self.that(metric.max_gap.is_none_or(|gap| gaps.contains(&gap)), &key("max_gap"), "must be from 1s to 400d");
             let is_rate = |rate: f64| rate.is_finite() && rate > 0.0;
             self.that(metric.max_rate.is_none_or(is_rate), &key("max_rate"), "must be above 0");
-            let can_change = matches!(machine.meaning_of(name).kind, Some(Kind::Counter | Kind::Amount));
-            self.that(metric.from.is_none() || can_change, &key("from"), "needs the kind `counter` or `amount`");
+            let can_change = machine.meaning_of(name).kind.is_some_and(Kind::counts);
+            self.that(metric.from.is_none() || can_change, &key("from"), "needs the kind of a counter or an amount");
             self.limits(&key("low"), metric.low, metric.high);
         }
         self.that(machine.states.is_empty() || machine.state.is_some(), "states", "needs `state`");

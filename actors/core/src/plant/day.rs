@@ -105,7 +105,7 @@ struct Corrected {
 
 /// Until when later readings can change a shift with this end, apart from gaps.
 pub fn settled(machine: &MachineSpec, end: Timestamp) -> Timestamp {
-    end.saturating_add(machine.short_stop.unwrap_or_default().max(GRACE))
+    end.saturating_add(machine.short_stop.unwrap_or_default().max(machine.overdue_max()).max(GRACE))
 }
 
 impl Watch {

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use super::{
     MachineSpec, StateKind,
     calendar::Shift,
+    course::Course,
     history::History,
     spans::Spans,
-    states::Course,
     stops::{Entries, Given, Stretch, stretches},
-    totals::{NOTICEABLE, Totals},
+    totals::Totals,
     worked::{Ending, Part, Rank, STOPS_MAX, Stop, Worked},
 };
 use crate::{
     correction::Added,
-    signal::{Doubt, KNOWN_MIN, LastReading, Reason, Step},
+    signal::{Doubt, KNOWN_MIN, LastReading, NOTICEABLE, Reason, Shortfall, Step},
     time::{Span, Timestamp},
     value::rounded,
 };
@@ -38,6 +38,8 @@ pub struct Sheet<'a> {
     results: Vec<Finished>,
     running: Spans,
     stopped: Spans,
+    /// The stops in which no pieces are expected.
+    stood: Spans,
     assumed: Vec<(Timestamp, Timestamp)>,
     pieces: Coverage,
     scrap: Coverage,
@@ -46,8 +48,12 @@ pub struct Sheet<'a> {
 /// One product in one shift, without interruption.
 struct Line {
     shift: usize,
+    /// For one piece.
     cycle_s: Option<f64>,
+    per_stroke: f64,
     part: Part,
+    /// Of pieces and scrap.
+    shortfalls: [Shortfall; 2],
     /// The most pieces of one step, which can belong to the other side of a border.
     step_max: f64,
 }
@@ -91,6 +97,13 @@ fn overlap(shift: &Shift, start: Timestamp, end: Timestamp) -> (f64, f64) {
 fn shortened(text: &str) -> &str {
     let mut ends = (0..=TEXT_BYTES_MAX.min(text.len())).rev();
     &text[..ends.find(|end| text.is_char_boundary(*end)).unwrap_or(0)]
+}
+
+impl Line {
+    /// The pieces that one count stands for.
+    fn factor(&self, counted: Counted) -> f64 {
+        if counted == Counted::Pieces { self.per_stroke } else { 1.0 }
+    }
 }
 
 impl Totals {
@@ -143,11 +156,14 @@ impl<'a> Sheet<'a> {
                 let next = products.partition_point(|(since, _)| *since <= start);
                 let product = products[..next].last().map_or("", |(_, product)| product);
                 let run = shift.cut(start, products.get(next).map_or(shift.end, |(since, _)| *since));
-                let (all, break_s) = if machine.state.is_some() { overlap(&run, start, run.end) } else { (0.0, 0.0) };
+                let has_course = machine.course_metric().is_some();
+                let (all, break_s) = if has_course { overlap(&run, start, run.end) } else { (0.0, 0.0) };
                 let totals = Totals { break_s, no_data_s: all - break_s, ..Totals::default() };
                 let part = Part { product: shortened(product).to_owned(), totals, ranks: Vec::new() };
-                let cycle_s = machine.cycle_of(product).map(Span::as_secs_f64);
-                lines.push(Line { shift: number, cycle_s, part, step_max: 0.0 });
+                let per_stroke = machine.pieces_per_stroke(product);
+                let cycle_s = machine.cycle_of(product).map(|cycle| cycle.as_secs_f64() / per_stroke);
+                let shortfalls = Default::default();
+                lines.push(Line { shift: number, cycle_s, per_stroke, part, shortfalls, step_max: 0.0 });
                 start = run.end;
                 runs.push(run);
             }
@@ -162,6 +178,7 @@ impl<'a> Sheet<'a> {
             results,
             running: Spans::default(),
             stopped: Spans::default(),
+            stood: Spans::default(),
             assumed: Vec::new(),
             pieces: Coverage::default(),
             scrap: Coverage::default(),
@@ -173,7 +190,7 @@ impl<'a> Sheet<'a> {
         self.assumed.clone_from(&course.assumed);
         for doubt in course.doubts.iter() {
             for at in touched(&self.runs, Timestamp::from_millis(doubt.start), Timestamp::from_millis(doubt.end)) {
-                self.doubt(at, self.machine.state.as_deref(), *doubt);
+                self.doubt(at, self.machine.course_metric(), *doubt);
             }
         }
         for stretch in stretches(self.machine, course, entries) {
@@ -181,6 +198,10 @@ impl<'a> Sheet<'a> {
                 StateKind::Running => self.running.push(stretch.start, stretch.end),
                 StateKind::NoData => {}
                 _ => self.stopped.push(stretch.start, stretch.end),
+            }
+            // Pieces are made during a setup too.
+            if stretch.is_stop() && !stretch.is_short && stretch.kind != StateKind::Setup {
+                self.stood.push(stretch.start, stretch.end);
             }
             // The shift that has counted the stop.
             let mut counted_in = None;
@@ -223,7 +244,7 @@ impl<'a> Sheet<'a> {
         }
         if seconds > 0.0 && !stretch.is_explained && given_kind.is_none() {
             self.lines[at].part.totals.weights.unexplained_s += seconds;
-            self.doubt(at, self.machine.state.as_deref(), Doubt::new(Reason::Unexplained, start, end, Some(0.0)));
+            self.doubt(at, self.machine.course_metric(), Doubt::new(Reason::Unexplained, start, end, Some(0.0)));
         }
     }
 
@@ -265,12 +286,23 @@ impl<'a> Sheet<'a> {
             coverage.known.push(step.start, step.end);
         }
         let metric = if counted == Counted::Pieces { &self.machine.pieces } else { &self.machine.scrap };
+        let is_in_stop = counted == Counted::Pieces && step.amount > 0.0 && self.is_in_stop(step);
         for at in touched(&self.runs, step.start, step.end) {
             let may_have_run =
                 |from: Timestamp, to: Timestamp| to.since(from).as_secs_f64() - self.stopped.seconds_within(from, to);
             let run = &self.runs[at];
-            let mut share = step.share_by(run.start, run.end, &may_have_run);
-            let Line { cycle_s, part: Part { totals, .. }, step_max, .. } = &mut self.lines[at];
+            let factor = self.lines[at].factor(counted);
+            let mut share = step.share_by(run.start, run.end, &may_have_run).times(factor);
+            let Line { cycle_s, part: Part { totals, .. }, shortfalls, step_max, .. } = &mut self.lines[at];
+            shortfalls[counted as usize].add(share.shortfall);
+            if is_in_stop && share.amount > 0.0 {
+                share.doubts.add(Doubt::new(
+                    Reason::NoState,
+                    step.start.max(run.start),
+                    step.end.min(run.end),
+                    Some(share.amount),
+                ));
+            }
             // A shift within a gap has no count, unless some of the step is spread over it.
             if !step.is_gap || step.spread.is_some() || step.end <= run.end {
                 *totals.count(counted) += share.amount;
@@ -288,7 +320,7 @@ impl<'a> Sheet<'a> {
                 }
                 totals.weights.ideal_s += (share.amount - without_state) * cycle_s;
                 if step.spread.is_none() {
-                    *step_max = step_max.max(step.amount);
+                    *step_max = step_max.max(step.amount * factor);
                 }
             }
             for doubt in share.doubts.iter() {
@@ -297,12 +329,19 @@ impl<'a> Sheet<'a> {
         }
     }
 
+    /// A counter may be read a little later than the state, or have amounts that are stamped at their start.
+    fn is_in_stop(&self, step: &Step) -> bool {
+        let margin = if step.spread.is_some() { Span::ZERO } else { step.end.since(step.start) };
+        self.stood.holes(step.start.saturating_sub(margin), step.end.saturating_add(margin)).is_empty()
+    }
+
     /// An amount that a correction or an operator has added to a counter.
     pub fn add(&mut self, counted: Counted, added: Added) {
         for line in &mut self.lines[touched(&self.runs, added.counts_at(), added.time)] {
-            *line.part.totals.count(counted) += added.amount;
+            let amount = added.amount * line.factor(counted);
+            *line.part.totals.count(counted) += amount;
             if let Some(cycle_s) = line.cycle_s.filter(|_| counted == Counted::Pieces) {
-                line.part.totals.weights.ideal_s += added.amount * cycle_s;
+                line.part.totals.weights.ideal_s += amount * cycle_s;
             }
         }
     }
@@ -326,6 +365,7 @@ impl<'a> Sheet<'a> {
     pub fn finish(mut self) -> Vec<Finished> {
         let has_cycle = self.machine.cycle.is_some() || !self.machine.cycles.is_empty();
         for at in 0..self.runs.len() {
+            self.judge_restarts(at);
             self.judge_pace(at);
             self.judge_product(at);
             self.judge_scrap(at);
@@ -361,6 +401,17 @@ impl<'a> Sheet<'a> {
             stops.drain(..stops.len().saturating_sub(STOPS_MAX));
         }
         self.results
+    }
+
+    fn judge_restarts(&mut self, at: usize) {
+        let pieces = self.lines[at].part.totals.pieces.unwrap_or(0.0);
+        for (shortfall, metric) in
+            self.lines[at].shortfalls.into_iter().zip([&self.machine.pieces, &self.machine.scrap])
+        {
+            if let Some(doubt) = shortfall.doubt_of(pieces) {
+                self.doubt(at, metric.as_deref(), doubt);
+            }
+        }
     }
 
     /// Running time without a counter gets the pace of the rest.

@@ -264,7 +264,7 @@ impl Dated<MachineSpec> {
                 own.kind = kind;
                 own.from = look.from;
                 let date = look.from.map_or(0, |since| since.0.0.unsigned_abs());
-                edition.hash = mix(mix(edition.hash, date), u64::from(kind == Some(Kind::Amount)));
+                edition.hash = mix(mix(edition.hash, date), kind.map_or(0, code_of));
             }
         }
         self
@@ -444,6 +444,19 @@ impl<'a> Machine<'a> {
     /// The metrics that its figures have been computed from.
     pub fn inputs(&self) -> BTreeSet<&'a str> {
         self.eras().flat_map(|era| era.spec.inputs()).collect()
+    }
+}
+
+/// Stored days have it in their hashes.
+fn code_of(kind: Kind) -> u64 {
+    match kind {
+        Kind::Measurement | Kind::State | Kind::Counter => 0,
+        Kind::Amount => 1,
+        Kind::AmountAtStart => 2,
+        Kind::LifetimeCounter => 3,
+        Kind::ResettingCounter => 4,
+        Kind::NetCounter => 5,
+        Kind::DownCounter => 6,
     }
 }
 

@@ -93,7 +93,7 @@ impl Screen {
 
     fn add_states(&mut self, plant: &Plant, place: &str, range: Span) {
         for machine in plant.machines_of(place) {
-            machine.state.iter().for_each(|metric| self.add_series(&machine.name, metric, Some(range)));
+            machine.course_metric().into_iter().for_each(|metric| self.add_series(&machine.name, metric, Some(range)));
         }
     }
 

@@ -15,6 +15,15 @@ struct Entry {
 }
 
 impl Spans {
+    /// Of ranges in any order.
+    pub fn of(ranges: impl Iterator<Item = (Timestamp, Timestamp)>) -> Spans {
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.sort_unstable();
+        let mut spans = Spans::default();
+        ranges.into_iter().for_each(|(start, end)| spans.push(start, end));
+        spans
+    }
+
     /// The part before the end of the last range is ignored.
     pub fn push(&mut self, start: Timestamp, end: Timestamp) {
         match self.0.last_mut() {

@@ -106,10 +106,12 @@ pub struct MachineSpec {
     /// What its metrics mean and how they are shown, by name. Default: empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<String, MetricLook>,
-    /// The metric with its state: text, a code or a boolean. Default: unset.
+    /// The metric with its state: text, a code, a boolean, or a measurement such as its power. Default: unset, with which a
+    /// machine that has a cycle runs while its `pieces` rise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// What the values of that metric mean. Default: `true` and words such as `running` and `fault` mean what they say, and
+    /// What the values of that metric mean. A key can be a range such as `100-199`, or a threshold such as `>5`.
+    /// Default: `true` and words such as `running` and `fault` mean what they say, and
     /// other values mean idle.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub states: BTreeMap<String, StateSpec>,
@@ -128,6 +130,22 @@ pub struct MachineSpec {
     /// The ideal time for one piece of each product. Other products get `cycle`, and are doubted. Default: empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cycles: BTreeMap<String, Span>,
+    /// The pieces that one count of `pieces` stands for, as in a mold with several cavities. `cycle` is then the time for
+    /// one count. Default: 1.
+    #[schemars(range(min = 1))]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_stroke: Option<u32>,
+    /// The same for each product. Other products get `per_stroke`. Default: empty.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub per_stroke_of: BTreeMap<String, u32>,
+    /// Without a `state`, the machine stands when its next piece is overdue by this time. From 1s to 1h. Default: two
+    /// cycles, and at least 1m.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_after: Option<Span>,
+    /// As what the time counts in which it sends nothing, such as `planned_stop` for a machine that is switched off with its
+    /// gateway. It must send some metric regularly while it is on. Default: unset, which means that data is missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silence: Option<StateKind>,
     /// Shorter stops lower the performance instead of the availability. Up to 1h. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub short_stop: Option<Span>,
@@ -157,7 +175,8 @@ pub struct MetricLook {
     #[schemars(range(max = 9))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decimals: Option<u8>,
-    /// `measurement`, `state`, `counter`, or `amount` for readings that add up. Default: text, booleans and the machine's
+    /// `measurement`, `state`, `counter`, `lifetime_counter`, `resetting_counter`, `net_counter`, `down_counter`, or for
+    /// readings that add up `amount` and `amount_at_start`. Default: text, booleans and the machine's
     /// `state` are states, its `pieces` and `scrap` are counters, and the rest are measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,

@@ -1,11 +1,16 @@
-//! From the readings of a state to the times for which each value held.
+//! What the metrics of a machine and the values of its state mean.
 
-use super::{MachineSpec, StateKind};
+use super::{MachineSpec, StateKind, StateSpec, value_range::ValueRange};
 use crate::{
-    signal::{self, Doubt, Doubts, Kind, Meaning, RateLimit},
-    time::{Span, Timestamp},
+    signal::{Kind, Meaning, RateLimit},
+    time::Span,
 };
 
+/// The value of the state while a machine with `silence` sends nothing.
+pub(super) const SILENT: &str = "(silent)";
+/// See [`MachineSpec::stopped_after`].
+const OVERDUE_CYCLES: i64 = 2;
+const OVERDUE_MIN: Span = Span::from_secs(60);
 /// A machine can be so many times as fast as its `cycle` says.
 const PACE_MAX: f64 = 2.0;
 
@@ -16,68 +21,6 @@ const WORDS: [(StateKind, &str); 5] = [
     (StateKind::Fault, "fault faulted error alarm failure failed breakdown aborted jam"),
     (StateKind::Setup, "setup changeover"),
 ];
-
-/// A time with one value. Between two of them there may be time without data.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Stay {
-    pub start: Timestamp,
-    pub end: Timestamp,
-    pub value: String,
-}
-
-/// The course of a state within a range of time.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Course {
-    start: Timestamp,
-    end: Timestamp,
-    pub stays: Vec<Stay>,
-    /// The parts of the stays in which no reading confirms the value.
-    pub assumed: Vec<(Timestamp, Timestamp)>,
-    pub doubts: Doubts,
-}
-
-impl Course {
-    pub fn new(start: Timestamp, end: Timestamp) -> Course {
-        Course { start, end, stays: Vec::new(), assumed: Vec::new(), doubts: Doubts::default() }
-    }
-
-    /// Adds the next stay, as far as it lies in the range.
-    pub fn add(&mut self, stay: &signal::Stay) {
-        let start = stay.start.max(self.start);
-        let end = stay.end.min(self.end);
-        if start >= end {
-            return;
-        }
-        if let Some(reason) = stay.doubt {
-            self.doubts.add(Doubt::new(reason, start, end, None));
-        }
-        let Some(value) = stay.state().map(signal::Datum::word) else { return };
-        if stay.known_until < end {
-            self.assumed.push((stay.known_until.max(start), end));
-        }
-        match self.stays.last_mut() {
-            Some(last) if last.end == start && last.value == value => last.end = end,
-            _ => self.stays.push(Stay { start, end, value: value.into_owned() }),
-        }
-    }
-
-    /// Puts the course of the time just before its own in front.
-    pub fn prepend(&mut self, mut earlier: Course) {
-        if let (Some(last), Some(first)) = (earlier.stays.last(), self.stays.first_mut())
-            && last.end == first.start
-            && last.value == first.value
-        {
-            first.start = last.start;
-            earlier.stays.pop();
-        }
-        self.stays.splice(..0, earlier.stays);
-        self.start = earlier.start;
-    }
-
-    pub fn assumed_s(&self) -> f64 {
-        self.assumed.iter().fold(0.0, |sum, (start, end)| sum + end.since(*start).as_secs_f64())
-    }
-}
 
 /// What a value means that no one has explained.
 pub fn kind_of_word(value: &str) -> Option<StateKind> {
@@ -99,9 +42,62 @@ impl MachineSpec {
         self.cycles.get(product).copied().or(self.cycle)
     }
 
+    pub fn pieces_per_stroke(&self, product: &str) -> f64 {
+        self.per_stroke_of.get(product).copied().or(self.per_stroke).unwrap_or(1).into()
+    }
+
+    /// Whether it has no state, and runs while its counter rises.
+    pub fn runs_by_pieces(&self) -> bool {
+        self.state.is_none() && self.pieces.is_some() && (self.cycle.is_some() || !self.cycles.is_empty())
+    }
+
+    /// The metric that tells whether it runs.
+    pub fn course_metric(&self) -> Option<&str> {
+        if self.runs_by_pieces() { self.pieces.as_deref() } else { self.state.as_deref() }
+    }
+
+    pub(super) fn longest_cycle(&self) -> Span {
+        self.cycles.values().copied().chain(self.cycle).max().unwrap_or_default()
+    }
+
+    /// After this time it stands, if its next piece is overdue. 0 for one with a state.
+    pub(super) fn overdue_max(&self) -> Span {
+        let by_cycle = Span(self.longest_cycle().0.saturating_mul(OVERDUE_CYCLES)).max(OVERDUE_MIN);
+        if self.runs_by_pieces() { self.stopped_after.unwrap_or(by_cycle) } else { Span::ZERO }
+    }
+
+    fn ranges(&self) -> impl Iterator<Item = (&str, ValueRange, &StateSpec)> {
+        self.states.iter().filter_map(|(key, state)| Some((key.as_str(), ValueRange::parse(key)?, state)))
+    }
+
+    /// The narrowest range that has a number.
+    fn range_of(&self, number: f64) -> Option<(&str, ValueRange, &StateSpec)> {
+        let around = self.ranges().filter(|(_, range, _)| range.contains(number));
+        around.min_by(|(_, a, _), (_, b, _)| a.compare_widths(b))
+    }
+
+    /// Whether its state is a measurement.
+    fn has_threshold(&self) -> bool {
+        self.ranges().any(|(_, range, _)| range.is_open())
+    }
+
+    /// The value of the state that stands for a number, unless that is one itself. A code in a range without a label is.
+    pub(super) fn name_of_number(&self, number: f64) -> Option<&str> {
+        let name = match self.range_of(number) {
+            Some((_, range, state)) if !range.is_open() && state.label.is_none() && number.fract() == 0.0 => None,
+            Some((key, ..)) => Some(key),
+            None => self.has_threshold().then_some("idle"),
+        };
+        name.filter(|_| !self.states.contains_key(&number.to_string()))
+    }
+
+    fn state_of(&self, value: &str) -> Option<&StateSpec> {
+        self.states.get(value).or_else(|| Some(self.range_of(value.trim().parse().ok()?)?.2))
+    }
+
     /// Whether the model or a known word says what a value of its state means.
     pub fn explains(&self, value: &str) -> bool {
-        self.states.contains_key(value) || ["true", "false"].contains(&value) || kind_of_word(value).is_some()
+        self.state_of(value).is_some() || ["true", "false", SILENT].contains(&value) || kind_of_word(value).is_some()
     }
 
     pub fn meaning_of(&self, metric: &str) -> Meaning {
@@ -109,11 +105,15 @@ impl MachineSpec {
         let mut meaning = Meaning::default();
         if is(&self.pieces) || is(&self.scrap) {
             let shortest = self.cycles.values().copied().chain(self.cycle).min();
+            // Scrap is counted in pieces.
+            let per_stroke = self.per_stroke_of.values().copied().chain(self.per_stroke).max();
+            let pace_max = PACE_MAX * f64::from(per_stroke.filter(|_| !is(&self.pieces)).unwrap_or(1));
             let rate_max =
-                shortest.map_or(RateLimit::Unknown, |cycle| RateLimit::Expected(PACE_MAX / cycle.as_secs_f64()));
+                shortest.map_or(RateLimit::Unknown, |cycle| RateLimit::Expected(pace_max / cycle.as_secs_f64()));
             meaning = Meaning { kind: Some(Kind::Counter), gap_max: self.max_gap, rate_max, since: None };
         } else if is(&self.state) {
-            meaning = Meaning { kind: Some(Kind::State), gap_max: self.max_gap, ..meaning };
+            let kind = if self.has_threshold() { Kind::Measurement } else { Kind::State };
+            meaning = Meaning { kind: Some(kind), gap_max: self.max_gap, ..meaning };
         } else if is(&self.product) {
             meaning.kind = Some(Kind::State);
         }
@@ -128,7 +128,8 @@ impl MachineSpec {
 
     /// The label and the kind of a value of its state.
     pub fn meaning<'a>(&'a self, value: &'a str) -> (&'a str, StateKind) {
-        match (self.states.get(value), value) {
+        match (self.state_of(value), value) {
+            (None, SILENT) => ("off", self.silence.unwrap_or(StateKind::NoData)),
             (Some(state), _) => (state.label.as_deref().unwrap_or(value), state.kind),
             (None, "true") => ("running", StateKind::Running),
             (None, "false") => ("idle", StateKind::Idle),

@@ -1,6 +1,6 @@
 //! What operators have said about a machine, and what that makes of its states.
 
-use super::{MachineSpec, StateKind, states::Course};
+use super::{MachineSpec, StateKind, course::Course};
 use crate::{
     correction::Added,
     time::{Span, Timestamp},

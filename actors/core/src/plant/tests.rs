@@ -7,11 +7,12 @@ use std::ops::RangeInclusive;
 use super::{
     calendar::Shift,
     clock::Date,
+    course::Course,
     day::{Input, Watch},
     figures::{Counted, Finished, Sheet},
     history::{History, Machine, Versions, Writer},
-    states::Course,
     stops::Entries,
+    strokes::Strokes,
     *,
 };
 use crate::{
@@ -27,6 +28,8 @@ pub struct Readings {
     pub scrap: Vec<Sample>,
     pub products: Vec<(Timestamp, String)>,
     pub entries: Entries,
+    /// The times of other signals.
+    pub heard: Vec<course::Period>,
 }
 
 fn plant(text: &str) -> Plant {
@@ -69,9 +72,23 @@ fn survey_shifts(
         let products = readings.entries.products_with(readings.products.clone());
         let mut sheet = Sheet::new(spec, shifts, Timestamp::MIN..Timestamp::MAX, &products);
         let mut stays = Stays::new(spec.meaning_of("state"));
-        let mut course = Course::new(Timestamp::MIN, Timestamp::MAX);
-        readings.states.iter().filter_map(|sample| stays.add(sample.clone())).for_each(|stay| course.add(&stay));
-        stays.finish(all[all.len() - 1].end).inspect(|stay| course.add(stay));
+        let mut course = Course::new(all[0].start.saturating_sub(crate::time::Span::from_secs(86_400)), Timestamp::MAX);
+        readings
+            .states
+            .iter()
+            .filter_map(|sample| stays.add(sample.clone()))
+            .for_each(|stay| course.add(&stay, Some(spec)));
+        stays.finish(all[all.len() - 1].end).inspect(|stay| course.add(stay, Some(spec)));
+        if spec.runs_by_pieces() {
+            let mut counter = Counter::new(spec.meaning_of("parts"));
+            let mut strokes = Strokes::new(spec, &products, course);
+            let mut steps = Vec::new();
+            readings.pieces.iter().for_each(|sample| counter.add(sample, &mut steps));
+            let last = counter.finish(&mut steps);
+            steps.iter().for_each(|step| strokes.add(step));
+            course = strokes.finish(last, all[all.len() - 1].end);
+        }
+        course.settle(spec, &course::without(&course.unheard(spec), readings.heard.iter().copied()));
         sheet.course(&course, &readings.entries, history);
         for (counted, samples) in [(Counted::Pieces, &readings.pieces), (Counted::Scrap, &readings.scrap)] {
             let mut counter = Counter::new(spec.meaning_of("parts"));
@@ -131,6 +148,9 @@ fn contradictions_are_named() {
         (r#"machines = [{ name = "a", from = "yesterday" }]"#, "machines[0].from"),
         (r#"machines = [{ name = "a", target = 0.85 }]"#, "machines[0].target"),
         (r#"machines = [{ name = "a", cycles = { cup = "1s" } }]"#, "machines[0].cycles"),
+        (r#"machines = [{ name = "a", pieces = "n", stopped_after = "2m" }]"#, "machines[0].stopped_after"),
+        (r#"machines = [{ name = "a", state = "s", silence = "running" }]"#, "machines[0].silence"),
+        (r#"machines = [{ name = "a", pieces = "n", per_stroke = 0 }]"#, "machines[0].per_stroke"),
         (r#"reports = [{ name = "a", receiver = "nobody" }]"#, "reports[0].receiver"),
     ] {
         let places = Vec::from_iter(plant(text).spec.problems(&[], &[]).into_iter().map(|problem| problem.place));

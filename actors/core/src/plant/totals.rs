@@ -5,10 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::signal::{Doubts, Reason};
-
-/// From this share of doubted pieces or unknown time on, figures are shown as approximate.
-pub(super) const NOTICEABLE: f64 = 0.01;
+use crate::signal::{Doubts, NOTICEABLE, Reason};
 
 /// The first six times add up to the length of the shifts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
@@ -194,7 +191,11 @@ impl Totals {
         if is_unexplained || of_counters && self.doubts.amount().is_none_or(|amount| amount >= noticeable) {
             return Some(Vec::from_iter(self.doubts.reasons().into_iter().map(Reason::explanation)).join("; "));
         }
-        let unknown = 1.0 - self.ratios().known?;
+        let Ratios { performance, known, .. } = self.ratios();
+        if performance > Some(1.0 + NOTICEABLE) {
+            return Some(Reason::Performance.explanation().to_owned());
+        }
+        let unknown = 1.0 - known?;
         (unknown >= NOTICEABLE).then(|| format!("{:.0} % of the time has no readings", unknown * 100.0))
     }
 

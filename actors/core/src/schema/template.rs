@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use super::DeviceTypeSpec;
 use crate::{
     description::Scalar,
-    plant::{DashboardSpec, MachineSpec, MetricLook, StateSpec, TileSpec},
+    plant::{DashboardSpec, MachineSpec, MetricLook, StateKind, StateSpec, TileSpec},
     time::Span,
 };
 
@@ -53,6 +53,19 @@ pub struct MachineDefaults {
     /// The ideal time for one piece of each product. Default: empty.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub cycles: BTreeMap<String, Span>,
+    /// The pieces that one count of `pieces` stands for. Default: 1.
+    #[schemars(range(min = 1))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub per_stroke: Option<u32>,
+    /// The same for each product. Default: empty.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub per_stroke_of: BTreeMap<String, u32>,
+    /// Without a `state`, a machine stands when its next piece is overdue by this time. Default: two cycles, and at least 1m.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stopped_after: Option<Span>,
+    /// As what the time counts in which a machine sends nothing. Default: unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silence: Option<StateKind>,
     /// Shorter stops lower the performance instead of the availability. Default: unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub short_stop: Option<Span>,
@@ -132,6 +145,10 @@ impl DeviceTypeSpec {
         machine.scrap = metric(&own.scrap, &common.scrap);
         machine.product = metric(&own.product, &common.product);
         machine.cycle = own.cycle.or(common.cycle);
+        machine.per_stroke = own.per_stroke.or(common.per_stroke);
+        machine.per_stroke_of = common.per_stroke_of.clone().into_iter().chain(own.per_stroke_of.clone()).collect();
+        machine.stopped_after = own.stopped_after.or(common.stopped_after);
+        machine.silence = own.silence.or(common.silence);
         machine.short_stop = own.short_stop.or(common.short_stop);
         machine.target = own.target.or(common.target);
         machine.max_gap = own.max_gap.or(common.max_gap);

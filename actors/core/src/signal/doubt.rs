@@ -67,13 +67,13 @@ impl Reason {
             Reason::Dip => "the counter fell a little, and counts again above its earlier level",
             Reason::Replacement => "the counter fell to another level, as if it was replaced",
             Reason::Jump => "the counter rose by more than is plausible",
-            Reason::Restart => "the counter fell, and it is unclear whether it has restarted",
+            Reason::Restart => "the counter has restarted, and it is unclear what it counted before that",
             Reason::Gap => "readings are missing, so it is unknown when the counter rose",
             Reason::Unit => "the unit changed, and values are not converted",
             Reason::Late => "a reading arrived too late to be counted",
             Reason::Deleted => "retention has deleted the events, and only aggregates remain",
             Reason::NoReadings => "a counter has no readings",
-            Reason::NoState => "pieces were made while the state was unknown",
+            Reason::NoState => "pieces were made while the machine stood, or while its state was unknown",
             Reason::Performance => "there are more pieces than the cycle allows",
             Reason::Correction => "a correction begins or ends among deleted events, whose aggregate is left out",
             Reason::Unexplained => "the model does not say what a value of the state means, so it counts as idle",
@@ -86,6 +86,17 @@ impl Reason {
 impl Doubt {
     pub fn new(reason: Reason, start: Timestamp, end: Timestamp, amount: Option<f64>) -> Doubt {
         Doubt { reason, start: start.as_millis(), end: end.as_millis(), amount }
+    }
+
+    #[must_use]
+    pub fn times(self, factor: f64) -> Doubt {
+        Doubt { amount: self.amount.map(|amount| amount * factor.abs()), ..self }
+    }
+
+    /// One for both, with the reason of this one.
+    pub(super) fn joined(self, other: Doubt) -> Doubt {
+        let amount = self.amount.zip(other.amount).map(|(a, b)| a + b);
+        Doubt { start: self.start.min(other.start), end: self.end.max(other.end), amount, ..self }
     }
 
     pub fn overlaps(&self, start: Timestamp, end: Timestamp) -> bool {
@@ -130,11 +141,7 @@ impl Doubts {
             .rfind(|listed| listed.reason == doubt.reason)
             .filter(|listed| is_full || is_near(listed))
         {
-            Some(listed) => {
-                listed.start = listed.start.min(doubt.start);
-                listed.end = listed.end.max(doubt.end);
-                listed.amount = listed.amount.zip(doubt.amount).map(|(a, b)| a + b);
-            }
+            Some(listed) => *listed = listed.joined(doubt),
             None => self.0.push(doubt),
         }
     }
@@ -146,5 +153,11 @@ impl Doubts {
     /// By how much the figure can be wrong. `None` when nothing limits that.
     pub fn amount(&self) -> Option<f64> {
         self.0.iter().map(|doubt| doubt.amount).sum()
+    }
+}
+
+impl Extend<Doubt> for Doubts {
+    fn extend<I: IntoIterator<Item = Doubt>>(&mut self, more: I) {
+        more.into_iter().for_each(|doubt| self.add(doubt));
     }
 }

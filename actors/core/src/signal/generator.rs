@@ -48,6 +48,12 @@ pub enum Style {
     Daily,
     /// Energy, which is read at each border.
     Meter,
+    /// Gas: a trickle, and bursts of a hundred times as much.
+    Bursts,
+    /// Bottles, from 0 again at each border, and read rarely. The reading at a border comes before the reset, or after it.
+    Shifts { is_read_before: bool },
+    /// Like `Daily`, but it works only by day and sends nothing at night.
+    Solar,
 }
 
 /// What goes wrong between a counter and the node.
@@ -55,6 +61,8 @@ pub enum Style {
 pub enum Dirt {
     /// A few readings have this value.
     Glitch { value: f64, readings: usize },
+    /// A logger stores means, and the counter has read 0 for a part of each. `seed` draws the parts.
+    Ramp { readings: usize, seed: u64 },
     /// The counter continues at another level.
     Offset(f64),
     /// So many readings are lost.
@@ -86,7 +94,10 @@ impl Machine {
     /// It has three periods between its borders, and some time around them.
     pub fn draw(dice: &mut Dice, start: Timestamp) -> Machine {
         let near_the_end = dice.below(300) as u32;
-        let style = match dice.below(8) {
+        let style = match dice.below(11) {
+            8 => Style::Bursts,
+            9 => Style::Shifts { is_read_before: dice.below(2) == 0 },
+            10 => Style::Solar,
             0 | 1 => Style::Total(dice.pick(&[0, 700, 482_000])),
             2 => Style::Wrapping { first: u32::from(u16::MAX) - near_the_end, bits: 16, is_signed: false },
             3 => Style::Wrapping { first: i16::MAX as u32 - near_the_end, bits: 16, is_signed: true },
@@ -97,7 +108,8 @@ impl Machine {
         };
         let (period_ms, cycle_ms, every_ms) = match style {
             Style::Meter => (30 * DAY_MS, HOUR_MS, Some(30 * DAY_MS)),
-            Style::Daily => (DAY_MS, HOUR_MS, Some(dice.pick(&[300, 900]) * SECOND_MS)),
+            Style::Shifts { .. } => (8 * HOUR_MS, dice.pick(&[480, 530, 2500]), Some(900 * SECOND_MS)),
+            Style::Daily | Style::Bursts | Style::Solar => (DAY_MS, HOUR_MS, Some(dice.pick(&[300, 900]) * SECOND_MS)),
             _ => {
                 let cycle_ms = dice.pick(&[2500, 10_000, 45_000, 480_000]);
                 let every_ms = dice.pick(&[None, Some(10 * SECOND_MS), Some(60 * SECOND_MS)]);
@@ -117,8 +129,16 @@ impl Machine {
         while ms < end_ms {
             let is_running = changes.len() % 2 == 0;
             changes.push((at(ms), is_running));
-            let length_max = if is_running { period_ms } else { period_ms / 3 };
+            let length_max = match (style, is_running) {
+                (Style::Bursts, true) => HOUR_MS,
+                (_, true) => period_ms,
+                (_, false) => period_ms / 3,
+            };
             ms += (length_max / 20 + dice.below(length_max as u64) as i64) / SECOND_MS * SECOND_MS;
+        }
+        if style == Style::Solar {
+            let hours = (0..end_ms / DAY_MS).flat_map(|day| [(24 * day + 6, true), (24 * day + 18, false)]);
+            changes = [(0, false)].into_iter().chain(hours).map(|(hour, runs)| (at(hour * HOUR_MS), runs)).collect();
         }
         let cycle = Span::from_millis(cycle_ms);
         Machine { style, cycle, changes, end: at(end_ms), borders, every: every_ms.map(Span::from_millis) }
@@ -134,7 +154,13 @@ impl Machine {
     /// What it has made or used up to and including a time.
     pub fn made(&self, until: Timestamp) -> f64 {
         let cycles = self.running(until).0 as f64 / self.cycle.0 as f64;
-        if matches!(self.style, Style::Daily | Style::Meter) { (cycles * 64.0).floor() / 64.0 } else { cycles.floor() }
+        match self.style {
+            Style::Daily | Style::Meter | Style::Solar => (cycles * 64.0).floor() / 64.0,
+            Style::Bursts => {
+                ((cycles + until.since(self.changes[0].0).as_secs_f64() / 360_000.0) * 1024.0).floor() / 1024.0
+            }
+            _ => cycles.floor(),
+        }
     }
 
     /// What its counter shows.
@@ -149,8 +175,12 @@ impl Machine {
             }
             Style::Orders(size) if made > 0.0 => (made - 1.0) % f64::from(size) + 1.0,
             Style::Orders(_) => 0.0,
-            Style::Daily => made - self.borders.iter().rfind(|border| **border < time).map_or(0.0, |at| self.made(*at)),
-            Style::Meter => 5000.0 + made,
+            Style::Daily | Style::Solar | Style::Shifts { .. } => {
+                let is_read_after = self.style == Style::Shifts { is_read_before: false };
+                let reset = self.borders.iter().rfind(|border| **border < time || is_read_after && **border == time);
+                made - reset.map_or(0.0, |at| self.made(*at))
+            }
+            Style::Meter | Style::Bursts => 5000.0 + made,
         }
     }
 
@@ -159,6 +189,9 @@ impl Machine {
         let start = self.changes[0].0;
         let each = |every: Span| (0..=self.end.since(start).0 / every.0).map(move |n| Timestamp(start.0 + n * every.0));
         match self.every {
+            Some(every) if self.style == Style::Solar => {
+                each(every).filter(|time| (5..19).contains(&(time.since(start).as_millis() / HOUR_MS % 24))).collect()
+            }
             Some(every) => each(every).collect(),
             None => {
                 let mut times = vec![start];
@@ -198,6 +231,10 @@ impl Dirt {
         }
     }
 
+    pub fn draw_ramp(dice: &mut Dice) -> Dirt {
+        Dirt::Ramp { readings: dice.pick(&[2, 3, 6, 20]), seed: dice.below(u64::MAX) }
+    }
+
     /// A place for dirt, which is often just before a border.
     pub fn place(dice: &mut Dice, readings: &[Reading], borders: &[Timestamp]) -> usize {
         let border = dice.pick(borders);
@@ -210,6 +247,10 @@ impl Dirt {
         match self {
             Dirt::Glitch { value, readings: count } => {
                 readings[at..].iter_mut().take(count).for_each(|reading| reading.value = value);
+            }
+            Dirt::Ramp { readings: count, seed } => {
+                let mut dice = Dice(seed);
+                readings[at..].iter_mut().take(count).for_each(|reading| reading.value *= dice.below(15) as f64 / 15.0);
             }
             Dirt::Offset(offset) => readings[at..].iter_mut().for_each(|reading| reading.value += offset),
             Dirt::Outage(count) => drop(readings.drain(at..(at + count).min(readings.len() - 1))),

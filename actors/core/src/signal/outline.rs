@@ -4,7 +4,8 @@
 //! levels, and only the steps between those are replaced by their total. Parts merge by union, and the rules run afterwards.
 
 use super::{
-    CONTEXT_LEVELS, Counter, Doubt, KNOWN_MIN, Meaning, Reason, Remains, Sample, Step, Total, counter::SUSPICIOUS,
+    CONTEXT_LEVELS, Counter, Doubt, KNOWN_MIN, Meaning, Reason, Remains, Sample, Shortfall, Step, Total,
+    judge::SUSPICIOUS,
 };
 use crate::window::ExactSum;
 
@@ -157,12 +158,15 @@ impl Outline {
         let (first, last) = ends(true).or_else(|| ends(false))?;
         let mut total = Total { since: steps[first].end, ..Total::default() };
         let mut amount = ExactSum::default();
+        let mut shortfall = Shortfall::default();
         for step in &steps[first + 1..=last] {
+            shortfall.add(step.shortfall());
             amount.add(step.amount);
             total.has_gap |= step.is_gap;
             total.doubts.add_all(&step.doubts);
         }
         total.amount = amount.value();
+        total.doubts.extend(shortfall.doubt_of(total.amount));
         let [start, end] = [first, last].map(|at| self.samples.partition_point(|sample| sample.time < steps[at].end));
         let rise = self.samples[end].count()? - self.samples[start].count()?;
         total.has_only_risen = total.doubts.is_empty() && is_close(total.amount, rise);

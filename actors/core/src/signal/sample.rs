@@ -79,6 +79,12 @@ pub fn unit_hash(unit: &str) -> u32 {
     if unit.is_empty() { 0 } else { crc32fast::hash(unit.as_bytes()).max(1) }
 }
 
+/// Whether a word in the place of a number only says that there is no reading.
+pub fn is_outage(text: &str) -> bool {
+    const WORDS: [&str; 6] = ["unavailable", "unknown", "undefined", "invalid", "offline", "bad"];
+    WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
+}
+
 impl Sample {
     pub fn new(time: Timestamp, value: Option<Datum>) -> Sample {
         Sample { time, value, unit: 0, remains: None }

@@ -1,3 +1,6 @@
+mod kinds;
+mod laws;
+
 use std::ops::Range;
 
 use super::{
@@ -5,7 +8,7 @@ use super::{
     *,
 };
 use crate::{
-    correction::{Action, Added, Book, tests as corrections},
+    correction::{Action, Added, Adjustments, Book, tests as corrections},
     planted::{self, Bug},
     readings::{Aggregate, Run, Values},
     time::Timestamp,
@@ -57,7 +60,7 @@ fn remains_of_counter(readings: &[Reading], run_length: usize) -> Vec<Sample> {
 fn total(steps: &[Step], start: Timestamp, end: Timestamp) -> Share {
     let mut total = Share::default();
     steps.iter().for_each(|step| total.add(&step.share(start, end)));
-    total
+    total.finish()
 }
 
 fn whole(steps: &[Step]) -> Share {
@@ -76,6 +79,8 @@ fn check(rate_max: RateLimit, values: &[i64], amount: f64, reasons: &[Reason]) {
 fn each_row_of_the_table_holds() {
     let unknown = RateLimit::Unknown;
     check(unknown, &[482_000, 0, 0, 482_003], 3.0, &[]);
+    check(unknown, &[482_000, 90_000, 0, 482_003], 3.0, &[]);
+    check(unknown, &[51_000, 52_700, 54_400, 1700, 3400], 6800.0, &[]);
     check(unknown, &[32_767, -32_768], 1.0, &[]);
     check(unknown, &[5, 0, 1], 1.0, &[]);
     check(unknown, &[5, 0, 5], 5.0, &[Reason::Restart]);
@@ -117,6 +122,7 @@ fn a_reading_at_a_border_closes_the_time_before_it() {
     assert_eq!([0, 1, 2].map(|at| total(&steps, month(at), month(at + 1)).amount), [900.0, 800.0, 0.0]);
 }
 
+#[derive(Clone)]
 struct Plant {
     machine: Machine,
     meaning: Meaning,
@@ -149,18 +155,31 @@ impl Plant {
     fn is_true(&self, readings: &[Sample], excused: f64) -> Result<(), String> {
         for (period, figure) in self.machine.borders.windows(2).zip(self.figures(readings)) {
             let truth = self.machine.made(period[1]) - self.machine.made(period[0]);
-            let within =
-                Vec::from_iter(self.clean.iter().copied().filter(|of| (period[0]..=period[1]).contains(&of.time)));
-            let restarts = self.restarts(&within);
+            // No reading tells on which side of a border its step was counted.
+            let unread = |border: Timestamp| {
+                let last = self.clean.iter().rfind(|reading| reading.time <= border);
+                self.machine.made(border) - last.map_or(0.0, |last| self.machine.made(last.time))
+            };
             let Some(doubted) = figure.doubts.amount().filter(|_| figure.known >= period[1].since(period[0])) else {
                 continue;
             };
-            let allowed = (2 + restarts) as f64 * self.step() + doubted + excused;
+            let allowed =
+                NOTICEABLE * truth + unread(period[0]) + unread(period[1]) + self.untold(period) + doubted + excused;
             if (figure.amount - truth).abs() > allowed {
                 return Err(format!("{truth} were made, and the figure is {figure:?}"));
             }
         }
         Ok(())
+    }
+
+    /// What restarts lose in a period where no reading shows it: at its start, or when the machine has just become faster.
+    fn untold(&self, period: &[Timestamp]) -> f64 {
+        let made = |pair: &[Reading]| self.machine.made(pair[1].time) - self.machine.made(pair[0].time);
+        let restarts = self.clean.windows(3).filter(|three| three[2].value < three[1].value && three[2].value >= 0.0);
+        let within = restarts.filter(|three| period[0] < three[2].time && three[1].time < period[1]);
+        let untold =
+            within.filter(|three| three[1].time <= period[0] || made(&three[1..]) > three[1].value - three[0].value);
+        untold.map(|three| (made(&three[1..]) - three[2].value).max(0.0)).sum()
     }
 
     /// Returns the readings, and what the dirt can cost without being seen.
@@ -202,6 +221,14 @@ impl Plant {
             Dirt::Offset(offset) if offset.abs() <= 10.0 * self.step() => {
                 offset.abs() * (1 + self.restarts(&readings[at..])) as f64
             }
+            // Nothing tells how large a burst was.
+            Dirt::Offset(_) if self.machine.style == Style::Bursts => made_in(0),
+            // The readings around a restart show what it has lost.
+            Dirt::Outage(_) | Dirt::Offset(_)
+                if matches!(self.machine.style, Style::Shifts { .. } | Style::Orders(_)) =>
+            {
+                self.step()
+            }
             _ => 0.0,
         }
     }
@@ -219,38 +246,37 @@ impl Plant {
     }
 }
 
-fn clean_signals_are_true_and_have_no_doubts(seed: u64) -> Result<(), String> {
-    let plant = Plant::draw(seed);
+fn clean_signals_are_true_and_have_no_doubts(plant: Plant) -> Result<(), String> {
     let samples = samples_of(&plant.clean);
     plant.is_true(&samples, 0.0)?;
-    match plant.figures(&samples).into_iter().find(|figure| !figure.doubts.is_empty()) {
+    let can_lose = matches!(plant.machine.style, Style::Orders(_) | Style::Shifts { is_read_before: false });
+    let is_doubted = |figure: &Share| figure.doubts.iter().any(|doubt| !can_lose || doubt.reason != Reason::Restart);
+    match plant.figures(&samples).into_iter().find(is_doubted) {
         Some(figure) => Err(format!("a clean signal has {figure:?}")),
         None => Ok(()),
     }
 }
 
-fn dirty_signals_are_true_or_doubted(seed: u64) -> Result<(), String> {
-    let mut plant = Plant::draw(seed);
+fn dirty_signals_are_true_or_doubted(mut plant: Plant) -> Result<(), String> {
     let (readings, excused) = plant.dirty();
     plant.is_true(&samples_of(&readings), excused)
 }
 
-fn deleted_signals_are_true_or_doubted(seed: u64) -> Result<(), String> {
-    let mut plant = Plant::draw(seed);
+fn deleted_signals_are_true_or_doubted(mut plant: Plant) -> Result<(), String> {
     let (readings, excused) = plant.dirty();
     let run_length = plant.dice.pick(&[7, 100, 5000]);
     plant.is_true(&remains_of_counter(&readings, run_length), excused)?;
     let [clean, remains] = [samples_of(&plant.clean), remains_of_counter(&plant.clean, run_length)];
     let [expected, found] = [clean, remains].map(|samples| whole(&steps_of(Meaning::default(), &samples)));
     // A counter that restarts between most of its readings is taken for a measurement.
-    let is_doubted = !found.doubts.is_empty() && matches!(plant.machine.style, Style::Orders(_) | Style::Daily);
+    let is_doubted = !found.doubts.is_empty()
+        && matches!(plant.machine.style, Style::Orders(_) | Style::Daily | Style::Shifts { .. });
     let is_same = found.amount == expected.amount && found.doubts.is_empty() == expected.doubts.is_empty();
     if is_same || is_doubted { Ok(()) } else { Err(format!("{found:?} instead of {expected:?}")) }
 }
 
 /// Readings of the state are lost, and later the others are deleted.
-fn running_times_are_true_or_not_known(seed: u64) -> Result<(), String> {
-    let Plant { machine, mut dice, .. } = Plant::draw(seed);
+fn running_times_are_true_or_not_known(Plant { machine, mut dice, .. }: Plant) -> Result<(), String> {
     let mut readings =
         Vec::from_iter(machine.states().into_iter().map(|(time, is_running)| (time, Value::Bool(is_running))));
     // Nothing shows that a change was lost, and the slowest meters tell nothing of a state.
@@ -282,27 +308,30 @@ fn running_times_are_true_or_not_known(seed: u64) -> Result<(), String> {
     if from_remains == from_events { Ok(()) } else { Err(format!("{from_remains:?} instead of {from_events:?}")) }
 }
 
-fn a_lone_glitch_changes_nothing(seed: u64) -> Result<(), String> {
-    let mut plant = Plant::draw(seed);
+fn a_lone_glitch_changes_nothing(mut plant: Plant) -> Result<(), String> {
     let at = Dirt::place(&mut plant.dice, &plant.clean, &plant.machine.borders);
     // Near 0 it looks like a restart, and at the ends nothing shows that it is a lone one.
-    let is_far = plant.clean[at].value.abs() > 1000.0 && (1..plant.clean.len() - 1).contains(&at);
-    if !is_far || plant.machine.style == Style::Meter {
+    let is_far =
+        plant.clean[at].value.abs() > (5.0 * plant.step()).max(1000.0) && (1..plant.clean.len() - 1).contains(&at);
+    // The last reading before a restart has a step that no other one has.
+    let is_last =
+        || matches!(plant.machine.style, Style::Shifts { .. }) && plant.restarts(&plant.clean[at..=at + 1]) > 0;
+    if !is_far || is_last() || plant.machine.style == Style::Meter {
         return Ok(());
     }
     let mut readings = plant.clean.clone();
     Dirt::Glitch { value: plant.dice.pick(&[0.0, 9e8]), readings: 1 }.apply(&mut readings, at);
     let [clean, found] =
         [&plant.clean, &readings].map(|readings| whole(&steps_of(plant.meaning, &samples_of(readings))));
-    if found.amount == clean.amount && found.doubts.is_empty() {
+    let can_lose = matches!(plant.machine.style, Style::Shifts { .. });
+    if found.amount == clean.amount && found.doubts.iter().all(|doubt| can_lose && doubt.reason == Reason::Restart) {
         Ok(())
     } else {
         Err(format!("{found:?} instead of {}", clean.amount))
     }
 }
 
-fn parts_give_the_same_total_or_a_doubt(seed: u64) -> Result<(), String> {
-    let mut plant = Plant::draw(seed);
+fn parts_give_the_same_total_or_a_doubt(mut plant: Plant) -> Result<(), String> {
     let (readings, _) = plant.dirty();
     let expected = whole(&steps_of(Meaning::default(), &samples_of(&readings)));
     let mut parts = Vec::new();
@@ -326,6 +355,12 @@ fn parts_give_the_same_total_or_a_doubt(seed: u64) -> Result<(), String> {
     parts.iter().for_each(|part| all.merge(part));
     let found = whole(&all.steps(Meaning::default()));
     let is_same = found.amount == expected.amount && found.doubts.is_empty() == expected.doubts.is_empty();
+    // Each total judges what its own restarts have lost.
+    let is_slight = |of: &Share| {
+        of.doubts.iter().all(|doubt| doubt.reason == Reason::Restart)
+            && of.doubts.amount().is_some_and(|amount| amount < 2.0 * NOTICEABLE * of.amount)
+    };
+    let is_same = is_same || found.amount == expected.amount && is_slight(&found) && is_slight(&expected);
     if is_same || !found.doubts.is_empty() && readings != plant.clean {
         Ok(())
     } else {
@@ -334,8 +369,7 @@ fn parts_give_the_same_total_or_a_doubt(seed: u64) -> Result<(), String> {
 }
 
 /// An operator who knows the truth corrects each fault, the newest first.
-fn corrections_restore_the_truth_and_undoing_the_former_figures(seed: u64) -> Result<(), String> {
-    let mut plant = Plant::draw(seed);
+fn corrections_restore_the_truth_and_undoing_the_former_figures(mut plant: Plant) -> Result<(), String> {
     let mut readings = plant.clean.clone();
     let mut remedies = Vec::new();
     for _ in 0..=plant.dice.below(2) {
@@ -349,7 +383,9 @@ fn corrections_restore_the_truth_and_undoing_the_former_figures(seed: u64) -> Re
             (start.0..last.0 + 1, Action::Replace { values, unit: String::new() })
         };
         match dirt {
-            Dirt::Glitch { readings: count, .. } | Dirt::Outage(count) => remedies.push(replaced(count)),
+            Dirt::Glitch { readings: count, .. } | Dirt::Ramp { readings: count, .. } | Dirt::Outage(count) => {
+                remedies.push(replaced(count))
+            }
             // Readings of one time cannot be told apart.
             Dirt::Offset(_) if at > 0 && readings[at - 1].time == start => continue,
             Dirt::Offset(offset) => remedies.push((start.0..i64::MAX, Action::Scale { factor: 1.0, offset: -offset })),
@@ -382,7 +418,8 @@ fn only_an_amount_at_the_end_of_a_doubt_settles_it() {
     let samples =
         Vec::from_iter((1..).zip([99.0, 100.0, 90_000.0, 90_001.0]).map(|(n, x)| Sample::of_number(at(n), x)));
     let is_doubted = |second: i64| {
-        let mut counter = Counter::new(Meaning::default()).settled_by(&[Added { time: at(second), amount: 0.0 }]);
+        let adjustments = Adjustments { added: vec![Added { time: at(second), amount: 0.0 }], scaled: Vec::new() };
+        let mut counter = Counter::new(Meaning::default()).adjusted(&adjustments);
         let mut steps = Vec::new();
         samples.iter().for_each(|sample| counter.add(sample, &mut steps));
         counter.finish(&mut steps);
@@ -391,9 +428,12 @@ fn only_an_amount_at_the_end_of_a_doubt_settles_it() {
     assert_eq!([2, 3, 4].map(is_doubted), [true, false, true]);
 }
 
-type Property = fn(u64) -> Result<(), String>;
+type Property = fn(Plant) -> Result<(), String>;
 
-const PROPERTIES: [(&str, Property); 7] = [
+const PROPERTIES: [(&str, Property); 10] = [
+    ("rising", laws::a_counter_that_never_falls_counts_last_minus_first),
+    ("return", laws::a_return_cancels_what_lay_between),
+    ("range", laws::figures_do_not_depend_on_the_range_and_add_up),
     ("corrected", corrections_restore_the_truth_and_undoing_the_former_figures),
     ("deleted", deleted_signals_are_true_or_doubted),
     ("state", running_times_are_true_or_not_known),
@@ -406,9 +446,10 @@ const PROPERTIES: [(&str, Property); 7] = [
 fn failures(seeds: Range<u64>) -> Vec<String> {
     let mut failures = Vec::new();
     for seed in seeds {
+        let plant = Plant::draw(seed);
         for (name, property) in PROPERTIES {
-            if let Err(why) = property(seed) {
-                let Plant { machine, meaning, .. } = Plant::draw(seed);
+            if let Err(why) = property(plant.clone()) {
+                let Plant { machine, meaning, .. } = &plant;
                 failures.push(format!(
                     "{name} {seed}: {:?} {:?} {:?} {:?}: {why}",
                     machine.style,

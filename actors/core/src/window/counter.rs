@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::exact::ExactSum;
 use crate::{
-    signal::{CONTEXT_LEVELS, Doubts, Meaning, Outline, Remains, Sample, Total},
+    signal::{CONTEXT_LEVELS, Doubts, Meaning, Outline, Remains, Sample, Shortfall, Total},
     time::Timestamp,
 };
 
@@ -120,12 +120,15 @@ impl Counter {
         }
         let mut sum = ExactSum::default();
         let mut doubts = Doubts::default();
+        let mut shortfall = Shortfall::default();
         for step in self.outline.steps(meaning).iter().filter(|step| step.end >= start) {
             // Readings that are close to the largest number have no finite difference.
-            sum.add(step.amount.min(f64::MAX));
+            sum.add(step.amount.clamp(f64::MIN, f64::MAX));
+            shortfall.add(step.shortfall());
             doubts.add_all(&step.doubts);
         }
         let amount = sum.value();
+        doubts.extend(shortfall.doubt_of(amount));
         Some(Increase { amount, rate: per_second(amount), doubts })
     }
 

@@ -100,7 +100,8 @@ fn counters_of(spec: &WindowSpec, device: &Description) -> BTreeMap<String, Mean
     {
         let meaning = metric.meaning();
         let has_limit = meaning.rate_max != RateLimit::Unknown || meaning.gap_max.is_some();
-        if meaning.kind == Some(Kind::Amount) || meaning.since.is_some() || has_limit {
+        let has_own_rules = meaning.kind.is_some_and(|kind| kind.counts() && kind != Kind::Counter);
+        if has_own_rules || meaning.since.is_some() || has_limit {
             counters.insert(name.clone(), meaning);
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millpond_api::Services;
-use millpond_core::{correction::Added, description::Description, time::Span};
+use millpond_core::{correction::Adjustments, description::Description, time::Span};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_query::{
@@ -33,8 +33,8 @@ impl Pages for NodeSource {
         self.node.queries.query(query).await
     }
 
-    fn added(&self, device: &str, query: &Query) -> Vec<Added> {
-        self.node.queries.added(device, query)
+    fn adjustments(&self, device: &str, query: &Query) -> Adjustments {
+        self.node.queries.adjustments(device, query)
     }
 }
 

@@ -2,7 +2,10 @@
 //!
 //! OPC servers, SCADA systems and gateways send lists of them, with different keys.
 
-use std::borrow::Cow;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use millpond_core::{batch::UNTIMED, value::Quality};
 
@@ -13,6 +16,7 @@ use super::{
 use crate::{
     PayloadError, number, quality,
     row::Field,
+    series_keys::is_series_key,
     sheet::{Own, Sheet},
     tape::View,
     time::{self, Moment},
@@ -35,6 +39,15 @@ const NAME_KEYS: [&str; 14] = [
     "metric",
     "id",
 ];
+/// Further keys for the name in a row that is a single value, with the key of that value.
+const ROW_KEYS: [(&str, &[&str]); 5] = [
+    ("metric_name", &VALUE_KEYS),
+    ("metricName", &VALUE_KEYS),
+    ("entity_id", &["value", "state"]),
+    ("tagPath", &VALUE_KEYS),
+    ("path", &VALUE_KEYS),
+];
+const PATH_KEYS: [&str; 2] = ["path", "tagPath"];
 const VALUE_KEYS: [&str; 3] = ["value", "val", "v"];
 /// Keys for several values of one name.
 const SERIES_KEYS: [&str; 3] = ["propertyValues", "samples", "datapoints"];
@@ -113,6 +126,8 @@ pub(super) struct Sample<'t> {
     is_text: bool,
     /// The record that contains the value: its other content is named after it.
     record: Option<View<'t>>,
+    /// The position of its name in the record, if one of [`ROW_KEYS`] has it.
+    name_at: Option<usize>,
 }
 
 impl<'t> Sample<'t> {
@@ -140,7 +155,11 @@ impl<'t> Sample<'t> {
             _ => leaves(self.value, path, sheet)?,
         }
         sheet.unit = unit_before;
-        for (key, value) in self.record.into_iter().flat_map(View::entries).filter(|(key, _)| !is_part(key)) {
+        let is_used =
+            |value: &View<'_>| self.name_at.is_some_and(|at| [at, self.value.position()].contains(&value.position()));
+        for (key, value) in
+            self.record.into_iter().flat_map(View::entries).filter(|(key, value)| !is_part(key) && !is_used(value))
+        {
             let length = path.down(key)?;
             leaves(value, path, sheet)?;
             path.up(length);
@@ -187,13 +206,22 @@ pub(super) fn of_record<'t>(view: View<'t>, is_named: bool) -> Option<Sample<'t>
     if is_named {
         return of_object(view);
     }
-    let (_, value) = find(view, &VALUE_KEYS)?;
-    let name = name_of(view, &NAME_KEYS[..NAME_KEYS.len() - 1])?;
+    let usual = || {
+        let (_, value) = find(view, &VALUE_KEYS)?;
+        Some((name_of(view, &NAME_KEYS[..NAME_KEYS.len() - 1])?, None, value))
+    };
+    let of_row = |(key, values): &(&str, &[&str])| {
+        let (_, name) = find(view, &[key])?;
+        Some((name_in(name.field()?)?, Some(name.position()), find(view, values)?.1))
+    };
+    let has_row_key = || view.entries().any(|(key, _)| is_series_key(key));
+    let (name, name_at, value) = usual().or_else(|| has_row_key().then(|| ROW_KEYS.iter().find_map(of_row))?)?;
     // With other numbers next to it, it is a row with a readable name.
     let is_number =
         |value: View<'_>| matches!(value.field(), Some(Field::Unsigned(_) | Field::Signed(_) | Field::Float(_)));
-    let is_single = view.entries().all(|(key, value)| is_part(key) || !is_number(value));
-    is_single.then(|| Sample { name: Some(name), record: Some(view), ..of_value(view, value) })
+    let is_single =
+        view.entries().all(|(key, other)| is_part(key) || other.position() == value.position() || !is_number(other));
+    is_single.then(|| Sample { name: Some(name), record: Some(view), name_at, ..of_value(view, value) })
 }
 
 /// Whether a list contains values with names. Some of them may currently have no value.
@@ -209,8 +237,10 @@ pub(super) fn are_named(list: View<'_>) -> bool {
 pub(super) fn read_list<'t>(list: View<'t>, path: &mut Path, sheet: &mut Sheet<'t>) -> Result<(), PayloadError> {
     let prefix = path.without(&CONTAINERS).len();
     let inner = path.name.split_off(prefix);
+    let namesakes = namesakes(list);
     for item in list.items() {
         let Some(name) = name_of(item, &NAME_KEYS) else { continue };
+        let name = namesakes.contains(&name).then(|| name_of(item, &PATH_KEYS)).flatten().unwrap_or(name);
         if let Some((_, value)) = find(item, &VALUE_KEYS) {
             let sample = Sample { name: Some(name), is_listed: true, ..of_value(item, value) };
             sample.write(path, sheet)?;
@@ -224,6 +254,14 @@ pub(super) fn read_list<'t>(list: View<'t>, path: &mut Path, sheet: &mut Sheet<'
     }
     path.name.push_str(&inner);
     Ok(())
+}
+
+/// The names that values with different paths have.
+fn namesakes(list: View<'_>) -> BTreeSet<Cow<'_, str>> {
+    let mut paths = BTreeMap::new();
+    let items = list.items().map_while(|item| Some((name_of(item, &PATH_KEYS)?, name_of(item, &NAME_KEYS)?)));
+    let differing = items.filter(|(path, name)| paths.entry(name.clone()).or_insert_with(|| path.clone()) != path);
+    differing.map(|(_, name)| name).collect()
 }
 
 fn name_of<'t>(item: View<'t>, keys: &[&str]) -> Option<Cow<'t, str>> {
@@ -251,7 +289,17 @@ pub(super) fn of_value<'t>(around: View<'t>, value: View<'t>) -> Sample<'t> {
     let declared = find(around, &["dataType", "type"]).and_then(|(_, name)| name.text());
     let is_text =
         declared.is_some_and(|name| name.eq_ignore_ascii_case("string")) || value.get("stringValue").is_some();
-    let outer = Sample { name: None, is_text, value, time, quality: found, unit, is_listed: false, record: None };
+    let outer = Sample {
+        name: None,
+        is_text,
+        value,
+        time,
+        quality: found,
+        unit,
+        is_listed: false,
+        record: None,
+        name_at: None,
+    };
     let inner = match of_object(value) {
         Some(inner) => inner,
         None => return Sample { value: typed(value), ..outer },

@@ -134,6 +134,14 @@ impl Times {
         }
     }
 
+    /// The next midnight, if a row has the local time 00:00.
+    pub fn end_of_day(&self, date: Option<&Cell>, time: &Cell) -> Option<Timestamp> {
+        let Ok(Moment::Local(local)) = self.moment(date, time) else { return None };
+        let end = local.tomorrow().ok().filter(|_| local.time() == Time::midnight())?;
+        let end = self.zone.as_ref()?.rules().to_timestamp(end).ok()?;
+        Some(Timestamp::from_millis(end.as_millisecond()))
+    }
+
     fn moment(&self, date: Option<&Cell>, time: &Cell) -> Result<Moment, Problem> {
         let Some(date) = date else { return self.whole(time) };
         // Databases write a time of day on their epoch's date, and a date as its midnight.

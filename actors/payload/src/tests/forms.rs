@@ -444,3 +444,35 @@ proptest! {
         prop_assert!(rows.len() + rejected.len() > 0);
     }
 }
+
+#[test]
+fn rows_that_would_mix_two_series_are_refused_with_their_key() {
+    let conventions = Conventions::default();
+    let delivery = Delivery { device: Some("gas"), ..Delivery::new(&conventions, RECEIVED) };
+    for (key, value) in [("meter", "kwh"), ("unit", "volume"), ("entity_id", "kw")] {
+        let row =
+            |second: u32, name: &str| format!(r#"{{"ts":{},"{key}":"{name}","{value}":1}}"#, 1_795_162_000 + second);
+        let rows = [row(0, "a"), row(1, "a"), row(1, "a"), row(1, "b"), row(2, "b")];
+        for payload in [rows.join("\n"), format!("[{}]", rows.join(","))] {
+            let (events, rejected) = decode_as(&delivery, payload);
+            assert_eq!((events.len(), rejected.len()), (4, 1), "{key}: {events:?}");
+            assert!(rejected[0].1.contains(&format!("`{key}`")), "{rejected:?}");
+        }
+    }
+}
+
+#[test]
+fn tags_of_one_name_get_their_paths() {
+    let payload = r#"[{"name":"t","path":"a/t","value":1},{"name":"t","path":"b/t","value":2},{"name":"p","path":"a/p","value":3}]"#;
+    let events = decode(PayloadFormat::Json, Some("line"), payload).unwrap();
+    assert_eq!(events, ["line - - Good a/t=F64(1.0) b/t=F64(2.0) p=F64(3.0)"]);
+}
+
+#[test]
+fn a_row_of_a_narrow_table_names_its_metric() {
+    for row in
+        [r#"{"metric_name":"oil","value":21.5}"#, r#"{"entity_id":"oil","state":"21.5"}"#, r#"{"path":"oil","v":21.5}"#]
+    {
+        assert_eq!(decode(PayloadFormat::Json, Some("press"), row).unwrap(), ["press - - Good oil=F64(21.5)"]);
+    }
+}

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use millpond_core::{
-    correction::Added,
-    signal::{Counter, Datum, Doubt, Doubts, Kind, Meaning, Reason, Remains, Sample, Stay, Stays, Step},
+    correction::Adjustments,
+    signal::{Counter, Datum, Doubt, Doubts, Kind, Meaning, Reason, Remains, Sample, Shortfall, Stay, Stays, Step},
     time::{Span, Timestamp},
 };
 
@@ -72,6 +72,7 @@ struct Open {
     known_ns: u128,
     unit: u32,
     doubts: Doubts,
+    shortfall: Shortfall,
 }
 
 impl<'a> Fold<'a> {
@@ -107,15 +108,15 @@ impl<'a> Fold<'a> {
     }
 
     /// Counts what corrections have added to a counter, before its first sample.
-    pub fn add_amounts(&mut self, Device(reader): Device, added: &[Added]) -> Result<Device, ApiError> {
+    pub fn adjust(&mut self, Device(reader): Device, adjustments: &Adjustments) -> Result<Device, ApiError> {
         let Reader::Counter { counter, decided } = reader else { return Ok(Device(reader)) };
-        for one in added {
+        for one in &adjustments.added {
             let time = one.counts_at();
             if (self.steps.start..self.end).contains(&time) {
                 self.put_in(self.steps.around(time), |open| open.cell.add(time, &Datum::Float(one.amount), 0))?;
             }
         }
-        Ok(Device(Reader::Counter { counter: Box::new(counter.settled_by(added)), decided }))
+        Ok(Device(Reader::Counter { counter: Box::new(counter.adjusted(adjustments)), decided }))
     }
 
     /// Adds the next sample, which may lie outside the range. Returns whether later ones of the device matter.
@@ -263,15 +264,16 @@ impl<'a> Fold<'a> {
         }
         let mut from = step.start.max(self.steps.start);
         // A counter that rests may have had readings all the time.
-        let is_everywhere = step.spread.is_some() && step.amount > 0.0 || step.is_rest;
+        let is_everywhere = step.spread.is_some() && step.amount != 0.0 || step.is_rest;
         while from < step.end.min(self.end) {
             let (begin, end) = self.enter(from)?;
             let to = end.min(self.end);
-            let share = step.share(from, to);
+            let share = step.share(begin.max(self.steps.start), to);
             if is_everywhere || step.end <= to || self.open.contains_key(&begin) {
                 self.put(from, |open| {
                     open.known_ns += share.known.0.unsigned_abs() as u128;
                     open.doubts.add_all(&share.doubts);
+                    open.shortfall.add(share.shortfall);
                     open.cell.add(from, &Datum::Float(share.amount), 0)
                 })?;
             } else {
@@ -344,7 +346,9 @@ impl<'a> Fold<'a> {
         while let Some(first) = self.open.first_entry().filter(|first| *first.key() < time) {
             let (begin, open) = first.remove_entry();
             self.bytes -= open.bytes();
-            let Open { cell, end, known_ns, mut doubts, .. } = open;
+            let Open { cell, end, known_ns, mut doubts, shortfall, .. } = open;
+            let value = cell.value();
+            doubts.extend(shortfall.doubt_of(value.as_f64().unwrap_or_default()));
             self.folded.doubts.add_all(&doubts);
             self.lacking.iter().filter(|doubt| doubt.overlaps(begin, end)).for_each(|doubt| doubts.add(*doubt));
             let length_ns = end.min(self.steps.now).since(begin).0.max(1) as f64 * f64::from(self.devices_with_samples);
@@ -353,7 +357,6 @@ impl<'a> Fold<'a> {
                 self.bytes += 2 * size_of::<(Timestamp, Certainty)>() + bytes_of_doubts(&doubts);
                 self.folded.certainties.insert(begin, Certainty { known, doubts });
             }
-            let value = cell.value();
             self.bytes += POINT_BYTES + bytes_of(&value);
             self.gauge.reach(self.bytes)?;
             self.folded.points.push((begin, value));
@@ -370,6 +373,7 @@ impl Open {
             known_ns: 0,
             unit: 0,
             doubts: Doubts::default(),
+            shortfall: Shortfall::default(),
         }
     }
 

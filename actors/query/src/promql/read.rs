@@ -93,7 +93,8 @@ impl Window {
                 series.find(|((_, parts), meaning)| is_miscounted(&parts[0], *meaning))
             {
                 let cause = match meaning.kind {
-                    Some(Kind::Amount) => "is an amount, which PromQL takes for a counter",
+                    Some(kind) if kind.is_amount() => "is an amount, which PromQL takes for a counter",
+                    Some(Kind::NetCounter | Kind::DownCounter) => "counts backward, which PromQL takes for a restart",
                     _ => "has a glitch, a wrap or a dip, which PromQL takes for a restart",
                 };
                 let message =
@@ -103,8 +104,8 @@ impl Window {
             let query = Query { view: like.view.unmarked(), ..self.query(like, QueryAggregate::Last) };
             let is_within = |added: &Added| (query.start..query.end).contains(&added.time);
             let mut devices = all.items.iter().map(|(device, _)| device);
-            if let Some(device) =
-                devices.find(|device| source.added(&device.name, &device.query(&query)).iter().any(is_within))
+            if let Some(device) = devices
+                .find(|device| source.adjustments(&device.name, &device.query(&query)).added.iter().any(is_within))
             {
                 let message = format!(
                     "a correction adds an amount to `{}` of {device}, and PromQL sees only readings: \
@@ -174,7 +175,7 @@ impl Window {
 
 /// Whether the rules of Prometheus count otherwise than those of the node.
 fn is_miscounted(points: &[(i64, f64)], meaning: Meaning) -> bool {
-    if points.is_sorted_by(|a, b| a.1 <= b.1) {
+    if meaning.kind != Some(Kind::DownCounter) && points.is_sorted_by(|a, b| a.1 <= b.1) {
         return false;
     }
     let rise = |pair: &[(i64, f64)]| if pair[1].1 < pair[0].1 { pair[1].1 } else { pair[1].1 - pair[0].1 };

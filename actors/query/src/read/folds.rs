@@ -45,7 +45,7 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, limit: usize) -
             let mut device = fold.begin_device(meanings[member]);
             if steps.statistic == Statistic::Increase {
                 query = query.counting(&meanings[member]);
-                device = fold.add_amounts(device, &plan.source.added(&member.name, &query))?;
+                device = fold.adjust(device, &plan.source.adjustments(&member.name, &query))?;
             }
             let fed = reader.each(&query, context_of(steps), &mut |sample| fold.add(&mut device, sample)).await;
             if is_one { fed } else { unless_unknown(fed) }?;

@@ -2,16 +2,16 @@
 
 use millpond_core::{
     limits::QUERY_POINTS_MAX,
-    signal::{CONTEXT_LEVELS, Purpose, SAMPLES, Sample},
+    signal::{Edge, Purpose, SAMPLES, Sample, context_length},
     time::{Span, Timestamp},
 };
 
 use super::{PAGE_BYTES, Pages, cursor::not_in_pages};
-use crate::{ApiError, Query, Summarized, historian::time_of, sample_of, warnings::Warnings};
+use crate::{ApiError, Query, Summarized, budget::Meter, historian::time_of, sample_of, warnings::Warnings};
 
 /// The numbers of samples that are read beside a range, one after the other until they suffice.
-const CONTEXT_SIZES: [usize; 3] = [32, 1024, 32_768];
-/// A counter that has rested for so many readings is judged without the levels beyond them.
+const CONTEXT_SIZES: [usize; 3] = [48, 1024, 32_768];
+/// A counter that rises evenly is judged without the levels beyond so many readings.
 const RESTING_MAX: usize = 1024;
 
 /// Which samples beside its range a reader needs.
@@ -31,6 +31,9 @@ pub enum Context {
 /// Returns whether later samples matter.
 type See<'a> = dyn FnMut(Sample) -> Result<bool, ApiError> + Send + 'a;
 
+/// Whether a counter rises evenly across the border of a range, given the samples beside it.
+type IsEven<'a> = dyn Fn(&[Sample]) -> bool + Sync + 'a;
+
 pub struct SampleReader<'a> {
     pages: &'a dyn Pages,
     /// Nothing is looked for after a range that ends here.
@@ -48,6 +51,13 @@ struct Page {
     summarized: Vec<Summarized>,
 }
 
+/// Samples whose memory is charged.
+struct Held {
+    samples: Vec<Sample>,
+    next: Option<Timestamp>,
+    meter: Meter,
+}
+
 impl<'a> SampleReader<'a> {
     pub fn new(pages: &'a dyn Pages, now: Timestamp) -> SampleReader<'a> {
         SampleReader { pages, now, warnings: Warnings::default(), summarized: Vec::new() }
@@ -59,40 +69,38 @@ impl<'a> SampleReader<'a> {
         let query = &Query { purpose, marks_quality: true, newest_first: false, page_bytes: None, ..query.clone() };
         // The next sample after one that remains of deleted readings tells what lies between them.
         let mut is_deleted = false;
+        let mut edge = Edge::default();
+        let mut show = |sample: Sample| {
+            is_deleted = sample.remains.is_some();
+            if context == Context::Counter {
+                edge.add(&sample);
+            }
+            see(sample)
+        };
+        let mut page = self.page_from(query, query.start).await?;
         if context != Context::None {
             let before = Query { start: Timestamp::MIN, end: query.start, newest_first: true, ..query.clone() };
-            for sample in self.beside(before, context).await?.into_iter().rev() {
-                is_deleted = sample.remains.is_some();
-                see(sample)?;
+            let first = Some(Edge::first_of(&page.samples)).filter(|first| first.is_full() || page.next.is_none());
+            let is_even = |nearest: &[Sample]| {
+                let mut last = Edge::default();
+                nearest.iter().rev().for_each(|sample| last.add(sample));
+                first.as_ref().is_some_and(|first| last.is_even_with(first))
+            };
+            for sample in self.beside(before, context, &is_even).await?.into_iter().rev() {
+                show(sample)?;
             }
         }
-        let mut from = Some(query.start).filter(|start| *start < query.end);
-        while let Some(start) = from {
-            let meter = query.meter.part();
-            let rest = Query {
-                start,
-                meter: meter.clone(),
-                page_bytes: Some(PAGE_BYTES / 2),
-                limit: QUERY_POINTS_MAX,
-                ..query.clone()
-            };
-            let page = self.page(rest).await?;
-            if page.truncated {
-                return Err(not_in_pages());
-            }
-            if page.next.is_some_and(|next| next <= start) {
-                return Err(ApiError::Failed("a node has returned a page that ends before it begins".into()));
-            }
-            self.warnings.add(page.warnings);
-            Summarized::join(&mut self.summarized, page.summarized);
+        loop {
             for sample in page.samples {
-                is_deleted = sample.remains.is_some();
-                if !see(sample)? {
+                if !show(sample)? {
                     return Ok(());
                 }
             }
-            from = page.next;
+            let Some(next) = page.next else { break };
+            drop(page.meter);
+            page = self.page_from(query, next).await?;
         }
+        drop(page.meter);
         let needs_later = match context {
             Context::Stays { needs_next: true } => true,
             Context::Counter => query.end < self.now,
@@ -101,7 +109,8 @@ impl<'a> SampleReader<'a> {
         if needs_later {
             let later = Query { start: query.end, end: Timestamp::MAX, ..query.clone() };
             let context = if context == Context::Counter { context } else { Context::None };
-            for sample in self.beside(later, context).await? {
+            let is_even = |nearest: &[Sample]| edge.is_even_with(&Edge::first_of(nearest));
+            for sample in self.beside(later, context, &is_even).await? {
                 if !see(sample)? {
                     break;
                 }
@@ -110,13 +119,37 @@ impl<'a> SampleReader<'a> {
         Ok(())
     }
 
+    /// The next samples of the query's range.
+    async fn page_from(&mut self, query: &Query, start: Timestamp) -> Result<Held, ApiError> {
+        let meter = query.meter.part();
+        if start >= query.end {
+            return Ok(Held { samples: Vec::new(), next: None, meter });
+        }
+        let page_bytes = Some(PAGE_BYTES / 2);
+        let page = self
+            .page(Query { start, meter: meter.clone(), page_bytes, limit: QUERY_POINTS_MAX, ..query.clone() })
+            .await?;
+        if page.truncated {
+            return Err(not_in_pages());
+        }
+        if page.next.is_some_and(|next| next <= start) {
+            return Err(ApiError::Failed("a node has returned a page that ends before it begins".into()));
+        }
+        self.warnings.add(page.warnings);
+        Summarized::join(&mut self.summarized, page.summarized);
+        Ok(Held { samples: page.samples, next: page.next, meter })
+    }
+
     /// The first samples of a query that suffice for a context, the nearest first.
-    async fn beside(&mut self, query: Query, context: Context) -> Result<Vec<Sample>, ApiError> {
+    async fn beside(&mut self, query: Query, context: Context, is_even: &IsEven<'_>) -> Result<Vec<Sample>, ApiError> {
         let query = Query { view: query.view.unmarked(), ..query };
         let mut limit = CONTEXT_SIZES[0];
         loop {
             let mut page = self.page(Query { limit, meter: query.meter.part(), ..query.clone() }).await?;
-            let needed = context.needed(&page.samples);
+            let is_resting =
+                || context == Context::Counter && page.samples.len() >= RESTING_MAX && is_even(&page.samples);
+            let needed =
+                context.needed(&page.samples, query.newest_first).or_else(|| is_resting().then_some(RESTING_MAX));
             match CONTEXT_SIZES.into_iter().find(|size| *size > limit) {
                 Some(size) if needed.is_none() && page.truncated => limit = size,
                 _ => {
@@ -153,17 +186,12 @@ impl<'a> SampleReader<'a> {
 
 impl Context {
     /// How many of the nearest samples it needs; `None` when they are too few.
-    fn needed(self, nearest: &[Sample]) -> Option<usize> {
+    fn needed(self, nearest: &[Sample], are_earlier: bool) -> Option<usize> {
         let count = match self {
             Context::None => 1,
             Context::Previous => nearest.iter().position(|sample| sample.value.is_some())? + 1,
             Context::Stays { .. } => SAMPLES + 1,
-            Context::Counter => {
-                let mut counts = nearest.iter().enumerate().filter_map(|(at, sample)| Some((at, sample.count()?)));
-                let (_, mut level) = counts.next()?;
-                let mut changes = counts.filter(|(_, count)| std::mem::replace(&mut level, *count) != *count);
-                changes.nth(CONTEXT_LEVELS).map_or(RESTING_MAX, |(at, _)| at + 1)
-            }
+            Context::Counter => context_length(nearest, are_earlier)?,
         };
         (count <= nearest.len()).then_some(count)
     }
@@ -210,9 +238,12 @@ mod tests {
     fn each_context_gets_what_it_needs() {
         assert_eq!(ends(f64::from, Context::None), [50_000, 99_999]);
         assert_eq!(ends(f64::from, Context::Stays { needs_next: true }), [49_994, 100_000]);
-        assert_eq!(ends(f64::from, Context::Counter), [49_991, 100_008]);
-        assert_eq!(ends(|at| f64::from(at / 100), Context::Counter), [49_199, 100_800]);
+        assert_eq!(ends(f64::from, Context::Counter), [49_987, 100_012]);
+        assert_eq!(ends(|at| f64::from(at / 50), Context::Counter), [49_399, 100_600]);
         assert_eq!(ends(|_| 7.0, Context::Counter), [48_976, 101_023]);
+        // The level before a long dropout shows that its end is no jump.
+        let with_dropout = |at| if (45_000..51_000).contains(&at) { 0.0 } else { f64::from(at) };
+        assert_eq!(ends(with_dropout, Context::Counter), [44_987, 100_012]);
         assert_eq!(ends(|at| if at < 45_000 { 1.0 } else { f64::NAN }, Context::Previous), [44_999, 99_999]);
     }
 }

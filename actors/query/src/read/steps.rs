@@ -10,7 +10,7 @@ use crate::{
     series::{By, Selection},
     warnings::{Listed, Warnings},
 };
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp};
+use millpond_core::{limits::QUERY_POINTS_MAX, signal::is_outage, time::Timestamp};
 use serde_json::{Value, json};
 
 use super::{
@@ -20,6 +20,9 @@ use super::{
     folds, parts,
     values::{Side, nearest},
 };
+
+/// So many devices show whether a metric without numbers is text.
+const PROBED_MAX: usize = 3;
 
 pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
     if steps.statistic == Statistic::AtStart && devices.by() != By::Device {
@@ -32,6 +35,12 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices) -> Result<Liste
     let is_as_read = !needs_all && plan.resumed.is_none();
     let limit = if needs_all { QUERY_POINTS_MAX } else { plan.query.limit };
     let mut found = computed(plan, &remaining(plan, steps), devices, limit, is_as_read).await?;
+    if !steps.statistic.accepts_text()
+        && plan.resumed.is_none()
+        && found.items.iter().all(|series| series.points.is_empty() && !series.truncated)
+    {
+        refuse_text(plan, steps, devices).await?;
+    }
     if is_as_read && matches!(devices, Devices::One(_)) {
         return Ok(found);
     }
@@ -52,6 +61,23 @@ pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices) -> Result<Liste
         series.arrange(plan.newest_first, plan.position(&series.name), of_each);
     }
     Ok(found)
+}
+
+/// An aggregate of numbers would be empty for a metric of text, as if it had no readings.
+async fn refuse_text(plan: &Plan, steps: &Steps, devices: &Devices) -> Result<(), ApiError> {
+    for device in devices.members(plan).await?.items.iter().take(PROBED_MAX) {
+        let query = Query { start: steps.start, end: steps.end, limit: 1, ..plan.values_of(device) };
+        let first = async { Cursor::open(&plan.source, query).await?.next().await };
+        if let Some((_, Value::String(text))) = unless_unknown(first.await)?
+            && !is_outage(&text)
+        {
+            return Err(ApiError::Invalid(format!(
+                "`{}` of {device} is text, and this aggregate needs numbers: use count, first, last, changes or time_in_state",
+                plan.query.metric
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// The steps that earlier responses did not have. Filling needs the others too.

@@ -1,6 +1,7 @@
 //! Dates the edit with which a metric becomes an amount, or ceases to be one.
 
 use millpond_core::{description::Since, plant::Plant, signal::Kind, time::Timestamp};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::read::{DEVICE_TYPES, MACHINES};
@@ -15,10 +16,11 @@ pub fn date(entry: &mut Entry, stored: &Value, plant: &Plant, since: Option<Time
     };
     let [before, after] = [stored, &entry.value].map(|value| value.pointer(path).cloned().unwrap_or_default());
     let of_type = plant.type_of(&entry.name).filter(|_| entry.kind == MACHINES).and_then(|spec| spec.machine.as_ref());
-    let is_amount = |metrics: &Value, name: &str| match metrics[name]["kind"].as_str() {
-        Some(kind) => kind == "amount",
-        None => of_type.and_then(|common| common.metrics.get(name)?.kind) == Some(Kind::Amount),
+    let kind = |metrics: &Value, name: &str| {
+        let own = Kind::deserialize(&metrics[name]["kind"]).ok();
+        own.or_else(|| of_type?.metrics.get(name)?.kind)
     };
+    let is_amount = |metrics: &Value, name: &str| kind(metrics, name).is_some_and(Kind::is_amount);
     let mut undated = Vec::new();
     for (name, metric) in after.as_object().into_iter().flatten() {
         let is_dated = !metric["from"].is_null() && metric["from"] != before[name]["from"];
@@ -34,11 +36,11 @@ pub fn date(entry: &mut Entry, stored: &Value, plant: &Plant, since: Option<Time
             undated.push(format!("`{name}` of {}", entry.name));
             continue;
         };
-        if is_amount(&after, name) {
-            keys.insert("kind".into(), "amount".into());
-        } else if keys.entry("kind").or_insert("counter".into()) != "counter" {
+        let new = kind(&after, name).unwrap_or(Kind::Counter);
+        if !new.counts() {
             continue;
         }
+        keys.insert("kind".into(), json!(new));
         keys.insert("from".into(), json!(Since(since)));
     }
     undated

@@ -1,84 +1,137 @@
 //! Computes figures without a correction and with it.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use millpond_api::{
-    corrections::{ChangedFigure, CorrectionPreview, PreviewedFigure},
-    plant::{By, PlantApi, ReportQuery, Start},
+    corrections::{ChangedDay, ChangedFigure, CorrectionPreview, PreviewedFigure},
+    plant::{self, By, PlantApi, ReportQuery, Start},
 };
 use millpond_core::{
     correction::{Action, Correction},
-    signal::{Share, Step},
+    plant::clock::{Clock, Date},
+    signal::{Kind, Share, Step},
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, Query, QueryAggregate, budget::Meter, corrected::View, warnings::Warnings};
+use millpond_query::{
+    ApiError, Query, QueryAggregate, budget::Meter, corrected::View, historian::time_of, warnings::Warnings,
+};
 
 use crate::plant::{Floor, readings::Readings};
 
-const AGGREGATES: [(&str, QueryAggregate); 5] = [
+const AGGREGATES: [(&str, QueryAggregate); 7] = [
     ("mean", QueryAggregate::Mean),
     ("min", QueryAggregate::Min),
     ("max", QueryAggregate::Max),
     ("sum", QueryAggregate::Sum),
     ("count", QueryAggregate::Count),
+    ("first", QueryAggregate::First),
+    ("last", QueryAggregate::Last),
 ];
+const INCREASE: &str = "increase";
+const INTEGRAL: &str = "integral";
 /// A metric without a declared kind is taken for a counter if it rises so many times as often as it is doubted.
 const RISES_PER_DOUBT: usize = 4;
 
+type Named = Vec<(&'static str, PreviewedFigure)>;
+
 #[derive(Default)]
 struct Figures {
-    all: Vec<(&'static str, PreviewedFigure)>,
+    /// Of the days that the correction touches.
+    all: Named,
+    /// Also of those beside them.
+    days: BTreeMap<Date, Named>,
     is_counter: bool,
     warnings: Warnings,
 }
 
 pub async fn of(floor: &Floor, made: Arc<Correction>, meter: Meter) -> Result<CorrectionPreview, ApiError> {
     let plant = floor.model();
-    let midnight = |time: Timestamp| {
-        let local = plant.clock.local(time);
-        let seconds = i64::from(local.hour()) * 3600 + i64::from(local.minute()) * 60 + i64::from(local.second());
-        time.saturating_sub(Span::from_secs(seconds)).saturating_sub(Span(local.subsec_nanosecond().into()))
-    };
     // An amount at midnight counts for the day before.
     let tick = Span(matches!(made.action, Action::Add { is_reading: false, .. }).into());
-    let start = midnight(made.start.saturating_sub(tick));
-    let last = made.end.saturating_sub(tick).saturating_sub(Span(1));
-    let end = midnight(midnight(last).saturating_add(Span::from_secs(26 * 3600))).max(made.end.saturating_sub(tick));
+    let Range { start, end } = whole_days(&plant.clock, made.start.saturating_sub(tick)..made.end.saturating_sub(tick));
     let query =
         Query { device_id: made.device.clone(), metric: made.metric.clone(), limit: 1, meter, ..Query::default() };
     let within = Query { start: made.start, end: made.end, ..query.clone() };
     let (readings, _) = aggregate(floor, &within, QueryAggregate::Count).await?;
     let readings = readings.unwrap_or_default() as u64;
+    let reach = whole_days(&plant.clock, reach(floor, &within).await?);
     let query = Query { start, end, ..query };
-    let before = figures(floor, &query).await?;
-    let after = figures(floor, &Query { view: View::default().trying(made.clone()), ..query }).await?;
-    let is_counter = before.is_counter || after.is_counter || matches!(made.action, Action::Add { .. });
-    let changed = before
-        .all
-        .into_iter()
-        .zip(after.all)
-        .filter(|((name, before), (_, after))| before != after && (is_counter || *name != "increase"));
-    let figures = changed.map(|((name, before), (_, after))| ChangedFigure { name: name.to_owned(), before, after });
-    let warnings = after.warnings.into_iter().filter(|warning| warning.doubt.is_none()).collect();
+    let before = figures(floor, &query, &reach).await?;
+    let after = figures(floor, &Query { view: View::default().trying(made.clone()), ..query }, &reach).await?;
+    let kind = plant.meaning(&made.device, &made.metric).kind;
+    let seems_counter = before.is_counter || after.is_counter || matches!(made.action, Action::Add { .. });
+    let unwanted = if seems_counter || kind.is_some_and(Kind::counts) { INTEGRAL } else { INCREASE };
+    let figures = changed(&before.all, &after.all, unwanted);
+    let mut dates = Vec::from_iter(before.days.keys().chain(after.days.keys()).copied());
+    dates.sort_unstable();
+    dates.dedup();
+    let is_only_day = |date: &Date| plant.clock.time(*date, 0) == start && plant.clock.time(date.plus(1), 0) == end;
+    let day = |date: Date| {
+        let [before, after] = [&before, &after].map(|of| of.days.get(&date).map_or(&[][..], Vec::as_slice));
+        ChangedDay { date: date.to_string(), figures: changed(before, after, unwanted) }
+    };
+    let days = dates.into_iter().filter(|date| !is_only_day(date)).map(day).filter(|day| !day.figures.is_empty());
     Ok(CorrectionPreview {
         start: start.as_millis(),
         end: end.as_millis(),
         readings,
-        figures: figures.collect(),
-        warnings,
+        figures,
+        days: days.collect(),
+        warnings: after.warnings.into_iter().filter(|warning| warning.doubt.is_none()).collect(),
     })
 }
 
-async fn figures(floor: &Floor, query: &Query) -> Result<Figures, ApiError> {
+fn whole_days(clock: &Clock, range: Range<Timestamp>) -> Range<Timestamp> {
+    let last = clock.date(range.end.saturating_sub(Span(1)));
+    clock.time(clock.date(range.start), 0)..clock.time(last.plus(1), 0).max(range.end)
+}
+
+/// From the last reading before a range to the first one after it. A step or a stay can change in all of that.
+async fn reach(floor: &Floor, within: &Query) -> Result<Range<Timestamp>, ApiError> {
+    let nearest = async |query: Query| match floor.queries.query(Query { meter: query.meter.part(), ..query }).await {
+        Ok(answer) => Ok(answer.points.first().map(|(ms, _)| time_of(*ms))),
+        Err(ApiError::NotFound(_)) => Ok(None),
+        Err(error) => Err(error),
+    };
+    let before =
+        nearest(Query { start: Timestamp::MIN, end: within.start, newest_first: true, ..within.clone() }).await?;
+    let after = nearest(Query { start: within.end, end: Timestamp::MAX, ..within.clone() }).await?;
+    let start = before.unwrap_or(within.start.saturating_sub(Span(1)));
+    Ok(start..after.unwrap_or_else(|| floor.plane.env.wall()).max(within.end))
+}
+
+fn changed(
+    before: &[(&'static str, PreviewedFigure)],
+    after: &[(&'static str, PreviewedFigure)],
+    unwanted: &str,
+) -> Vec<ChangedFigure> {
+    let mut all: Vec<ChangedFigure> = Vec::new();
+    for (name, _) in before.iter().chain(after).filter(|(name, _)| *name != unwanted) {
+        let [before, after] = [before, after]
+            .map(|side| side.iter().find(|(of, _)| of == name).map(|(_, figure)| *figure).unwrap_or_default());
+        let is_near = |(a, b): (f64, f64)| (a - b).abs() <= 1e-9 * a.abs();
+        let has_value = before.value.zip(after.value).map_or(before.value == after.value, is_near);
+        let is_same = has_value && before.is_doubted == after.is_doubted;
+        if !is_same && all.iter().all(|known| known.name != *name) {
+            all.push(ChangedFigure { name: (*name).to_owned(), before, after });
+        }
+    }
+    all
+}
+
+async fn figures(floor: &Floor, query: &Query, reach: &Range<Timestamp>) -> Result<Figures, ApiError> {
     let mut figures = Figures::default();
-    figures.add_report(floor, query).await?;
-    figures.add_increase(floor, query).await?;
+    figures.add_report(floor, query, reach).await?;
+    figures.add_increase(floor, query, reach).await?;
     for (name, kind) in AGGREGATES {
         let (value, warnings) = aggregate(floor, query, kind).await?;
         let is_doubted = warnings.iter().any(|warning| warning.doubt.is_some());
         figures.all.push((name, PreviewedFigure { value, is_doubted }));
         figures.warnings.add(warnings);
     }
+    let meaning = floor.model().meaning(&query.device_id, &query.metric);
+    let value = Readings::new(&*floor.queries, floor.plane.env.wall()).integral(query, meaning).await?;
+    figures.all.push((INTEGRAL, PreviewedFigure { value, is_doubted: false }));
     Ok(figures)
 }
 
@@ -89,51 +142,79 @@ async fn aggregate(floor: &Floor, query: &Query, kind: QueryAggregate) -> Result
 }
 
 impl Figures {
-    async fn add_increase(&mut self, floor: &Floor, query: &Query) -> Result<(), ApiError> {
-        let meaning = floor.model().meaning(&query.device_id, &query.metric);
+    async fn add_increase(&mut self, floor: &Floor, query: &Query, reach: &Range<Timestamp>) -> Result<(), ApiError> {
+        let plant = floor.model();
+        let clock = &plant.clock;
         let mut readings = Readings::new(&*floor.queries, floor.plane.env.wall());
-        let mut total = Share::default();
+        let mut days = BTreeMap::<Date, Share>::new();
         let mut rises = 0;
         let mut doubted = 0;
         let mut see = |step: &Step| {
-            total.add(&step.share(query.start, query.end));
+            if step.amount == 0.0 && step.doubts.is_empty() {
+                return;
+            }
+            let last = clock.date(step.end.min(reach.end).saturating_sub(Span(1)));
+            for date in (clock.date(step.start.max(reach.start)).0..=last.0).map(Date) {
+                days.entry(date).or_default().add(&step.share(clock.time(date, 0), clock.time(date.plus(1), 0)));
+            }
             rises += usize::from(step.amount > 0.0);
             doubted += usize::from(!step.doubts.is_empty());
         };
-        readings.steps(query, meaning, &mut see).await?;
-        let added = readings.added(query).into_iter().filter(|of| (query.start..query.end).contains(&of.counts_at()));
-        let value = Some(total.amount + added.map(|added| added.amount).sum::<f64>());
-        self.all.push(("increase", PreviewedFigure { value, is_doubted: !total.doubts.is_empty() }));
+        let around = Query { start: reach.start, end: reach.end, ..query.clone() };
+        readings.steps(&around, plant.meaning(&query.device_id, &query.metric), &mut see).await?;
+        for added in readings.adjustments(&around).added.iter().filter(|added| reach.contains(&added.counts_at())) {
+            days.entry(clock.date(added.counts_at())).or_default().amount += added.amount;
+        }
+        let figure = |share: Share| {
+            let Share { amount, doubts, .. } = share.finish();
+            (INCREASE, PreviewedFigure { value: Some(amount), is_doubted: !doubts.is_empty() })
+        };
+        let mut total = Share::default();
+        for (date, share) in days {
+            if (query.start..query.end).contains(&clock.time(date, 0)) {
+                total.add(&share);
+            }
+            self.days.entry(date).or_default().push(figure(share));
+        }
+        self.all.push(figure(total));
         self.is_counter = rises > RISES_PER_DOUBT * doubted.max(1);
         Ok(())
     }
 
     /// For a metric that a machine's report reads.
-    async fn add_report(&mut self, floor: &Floor, query: &Query) -> Result<(), ApiError> {
+    async fn add_report(&mut self, floor: &Floor, query: &Query, reach: &Range<Timestamp>) -> Result<(), ApiError> {
         let plant = floor.model();
         let machine = plant.machine(&query.device_id).filter(|machine| machine.inputs().any(|of| of == query.metric));
         let Some(machine) = machine else { return Ok(()) };
-        let report = floor.report(ReportQuery {
-            places: Some(vec![machine.name.clone()]),
-            start: Start::At(query.start),
-            end: query.end,
-            by: By::Day,
-            product: None,
-            view: query.view.clone(),
-            meter: query.meter.part(),
-        });
-        let Some(row) = report.await?.whole.rows.into_iter().next() else { return Ok(()) };
-        let is_doubted = row.approximate.is_some();
-        for (name, value) in [
-            ("pieces", row.totals.pieces),
-            ("scrap", row.totals.scrap),
-            ("availability", row.ratios.availability),
-            ("performance", row.ratios.performance),
-            ("quality", row.ratios.quality),
-            ("oee", row.ratios.oee),
-        ] {
-            self.all.push((name, PreviewedFigure { value, is_doubted: is_doubted && value.is_some() }));
+        let report = |range: Range<Timestamp>| {
+            floor.report(ReportQuery {
+                places: Some(vec![machine.name.clone()]),
+                start: Start::At(range.start),
+                end: range.end,
+                by: By::Day,
+                product: None,
+                view: query.view.clone(),
+                meter: query.meter.part(),
+            })
+        };
+        self.all.extend(report(query.start..query.end).await?.whole.rows.first().into_iter().flat_map(of_report));
+        for period in report(reach.clone()).await?.periods {
+            let date = plant.clock.date(Timestamp::from_millis(period.start));
+            self.days.entry(date).or_default().extend(period.rows.first().into_iter().flat_map(of_report));
         }
         Ok(())
     }
+}
+
+fn of_report(row: &plant::Figures) -> Named {
+    let all = [
+        ("pieces", row.totals.pieces),
+        ("scrap", row.totals.scrap),
+        ("availability", row.ratios.availability),
+        ("performance", row.ratios.performance),
+        ("quality", row.ratios.quality),
+        ("oee", row.ratios.oee),
+    ];
+    let is_doubted = row.approximate.is_some();
+    all.map(|(name, value)| (name, PreviewedFigure { value, is_doubted: is_doubted && value.is_some() })).to_vec()
 }

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-const COMMON: [&str; 12] = [
+const COMMON: [&str; 16] = [
     "metrics",
     "state",
     "states",
@@ -24,6 +24,10 @@ const COMMON: [&str; 12] = [
     "cycle",
     "product",
     "cycles",
+    "per_stroke",
+    "per_stroke_of",
+    "stopped_after",
+    "silence",
     "short_stop",
     "target",
     "max_gap",

@@ -1,17 +1,23 @@
 //! Reads the state and the counters of a device by their meaning.
 
+use std::collections::BTreeMap;
+
 use millpond_api::queries::QueryApi;
 use millpond_core::{
-    correction::Added,
+    correction::Adjustments,
+    limits::QUERY_POINTS_MAX,
     plant::{
+        MachineSpec,
+        course::{Course, Period, Stay, without},
         day::Watch,
-        states::{Course, Stay},
+        strokes::Strokes,
     },
-    signal::{Counter, Kind, LastReading, Meaning, Purpose, Sample, Stays, Step},
-    time::Timestamp,
+    signal::{self, Counter, Kind, LastReading, Meaning, Purpose, Sample, Stays, Step},
+    time::{Span, Timestamp},
 };
 use millpond_query::{
-    ApiError, Query,
+    ApiError, Query, QueryAggregate, WHOLE_EVENTS,
+    historian::time_of,
     read::{Context, SampleReader},
     warnings::Warnings,
 };
@@ -29,6 +35,13 @@ const NEWEST: usize = 32;
 /// The memory for the figures of a time with one product.
 const PRODUCT_BYTES: usize = 1024;
 
+/// So many events at each end of a range name the signals of a machine, and so many of these confirm its state.
+const EVENTS_SEEN: usize = 32;
+const SIGNALS_MAX: usize = 4;
+/// A signal is read in steps of this length, and from so long before a range on.
+const SIGNAL_STEP: Span = Span::from_secs(60);
+const SIGNAL_CONTEXT: Span = Span::from_secs(3600);
+
 fn note(watch: &mut Option<Watch>, sample: &Sample) {
     if let Some(watch) = watch.as_mut().filter(|_| sample.value.is_some()) {
         watch.add(sample.time);
@@ -44,24 +57,134 @@ impl<'a> Readings<'a> {
         &mut self.reader.warnings
     }
 
-    /// The query's meter is charged for the stays.
-    pub async fn course(&mut self, query: &Query, meaning: Meaning) -> Result<Course, ApiError> {
+    /// When a machine has run. The query is for its [metric](MachineSpec::course_metric), and `products` say from when it
+    /// has made which.
+    pub async fn course_of(
+        &mut self,
+        query: &Query,
+        machine: &MachineSpec,
+        products: &[(Timestamp, String)],
+    ) -> Result<Course, ApiError> {
+        let meaning = machine.meaning_of(&query.metric);
+        let mut course = if machine.runs_by_pieces() {
+            let mut strokes = Strokes::new(machine, products, Course::new(query.start, query.end));
+            let last = self.steps(query, meaning, &mut |step| strokes.add(step)).await?;
+            let course = strokes.finish(last, self.now);
+            query.meter.add(4 * size_of_val(&course.stays[..]))?;
+            course
+        } else {
+            self.course(query, meaning, Some(machine)).await?
+        };
+        let silent = self.silent(query, machine, course.unheard(machine)).await?;
+        course.settle(machine, &silent);
+        Ok(course)
+    }
+
+    /// The parts of some times in which the machine has sent none of its other signals.
+    async fn silent(
+        &mut self,
+        query: &Query,
+        machine: &MachineSpec,
+        mut times: Vec<Period>,
+    ) -> Result<Vec<Period>, ApiError> {
+        let mut signals = Vec::from_iter(machine.pieces.iter().filter(|name| **name != query.metric).cloned());
+        let mut are_all_named = false;
+        for at in 0..SIGNALS_MAX {
+            let Some(((start, _), (_, end))) = times.first().zip(times.last()) else { break };
+            let start = start.saturating_sub(SIGNAL_CONTEXT);
+            let query = Query { start, end: *end, view: query.view.unmarked(), ..query.clone() };
+            if at == signals.len() && !std::mem::replace(&mut are_all_named, true) {
+                let more = self.signals(&query).await?;
+                signals.extend(
+                    more.into_iter().filter(|name| *name != query.metric && Some(name) != machine.pieces.as_ref()),
+                );
+            }
+            let Some(metric) = signals.get(at).cloned() else { break };
+            times = without(&times, self.heard(Query { metric, ..query }, machine).await?.into_iter());
+        }
+        Ok(times)
+    }
+
+    /// The metrics with numbers at the ends of a range, the most frequent first.
+    async fn signals(&self, query: &Query) -> Result<Vec<String>, ApiError> {
+        let mut counts = BTreeMap::<String, usize>::new();
+        for newest_first in [false, true] {
+            let metric = WHOLE_EVENTS.to_owned();
+            let events = Query { metric, newest_first, limit: EVENTS_SEEN, meter: query.meter.part(), ..query.clone() };
+            let events = unless_unknown(self.queries.query(events).await.map(|answer| answer.points))?;
+            let values = events.iter().filter_map(|(_, event)| event["metrics"].as_object()).flatten();
+            for (name, _) in values.filter(|(_, value)| !value.is_string()) {
+                *counts.entry(name.clone()).or_default() += 1;
+            }
+        }
+        let mut names = Vec::from_iter(counts.keys().cloned());
+        names.sort_by_key(|name| std::cmp::Reverse(counts[name]));
+        Ok(names)
+    }
+
+    /// The times for which a metric is known.
+    async fn heard(&self, query: Query, machine: &MachineSpec) -> Result<Vec<Period>, ApiError> {
+        let steps = 1 + query.end.since(query.start).0 / SIGNAL_STEP.0 / (QUERY_POINTS_MAX as i64 / 2);
+        let counts = Query {
+            aggregate: Some(QueryAggregate::Count),
+            step: Some(Span(SIGNAL_STEP.0 * steps)),
+            limit: QUERY_POINTS_MAX,
+            meter: query.meter.part(),
+            ..query
+        };
+        let points = unless_unknown(self.queries.query(counts).await.map(|answer| answer.points))?;
+        let gap_max = machine.max_gap.map(|gap| gap.max(SIGNAL_STEP));
+        let mut stays = Stays::new(Meaning { gap_max, ..Meaning::default() });
+        let samples = points.iter().map(|(ms, _)| Sample::of_number(time_of(*ms), 0.0));
+        let mut all =
+            Vec::from_iter(samples.filter_map(|sample| stays.add(sample)).map(|of| (of.start, of.known_until)));
+        all.extend(stays.finish(self.now).map(|of| (of.start, of.known_until)));
+        Ok(all)
+    }
+
+    /// `machine` is given if the metric is its state. The query's meter is charged for the stays.
+    pub async fn course(
+        &mut self,
+        query: &Query,
+        meaning: Meaning,
+        machine: Option<&MachineSpec>,
+    ) -> Result<Course, ApiError> {
         let mut stays = Stays::new(Meaning { kind: Some(Kind::State), ..meaning });
         let mut course = Course::new(query.start, query.end);
         let needs_next = self.watch.is_some() && query.end < self.now;
         let mut add = |sample: Sample| {
             note(&mut self.watch, &sample);
             let known = course.stays.len();
-            stays.add(sample).inspect(|stay| course.add(stay));
+            stays.add(sample).inspect(|stay| course.add(stay, machine));
             if let Some(new) = course.stays.get(known) {
                 query.meter.add(4 * size_of::<Stay>() + new.value.len())?;
             }
             Ok(true)
         };
         unless_unknown(self.reader.each(query, Context::Stays { needs_next }, &mut add).await)?;
-        stays.finish(self.now).inspect(|stay| course.add(stay));
+        stays.finish(self.now).inspect(|stay| course.add(stay, machine));
         self.reader.warnings.add_doubts(&query.device_id, &query.metric, &course.doubts);
         Ok(course)
+    }
+
+    /// The sum of each number × the seconds for which it has held. `None` without numbers.
+    pub async fn integral(&mut self, query: &Query, meaning: Meaning) -> Result<Option<f64>, ApiError> {
+        let mut stays = Stays::new(meaning);
+        let mut sum = None;
+        let mut hold = |stay: Option<signal::Stay>| {
+            let Some((number, stay)) = stay.and_then(|stay| Some((stay.value.as_ref()?.number()?, stay))) else {
+                return;
+            };
+            let seconds = stay.end.min(query.end).since(stay.start.max(query.start)).as_secs_f64();
+            *sum.get_or_insert(0.0) += number * seconds.max(0.0);
+        };
+        let mut add = |sample: Sample| {
+            hold(stays.add(sample));
+            Ok(true)
+        };
+        unless_unknown(self.reader.each(query, Context::Stays { needs_next: false }, &mut add).await)?;
+        hold(stays.finish(self.now));
+        Ok(sum)
     }
 
     /// The readings of a product that name another one, or that end one of the `choices` of operators.
@@ -108,13 +231,13 @@ impl<'a> Readings<'a> {
                 self.reader.warnings.add(answer.warnings);
                 Ok(answer.samples)
             }
-            Err(error) => unless_unknown(Err(error)).map(|()| Vec::new()),
+            Err(error) => unless_unknown(Err(error)),
         }
     }
 
-    /// What corrections have added to a counter, at any time.
-    pub fn added(&self, query: &Query) -> Vec<Added> {
-        self.queries.added(&query.device_id, query)
+    /// What corrections do to a counter, at any time.
+    pub fn adjustments(&self, query: &Query) -> Adjustments {
+        self.queries.adjustments(&query.device_id, query)
     }
 
     /// Shows `see` the steps in and around the range.
@@ -125,7 +248,7 @@ impl<'a> Readings<'a> {
         see: &mut (dyn FnMut(&Step) + Send),
     ) -> Result<Option<LastReading>, ApiError> {
         let query = &query.clone().counting(&meaning);
-        let mut counter = Counter::new(meaning).settled_by(&self.added(query));
+        let mut counter = Counter::new(meaning).adjusted(&self.adjustments(query));
         let mut steps = Vec::new();
         let mut add = |sample: Sample| {
             note(&mut self.watch, &sample);
@@ -141,6 +264,6 @@ impl<'a> Readings<'a> {
 }
 
 /// A machine need not have sent anything.
-fn unless_unknown(read: Result<(), ApiError>) -> Result<(), ApiError> {
-    if let Err(ApiError::NotFound(_)) = read { Ok(()) } else { read }
+fn unless_unknown<T: Default>(read: Result<T, ApiError>) -> Result<T, ApiError> {
+    if let Err(ApiError::NotFound(_)) = read { Ok(T::default()) } else { read }
 }

@@ -135,7 +135,7 @@ fn mark_corrections(floor: &Floor, machine: &Machine<'_>, asked: &ReportQuery, r
             ..Query::default()
         };
         corrected::select(books.own(), "", &query);
-        corrected::added(books.own(), "", machine.name, &query);
+        corrected::adjustments(books.own(), "", machine.name, &query);
     }
 }
 

@@ -7,10 +7,10 @@ use millpond_core::{
         MachineSpec, StateKind,
         calendar::Shift,
         clock::Date,
+        course::Course,
         day::{Input, Watch, settled},
         figures::{Counted, Finished, Sheet},
         history::{Era, History, Machine},
-        states::Course,
         stops::Entries,
         worked::Standing,
     },
@@ -119,11 +119,17 @@ impl<'a> Survey<'a> {
             sent = readings.products(&self.query(metric, range.clone()), &entries.products).await?;
             note_inputs(&mut readings, metric);
         }
-        let mut sheet = Sheet::new(spec, shifts, range.clone(), &entries.products_with(sent));
-        if let Some(metric) = &spec.state {
+        let products = entries.products_with(sent);
+        let mut sheet = Sheet::new(spec, shifts, range.clone(), &products);
+        if let Some(metric) = spec.course_metric() {
             let since = range.start.saturating_sub(spec.short_stop.unwrap_or_default().max(Span::from_secs(1)));
-            let mut course = readings.course(&self.query(metric, since..until), spec.meaning_of(metric)).await?;
-            note_inputs(&mut readings, metric);
+            let mut course = readings.course_of(&self.query(metric, since..until), spec, &products).await?;
+            if spec.runs_by_pieces() {
+                // The counter is read again.
+                readings.watch = Some(Watch::new(spec, shifts));
+            } else {
+                note_inputs(&mut readings, metric);
+            }
             self.follow_back(spec, metric, &entries, since, &mut course).await?;
             sheet.course(&course, &entries, self.history);
         }
@@ -131,7 +137,7 @@ impl<'a> Survey<'a> {
             let Some(metric) = metric else { continue };
             let query = self.query(metric, range.start..until);
             let last = readings.steps(&query, spec.meaning_of(metric), &mut |step| sheet.step(counted, step)).await?;
-            readings.added(&query).into_iter().for_each(|added| sheet.add(counted, added));
+            readings.adjustments(&query).added.into_iter().for_each(|added| sheet.add(counted, added));
             sheet.end_counter(counted, last);
             note_inputs(&mut readings, metric);
         }
@@ -163,7 +169,7 @@ impl<'a> Survey<'a> {
         let is_stop = |value: &str| spec.meaning(value).1 != StateKind::Running;
         while since > earliest && course.stays.first().is_some_and(|stay| stay.start == since && is_stop(&stay.value)) {
             let earlier = since.saturating_sub(length).max(earliest);
-            course.prepend(self.readings().course(&self.query(metric, earlier..since), spec.meaning_of(metric)).await?);
+            course.prepend(self.readings().course_of(&self.query(metric, earlier..since), spec, &[]).await?);
             since = earlier;
             length = Span(length.0 * 4);
         }

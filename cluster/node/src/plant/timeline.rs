@@ -6,7 +6,7 @@ use millpond_api::plant::{PlantApi, State, Timeline};
 use millpond_core::plant::{StateKind, states::kind_of_word};
 use millpond_query::{ApiError, Query, historian::STATES_MAX};
 
-use super::{Floor, readings::Readings};
+use super::{Floor, entries, readings::Readings};
 
 const STAYS_MAX: usize = 2000;
 
@@ -14,9 +14,22 @@ pub async fn of(floor: &Floor, mut query: Query) -> Result<Timeline, ApiError> {
     let now = floor.plane.env.wall();
     query.end = query.end.min(now).max(query.start);
     let plant = floor.model();
-    let machine = plant.machine(&query.device_id);
+    let machine = plant.machine(&query.device_id).filter(|machine| machine.course_metric() == Some(&query.metric));
     let mut readings = Readings::new(&*floor.queries, now);
-    let course = readings.course(&query, plant.meaning(&query.device_id, &query.metric)).await?;
+    let course = match machine {
+        Some(machine) => {
+            let mut products = Vec::new();
+            if machine.runs_by_pieces() {
+                let entries = entries::read(floor, &machine.name, query.start, query.end).await?;
+                if let Some(metric) = machine.product.clone() {
+                    products = readings.products(&Query { metric, ..query.clone() }, &entries.products).await?;
+                }
+                products = entries.products_with(products);
+            }
+            readings.course_of(&query, machine, &products).await?
+        }
+        None => readings.course(&query, plant.meaning(&query.device_id, &query.metric), None).await?,
+    };
     let stays = &course.stays;
     let mut lengths = BTreeMap::<&str, i64>::new();
     stays.iter().for_each(|stay| *lengths.entry(&stay.value).or_default() += stay.end.since(stay.start).0);
@@ -28,7 +41,7 @@ pub async fn of(floor: &Floor, mut query: Query) -> Result<Timeline, ApiError> {
     let range = query.end.since(query.start);
     let no_data_s = (range.0 - lengths.values().sum::<i64>()) as f64 / 1e9;
     let state = |(value, ns): (&str, i64)| {
-        let meaning = machine.filter(|of| of.state.as_ref() == Some(&query.metric)).map(|of| of.meaning(value));
+        let meaning = machine.map(|of| of.meaning(value));
         let (label, kind) = meaning.map_or((value, kind_of_word(value)), |(label, kind)| (label, Some(kind)));
         State { value: value.to_owned(), label: label.to_owned(), kind, seconds: ns as f64 / 1e9 }
     };

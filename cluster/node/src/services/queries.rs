@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millpond_actors::journal::{read::search, search::Journal, units::metric_units};
 use millpond_api::{devices::DeviceApi, other_sites::OtherSiteApi, queries::QueryApi, rules::Preview};
 use millpond_cluster::sites::answer::earlier_keeper;
-use millpond_core::{correction::Added, description::Description, time::Timestamp};
+use millpond_core::{correction::Adjustments, description::Description, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
     self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer, corrected,
@@ -32,14 +32,14 @@ impl Pages for Combined {
         Ok(answer)
     }
 
-    fn added(&self, device: &str, question: &Query) -> Vec<Added> {
+    fn adjustments(&self, device: &str, question: &Query) -> Adjustments {
         if let Some(site) = question.site.as_ref().filter(|site| !self.site.is_own_site(site)) {
-            return corrected::added(self.plane.site.rows.corrections().of(site), site, device, question);
+            return corrected::adjustments(self.plane.site.rows.corrections().of(site), site, device, question);
         }
         let cloud = self.cloud.as_ref().filter(|_| question.site.is_none());
-        let mut all = cloud.map(|cloud| cloud.added(device, question)).unwrap_or_default();
+        let mut all = cloud.map(|cloud| cloud.adjustments(device, question)).unwrap_or_default();
         if !is_of_another(question.tenant.as_deref()) {
-            all.extend(corrected::added(self.plane.site.rows.corrections().own(), "", device, question));
+            all.extend(corrected::adjustments(self.plane.site.rows.corrections().own(), "", device, question));
         }
         all
     }

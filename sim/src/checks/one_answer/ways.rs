@@ -107,7 +107,10 @@ impl Answer<'_> {
         let list_warns = response(self.look, Question::List(tag::ENERGY)).is_some_and(warns);
         // A pane or a stored shift outlasts the loss of its events.
         let outlasts = list_warns && self.response.get("points").or(self.response.get("series")).is_none();
-        let may_be_more = outlasts || self.found.doubled.contains(&self.look.machine);
+        // So does the pane of a clone, and no node can compare the events that it has not delivered.
+        let is_uncompared = items(&self.response["warnings"])
+            .any(|warning| warning["missing"] == "panes" && !warning["before"].is_null());
+        let may_be_more = outlasts || is_uncompared || self.found.doubled.contains(&self.look.machine);
         let is_less = answered < listed;
         if (answered - listed).abs() < 0.5 {
             self.found.compared += 1;

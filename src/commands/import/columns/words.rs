@@ -110,6 +110,7 @@ const WORDS: [(Word, &[&str]); 9] = [
             "varname",
             "variablename",
             "tagpath",
+            "entityid",
             "tagid",
             "tagindex",
             "itemid",
@@ -139,6 +140,7 @@ const WORDS: [(Word, &[&str]); 9] = [
             "val",
             "varvalue",
             "tagvalue",
+            "metricvalue",
             "realvalue",
             "floatvalue",
             "wert",
@@ -169,6 +171,11 @@ pub fn of(name: &str) -> Option<Word> {
 /// Whether a column of this name has what a machine does or makes, and no names of values.
 pub fn is_state(name: &str) -> bool {
     ["state", "mode", "phase", "product", "recipe", "order", "zustand", "betriebsart"].contains(&plain(name).as_str())
+}
+
+/// Whether a column of this name has the names of values, whatever its cells are.
+pub fn is_metric_for_sure(name: &str) -> bool {
+    ["metricname", "tagname", "tagpath", "entityid"].contains(&plain(name).as_str())
 }
 
 /// The zone in `Time (UTC)`, `timestamp_utc`, `Date Time, GMT-05:00` or `Time [Europe/Berlin]`, and the text before it.

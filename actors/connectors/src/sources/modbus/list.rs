@@ -59,6 +59,9 @@ pub fn read(mut table: Table, form: &Form, options: &Options) -> Result<Option<F
             None => header = Header::of(options, &row, &mut found.notes),
             // The title of a group of registers, or the header on the next page.
             Some(header) if row.filled() <= 1 || row.cells == header.titles => {}
+            Some(header) if header.is_total(&row) => {
+                found.notes.push(format!("line {} is a total, and no register", row.line));
+            }
             Some(_) => rows.push(row),
         }
     }
@@ -110,6 +113,15 @@ impl Header {
         }
         free.retain(|_, title| words::changes_values(&title.whole));
         Some(Header { titles: row.cells.clone(), labels, columns, unclear: free.into_keys().collect() })
+    }
+
+    /// A register may be called `Total` too, but then has a type or a unit.
+    fn is_total(&self, row: &Row) -> bool {
+        let is_bare = [Column::Type, Column::Unit].iter().all(|column| self.cell(row, *column).is_none());
+        let can_tell = [Column::Type, Column::Unit].iter().any(|column| self.columns.contains_key(column));
+        let first = row.cells.iter().find(|cell| is_filled(cell)).map(|cell| plain(&cell.to_string()));
+        let names = [first.unwrap_or_default(), plain(&self.text(row, Column::Name))];
+        is_bare && names.iter().any(|name| words::is_count(name) || can_tell && words::is_total(name))
     }
 
     fn title(&self, column: Column) -> String {

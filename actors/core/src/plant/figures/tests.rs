@@ -162,3 +162,101 @@ fn a_reason_holds_while_its_stop_continues() {
     let found = stopping("", &[(-9, "run"), (400, "jam"), (1500, "run"), (1600, "jam")], entries);
     assert_eq!(Vec::from_iter(found.iter().map(|of| of.worked.totals().setup_s / 60.0)), [80.0, 60.0, 0.0]);
 }
+
+/// The early shift of a press with these keys.
+fn early(keys: &str, readings: &Readings) -> Totals {
+    let text = format!("shifts = [{{ name = 'early', hours = '06:00-14:00' }}]\n[[machines]]\nname = 'press'\n{keys}");
+    let found = survey(&history_of(&[(tick(0), &text)]), "press", Date(0)..=Date(0), readings);
+    found.iter().find(|of| of.worked.label.is_some()).unwrap().worked.totals()
+}
+
+const RATED: &str = "state = 'state'\npieces = 'parts'\ncycle = '10s'\n";
+
+fn words(ticks: impl Iterator<Item = i64>, word: impl Fn(i64) -> &'static str) -> Vec<Sample> {
+    ticks.map(|at| Sample::new(tick(at), Some(Datum::Text(word(at).into())))).collect()
+}
+
+#[test]
+fn a_performance_above_100_percent_is_marked_however_coarse_the_readings_are() {
+    let ticks = || (-360..3240).step_by(90);
+    let states = words(ticks(), |at| if (93..267).contains(&at) { "running" } else { "cleaning" });
+    let pieces = sent(ticks(), |at| 5000 + at.clamp(93, 267));
+    let found = early(RATED, &Readings { states, pieces, ..Readings::default() });
+    assert!(found.ratios().oee > Some(1.9) && found.approximation().is_some(), "{found:?}");
+}
+
+#[test]
+fn pieces_during_a_stop_are_doubted_and_a_late_last_piece_is_not() {
+    let states = words(-6..2890, |at| if (720..1440).contains(&at) { "idle" } else { "running" });
+    let reasons =
+        |pieces| early(RATED, &Readings { states: states.clone(), pieces, ..Readings::default() }).doubts.reasons();
+    assert_eq!(reasons(sent(-6..2890, |at| 5000 + at / 2)), [Reason::NoState]);
+    assert_eq!(reasons(sent(-6..2890, |at| 5000 + at.min(721) + (at - 1441).max(0))), []);
+}
+
+#[test]
+fn another_signal_confirms_a_state_that_is_sent_on_change() {
+    let states = words([-6, 1000].into_iter(), |at| if at < 0 { "idle" } else { "running" });
+    let known = |heard| {
+        early("state = 'state'", &Readings { states: states.clone(), heard, ..Readings::default() }).ratios().known
+    };
+    assert!(known(Vec::new()) < Some(0.7));
+    assert_eq!(known(vec![(tick(-6), tick(2880))]), Some(1.0));
+}
+
+#[test]
+fn silence_can_mean_switched_off() {
+    let keys = "state = 'state'\nsilence = 'planned_stop'";
+    let on_change =
+        Readings { states: running([-6].into_iter()), heard: vec![(tick(-6), tick(1440))], ..Readings::default() };
+    for readings in [on_change, Readings { states: running(-6..=1410), ..Readings::default() }] {
+        let found = early(keys, &readings);
+        assert_eq!([found.running_s, found.planned_stop_s, found.states["off"]], [14_400.0; 3]);
+        assert_eq!(found.approximation(), None);
+    }
+}
+
+#[test]
+fn ranges_and_thresholds_give_states() {
+    let readings = |values: [i64; 4]| Readings {
+        states: sent(0..=2880, |at| values[at as usize / 720 % 4]),
+        ..Readings::default()
+    };
+    let codes = "state = 'state'\nstates = { 1 = { kind = 'running' }, 100-199 = { kind = 'fault' }, 150-159 = { kind = 'setup' } }";
+    let found = early(codes, &readings([1, 137, 155, 199]));
+    assert_eq!(
+        [found.running_s, found.fault_s, found.setup_s, found.states["137"]],
+        [7200.0, 14_400.0, 7200.0, 7200.0]
+    );
+    let power = "state = 'state'\nstates = { '>5' = { kind = 'running' }, '>90' = { kind = 'fault' } }";
+    let found = early(power, &readings([5, 6, 30, 91]));
+    assert_eq!(
+        ([found.running_s, found.idle_s, found.fault_s], found.approximation()),
+        ([14_400.0, 7200.0, 7200.0], None)
+    );
+}
+
+#[test]
+fn a_machine_without_a_state_runs_while_its_counter_rises() {
+    // A piece in each second tick, and none for two hours.
+    let made = |at: i64| 5000 + (at.min(720) + (at - 1440).max(0)).div_euclid(2);
+    let on_change = (-6..2890).filter(|at| made(*at) != made(at - 1));
+    for pieces in [sent(-6..2890, made), sent(on_change, made)] {
+        let found = early("pieces = 'parts'\ncycle = '10s'", &Readings { pieces, ..Readings::default() });
+        assert_eq!([found.running_s, found.idle_s], [21_590.0, 7210.0], "{found:?}");
+        assert_eq!(found.approximation(), None, "{found:?}");
+    }
+}
+
+#[test]
+fn a_stroke_can_make_several_pieces_of_a_product() {
+    let readings = Readings {
+        states: running(-6..2890),
+        pieces: sent(-6..2890, |at| 5000 + at),
+        scrap: sent(-6..2890, |at| 100 + at.clamp(0, 1728)),
+        products: vec![(tick(-6), "cup".to_owned()), (tick(1440), "lid".to_owned())],
+        ..Readings::default()
+    };
+    let found = early(&format!("{RATED}scrap = 'scrap'\nper_stroke = 4\nper_stroke_of.lid = 8"), &readings);
+    assert_eq!((found.pieces, found.scrap, found.ratios().performance), (Some(17_280.0), Some(1728.0), Some(1.0)));
+}

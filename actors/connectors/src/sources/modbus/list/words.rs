@@ -79,6 +79,15 @@ pub fn plain(text: &str) -> String {
     text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "")
 }
 
+pub fn is_total(word: &str) -> bool {
+    is_in(word, "total totals sum subtotal grandtotal summe gesamt insgesamt somme totale totaal")
+}
+
+/// Whether it is the title of the number of registers.
+pub fn is_count(word: &str) -> bool {
+    is_in(word, "totalregisters numberofregisters registercount anzahlregister")
+}
+
 fn is_in(word: &str, words: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
