@@ -7,6 +7,7 @@ import http.server
 import json
 import random
 import threading
+from collections.abc import Mapping
 from typing import Any
 
 from support import START, Case, Node, until
@@ -38,7 +39,7 @@ def put(node: Node, kind: str, name: str, value: Any, **options: Any) -> Any:
     )
 
 
-def send(node: Node, amounts: dict[str, float]) -> None:
+def send(node: Node, amounts: Mapping[str, float]) -> None:
     """Each device sends its amount three times in one minute."""
     node.call(
         "/v1/telemetry",
@@ -183,11 +184,12 @@ class Descriptions(Case):
         threading.Thread(target=server.serve_forever).start()
         self.addCleanup(server.shutdown)
         node = Node(self, "")
-        for name, keys in [
-            ("tools", {"devices": ["none"]}),
-            ("office", {}),
-            ("log", {"every_device": True}),
-        ]:
+        receivers: dict[str, dict[str, Any]] = {
+            "tools": {"devices": ["none"]},
+            "office": {},
+            "log": {"every_device": True},
+        }
+        for name, keys in receivers.items():
             url = f"http://127.0.0.1:{server.server_port}/{name}"
             put(
                 node,
@@ -238,13 +240,9 @@ class Descriptions(Case):
             ),
         )
         send(node, {"meter-1": 5})
-        for at in node, cloud:
-            until(
-                "the sum",
-                lambda at=at: (
-                    figures(at, "device_id=meter-*&by=device") == {"meter-1": 15}
-                ),
-            )  # type: ignore[misc]
+        sums = "device_id=meter-*&by=device"
+        until("the sum at the site", lambda: figures(node, sums) == {"meter-1": 15})
+        until("the sum in the cloud", lambda: figures(cloud, sums) == {"meter-1": 15})
         with_source = text + 'source = { kind = "http", url = "http://${address}/" }\n'
         cloud.cli(
             "apply",

@@ -118,7 +118,7 @@ class MachineTypes(Case):
         self.use(node, "forms", address)
 
         edited = stored(node, "device_types", "press")
-        hot = {
+        hot: dict[str, Any] = {
             "name": "hot",
             "when": {"type": "threshold", "metric": "oil", "op": ">", "value": 90},
             "for": "10s",
