@@ -293,6 +293,9 @@ impl Survey {
                 }
             }
         }
+        if has_value {
+            words.clear();
+        }
         if words.is_empty() && outages.is_empty() {
             if has_value { self.rows.add(device, time) } else { self.empty += 1 }
         } else {
