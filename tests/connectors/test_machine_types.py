@@ -86,7 +86,7 @@ class MachineTypes(Case):
             "unit_id": "${unit}",
             "registers": [{"name": "oil", "address": 1}],
         }
-        loaded = {
+        loaded: dict[str, Any] = {
             "name": "press",
             "source": source,
             "parameters": {"unit": 1},
@@ -118,7 +118,7 @@ class MachineTypes(Case):
         self.use(node, "forms", address)
 
         edited = stored(node, "device_types", "press")
-        hot: dict[str, Any] = {
+        hot = {
             "name": "hot",
             "when": {"type": "threshold", "metric": "oil", "op": ">", "value": 90},
             "for": "10s",
