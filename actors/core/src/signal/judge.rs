@@ -254,7 +254,11 @@ impl Judge {
             return Verdict { unread, ..counts(0.0, (is_gap && from.is_single()).then_some((Reason::Restart, None))) };
         }
         let restart = self.restart(meaning, levels, pace);
-        let wrap_max = if restart.is_some() { ORDINARY * pace.most(interval) } else { pace.possible(interval) };
+        let wrap_max = match restart {
+            // A restart within one step of the end would be a coincidence.
+            Some(_) => (ORDINARY * pace.most(interval)).max(next.value + ORDINARY * pace.most(Span::ZERO)),
+            None => pace.possible(interval),
+        };
         let is_reset = restart.is_some() && meaning.kind == Some(Kind::ResettingCounter);
         if let Some(rise) = wrapped(from.value, next.value).filter(|rise| *rise <= wrap_max && !is_reset) {
             // After a gap, a restart looks the same.

@@ -240,7 +240,8 @@ mod tests {
         assert_eq!(ends(f64::from, Context::Stays { needs_next: true }), [49_994, 100_000]);
         assert_eq!(ends(f64::from, Context::Counter), [49_987, 100_012]);
         assert_eq!(ends(|at| f64::from(at / 50), Context::Counter), [49_399, 100_600]);
-        assert_eq!(ends(|_| 7.0, Context::Counter), [48_976, 101_023]);
+        // A value that never changes may be a dropout that began long before.
+        assert_eq!(ends(|_| 7.0, Context::Counter), [17_232, 101_023]);
         // The level before a long dropout shows that its end is no jump.
         let with_dropout = |at| if (45_000..51_000).contains(&at) { 0.0 } else { f64::from(at) };
         assert_eq!(ends(with_dropout, Context::Counter), [44_987, 100_012]);

@@ -386,8 +386,10 @@ fn a_checkpoint_of_version_0_1_continues() {
         assert!(continued.fired.len() >= 5);
         // The checkpoint has only the last reading before the first pane, which does not show that it was a glitch.
         let mut expected = uninterrupted.fired[fired..].to_vec();
-        if let Some(increase) = &mut expected[0].metrics[0].increase {
-            assert_eq!(std::mem::replace(increase, 25.0), 23.5);
+        for (pane, (with_context, without)) in expected.iter_mut().zip([(23.5, 25.0), (31.9, 16.0)]) {
+            if let Some(increase) = &mut pane.metrics[0].increase {
+                assert_eq!(std::mem::replace(increase, without), with_context);
+            }
         }
         assert_eq!(continued.fired, expected);
     }

@@ -72,7 +72,7 @@ fn made_by_hour(store: &Store) -> Vec<Share> {
         let start = Timestamp(START + hour * HOUR);
         let mut all = Share::default();
         steps.iter().for_each(|step| all.add(&step.share(start, start.saturating_add(Span(HOUR)))));
-        all
+        all.finish()
     };
     (0..HOURS).map(made).collect()
 }
