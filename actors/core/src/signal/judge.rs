@@ -166,7 +166,8 @@ impl Judge {
                 let stays_low = levels.get(to + 1).is_none_or(|after| after.value < from.value);
                 let restarted =
                     Some(back.value).filter(|rise| is_spike && to == 2 && stays_low && *rise <= pace.most(away));
-                wrapped.filter(|rise| entry > 0.0 && *rise <= ORDINARY * pace.most(away)).or(restarted)
+                let may_wrap = entry > 0.0 || to == 2 && falls;
+                wrapped.filter(|rise| may_wrap && *rise <= ORDINARY * pace.most(away)).or(restarted)
             };
             if has_fallen && entry > 0.0 && back.value >= levels[1].value && !is(Kind::NetCounter) {
                 // The next level is on the course, and a later one is not.
@@ -254,9 +255,12 @@ impl Judge {
             return Verdict { unread, ..counts(0.0, (is_gap && from.is_single()).then_some((Reason::Restart, None))) };
         }
         let restart = self.restart(meaning, levels, pace);
-        let wrap_max = match restart {
-            // A restart within one step of the end would be a coincidence.
-            Some(_) => (ORDINARY * pace.most(interval)).max(next.value + ORDINARY * pace.most(Span::ZERO)),
+        let wrap_max = match &restart {
+            Some(restart) => {
+                // A restart within one step of the end would be a coincidence.
+                let from_the_end = (restart.amount + pace.rise.unwrap_or(1.0)).min(pace.possible(interval));
+                from_the_end.max(ORDINARY * pace.most(interval))
+            }
             None => pace.possible(interval),
         };
         let is_reset = restart.is_some() && meaning.kind == Some(Kind::ResettingCounter);

@@ -92,6 +92,14 @@ fn each_row_of_the_table_holds() {
 }
 
 #[test]
+fn a_glitch_beside_the_end_of_the_bits_changes_nothing() {
+    let end = 1 << 32;
+    check(RateLimit::Unknown, &[end - 5, end - 4, end - 3, end - 2, 900_000_000, 0, 1, 2], 7.0, &[]);
+    let bottles = [50_625, 52_500, 54_375, 56_250, 900_000_000, 60_000, 300];
+    check(RateLimit::Unknown, &bottles, 9675.0, &[Reason::Restart]);
+}
+
+#[test]
 fn a_cycle_that_is_too_long_is_doubted_and_drops_no_steady_rise() {
     check(RateLimit::Expected(1.0), &[0, 50, 100, 150], 150.0, &[Reason::Performance]);
 }
@@ -324,7 +332,8 @@ fn a_lone_glitch_changes_nothing(mut plant: Plant) -> Result<(), String> {
     let [clean, found] =
         [&plant.clean, &readings].map(|readings| whole(&steps_of(plant.meaning, &samples_of(readings))));
     let can_lose = matches!(plant.machine.style, Style::Shifts { .. });
-    if found.amount == clean.amount && found.doubts.iter().all(|doubt| can_lose && doubt.reason == Reason::Restart) {
+    let only_loses = found.doubts.iter().all(|doubt| can_lose && doubt.reason == Reason::Restart);
+    if found.amount == clean.amount && (only_loses || found.doubts == clean.doubts) {
         Ok(())
     } else {
         Err(format!("{found:?} instead of {}", clean.amount))
