@@ -222,7 +222,7 @@ class Access(Case):
         assert [client.code for client in stolen] == [0] * 3
 
         other = self.tls("press-9")
-        self.assertRaisesRegex(AssertionError, "no device is named", north.cli, "device", "replace", "press-9")
+        self.assertRaisesRegex(AssertionError, "no device `press-9`", north.cli, "device", "replace", "press-9")
         assert Client(self, ports[0], "g", tls=other).code == 0
         self.assertRaisesRegex(AssertionError, "1 to 128 bytes", north.cli, "certificate", "revoke", "")
         until("the lost link", lambda: north.metric("site_links") == 1)

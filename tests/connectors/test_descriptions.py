@@ -383,7 +383,9 @@ class Descriptions(Case):
             lambda: south.call("/v1/devices/m/description")["guesses"] == [guess],
         )
         south.call("/v1/telemetry", {"device": "m", "ts": FIRST + 1, "tool": "17"})
-        put(south, "machines", "m", {"metrics": {"tool": {"type": "number"}}})
+        # A node that has just joined refuses new keys until it knows the level of its site.
+        declared = {"metrics": {"tool": {"type": "number"}}}
+        until("the declaration", lambda: put(south, "machines", "m", declared))
         south.call("/v1/telemetry", {"device": "m", "ts": FIRST + 2, "tool": "18"})
         assert south.values("m", "tool") == ["A-17", "17", 18]
         assert south.call("/v1/devices/m/description")["guesses"] == []
