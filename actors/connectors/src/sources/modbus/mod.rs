@@ -57,8 +57,11 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect_pause: Option<Span>,
     /// The values to read.
-    pub registers: Vec<std::sync::Arc<Register>>,
+    pub registers: Registers,
 }
+
+/// Each edit of the site copies the settings, and a poller regroups their registers. Neither copies a register.
+type Registers = std::sync::Arc<Vec<std::sync::Arc<Register>>>;
 
 /// One value of a Modbus device.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

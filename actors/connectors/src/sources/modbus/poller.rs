@@ -87,7 +87,7 @@ impl Modbus {
 
     async fn groups(&self) -> (Vec<Group>, Rhythm) {
         let (settings, mut groups) = (&self.device.settings, BTreeMap::<Span, Vec<Arc<Register>>>::new());
-        for register in &settings.registers {
+        for register in settings.registers.iter() {
             groups
                 .entry(register.every.unwrap_or(settings.every))
                 .or_default()
