@@ -23,7 +23,6 @@ pub(super) use telegraf::Series;
 use crate::{
     PayloadError,
     row::Field,
-    series_keys::is_series_key,
     sheet::{Output, Sheet},
     tape::View,
     time::{self, Moment},
@@ -54,14 +53,18 @@ fn name_in(field: Field<'_>) -> Option<Cow<'_, str>> {
     }
 }
 
-/// Whether one of the keys in a metric's name may have a special meaning: a time, the value of a pair, a series, or a wrapper.
+/// Whether a key has the value of a pair.
+pub(super) fn is_value(name: &str) -> bool {
+    samples::is_value_key(name)
+}
+
+/// Whether one of the keys in a metric's name may have a special meaning: a time, the value of a pair, or a wrapper.
 /// Rows with such a key are not plain rows.
 pub(super) fn has_meaning(name: &str) -> bool {
     let is_known = |key: &str| {
         time::rank(key).is_some()
             || time::looks::is_named(key)
             || samples::is_value_key(key)
-            || is_series_key(key)
             || object::HEADS.iter().any(|head| key.eq_ignore_ascii_case(head))
     };
     match name.split_once('.') {

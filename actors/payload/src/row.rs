@@ -13,7 +13,7 @@ use millpond_core::{
     value::{Quality, Value},
 };
 
-use crate::{Delivery, forms, name, number, time};
+use crate::{Delivery, forms, name, number, series_keys::is_series_key, time};
 
 /// The value of a key, with its type in the format.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -87,6 +87,10 @@ struct Seen {
     ts: bool,
     seq: bool,
     quality: bool,
+    /// Such as `unit` or `meter`.
+    series_key: bool,
+    /// The value of a pair is null. Such a row belongs to no series.
+    absent_value: bool,
 }
 
 impl<'a> Rows<'a> {
@@ -161,7 +165,8 @@ impl<'a> Rows<'a> {
 
     pub fn end(&mut self) -> Result<(), Leave> {
         let is_whole = (self.delivery.device.is_some() || self.seen.device) && self.builder.cells() > 0;
-        if !is_whole || self.count == EVENTS_PER_BATCH_MAX {
+        let names_series = self.seen.series_key && !self.seen.absent_value;
+        if !is_whole || names_series || self.count == EVENTS_PER_BATCH_MAX {
             return Err(Leave);
         }
         self.builder.end();
@@ -196,6 +201,7 @@ impl<'a> Rows<'a> {
         if !is_plain || self.builder.cells() == METRICS_PER_EVENT_MAX {
             return Err(Leave);
         }
+        self.seen.series_key |= name.split('.').any(is_series_key);
         if let (Value::Text(text), Some(device)) = (value, self.delivery.device) {
             self.delivery.conventions.met_text(device, name, text);
         }
@@ -203,8 +209,9 @@ impl<'a> Rows<'a> {
     }
 
     fn absent(&mut self, name: &[u8]) -> Result<(), Leave> {
-        let is_name = std::str::from_utf8(name).is_ok_and(name::is_metric);
-        if is_name { Ok(()) } else { Err(Leave) }
+        let name = std::str::from_utf8(name).map_err(|_| Leave)?;
+        self.seen.absent_value |= name.rsplit('.').next().is_some_and(forms::is_value);
+        if name::is_metric(name) { Ok(()) } else { Err(Leave) }
     }
 
     fn device(&mut self, field: Field<'_>) -> Result<(), Leave> {

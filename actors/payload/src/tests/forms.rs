@@ -469,6 +469,13 @@ fn tags_of_one_name_get_their_paths() {
 }
 
 #[test]
+fn a_row_with_a_unit_is_accepted_without_its_value() {
+    for row in [r#"{"name":"oil","value":null,"unit":"Cel"}"#, r#"{"unit":"Cel","name":"oil","value":null}"#] {
+        assert_eq!(decode(PayloadFormat::Json, Some("press"), row).unwrap().len(), 1);
+    }
+}
+
+#[test]
 fn a_row_of_a_narrow_table_names_its_metric() {
     for row in
         [r#"{"metric_name":"oil","value":21.5}"#, r#"{"entity_id":"oil","state":"21.5"}"#, r#"{"path":"oil","v":21.5}"#]
