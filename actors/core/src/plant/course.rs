@@ -62,7 +62,9 @@ impl Course {
 
     pub(super) fn assume(&mut self, (start, end): Period) {
         let within = (start.max(self.start), end.min(self.end));
-        self.assumed.extend((within.0 < within.1).then_some(within));
+        if within.0 < within.1 {
+            self.assumed.push(within);
+        }
     }
 
     /// The times about which the machine's other signals can tell more.

@@ -296,7 +296,9 @@ impl Counter {
             Some(Kind::NetCounter | Kind::DownCounter) => {
                 let was_refilled = self.is(Kind::DownCounter) && (amount > 0.0 || difference < 0.0);
                 doubts = Doubts::default();
-                doubts.extend(was_refilled.then(|| Doubt::new(Reason::Restart, start, end, None)));
+                if was_refilled {
+                    doubts.add(Doubt::new(Reason::Restart, start, end, None));
+                }
                 amount = if was_refilled { difference.max(0.0) } else { difference };
             }
             Some(Kind::LifetimeCounter) if (0.0..amount).contains(&difference) => amount = difference,
