@@ -57,6 +57,8 @@ const DRAIN_MAX: Span = Span::from_secs(10);
 const REFUSAL_PAUSE: Span = Span::from_secs(1);
 /// Time limit for writing the last bytes.
 const FAREWELL_WAIT: Span = Span::from_secs(1);
+/// So many reads come before messages are sent. A message that is sent to a client which has left can no longer expire.
+const READS_AHEAD_MAX: u8 = 3;
 
 /// Why a connection ends.
 #[derive(Clone, Copy, Debug)]
@@ -115,6 +117,8 @@ pub(super) struct Connection {
 
     pub(super) traffic: Traffic,
     input: Input,
+    /// The reads for which messages have waited.
+    reads_ahead: u8,
     pub out: Output,
     sendings: Vec<Sending>,
 
@@ -188,6 +192,7 @@ impl Connection {
             is_bridge,
             traffic,
             input: Input::new(buffer),
+            reads_ahead: 0,
             out: Output::new(out),
             sendings: Vec::new(),
             known: KnownTopic::default(),
@@ -264,6 +269,14 @@ impl Connection {
         }
         let _ = self.answers.poll_patience(cx);
         if self.has_messages() {
+            if self.reads_ahead < READS_AHEAD_MAX
+                && self.may_read()
+                && let Poll::Ready(read) = self.input.poll_read(&mut self.stream, cx)
+            {
+                self.reads_ahead += 1;
+                return Poll::Ready(Event::Read(read));
+            }
+            self.reads_ahead = 0;
             return Poll::Ready(Event::Stirred);
         }
         if !self.out.is_sent() && self.poll_write(cx).is_ready() {
