@@ -31,7 +31,8 @@
 //! 7. **Retained messages** reach subscribers when they are on disk. Of concurrent ones, the deputy publishes the winner
 //!    again.
 //! 8. **Expiry** hides a session. The deputy deletes it once all members have had their say.
-//! 9. **Shared subscriptions.** Each message is dealt to one member. The deputy deals again what a member has left.
+//! 9. **Shared subscriptions.** Each message is dealt to one member. The deputy deals again what a member has left,
+//!    unless a lasting session has been sent it at QoS 2.
 //!    Deals of one message, or of twins, are twins too.
 //! 10. **Space.** A message names the sessions that were full. It is forgotten when no session needs it and all members
 //!     have it, or beyond [`Settings::spare_bytes_max`]. A node retires its old logs when it has heard all members.

@@ -42,6 +42,7 @@ pub(super) struct Awakening {
 impl Broker {
     /// Deletes a session with its subscriptions and waiting messages. Its will is not published.
     pub fn end_session(&mut self, client: &Client) {
+        self.finish_begun_deals(client);
         let Some(session) = self.tables.session_of(client) else { return };
         self.retract(Vec::from_iter(session.begun.keys().chain(session.connections.keys()).copied()));
         if let Some(local) = self.locals.remove(client) {
@@ -290,6 +291,7 @@ impl Broker {
         }
         if !is_present {
             self.publish_delayed_wills(&client);
+            self.finish_begun_deals(&client);
             self.retract(sessions);
             self.sweep(&client);
             let begun = Begun { client: client.clone(), seen: self.replica.vector().clone() };

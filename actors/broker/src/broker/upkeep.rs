@@ -1,12 +1,15 @@
 //! What is done because time has passed (rules 6 to 10).
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_core::time::{Mono, Span};
 
 use super::Broker;
 use crate::{
-    fact::{Connection, Fact, State},
+    fact::{Connection, Fact, State, Step},
     interface::{Discard, Effect},
     message::Client,
     planted::{self, Bug},
@@ -83,6 +86,21 @@ impl Broker {
             }
             self.forget(*stamp);
         }
+    }
+
+    /// Call it before the session is deleted. No other member gets a message that it has begun to receive at QoS 2.
+    pub(super) fn finish_begun_deals(&mut self, client: &Client) {
+        for stamp in self.begun_items(client) {
+            if let Some(deal) = self.tables.groups.deal(stamp).cloned() {
+                self.finish_deal(stamp, &deal);
+            }
+        }
+    }
+
+    /// What a session has been sent at QoS 2.
+    fn begun_items(&self, client: &Client) -> BTreeSet<Stamp> {
+        let deliveries = self.tables.session_of(client).into_iter().flat_map(|session| session.deliveries.values());
+        deliveries.filter(|delivery| delivery.step == Step::Sent).filter_map(|delivery| delivery.item).collect()
     }
 
     /// Call it before the session is deleted.
@@ -200,6 +218,7 @@ impl Broker {
         }
         for client in &clients {
             self.note_discarded(client, Discard::SessionExpired);
+            self.finish_begun_deals(client);
         }
         self.retract(expired);
     }
@@ -255,7 +274,8 @@ impl Broker {
             if !has_left {
                 continue;
             }
-            for stamp in self.tables.groups.dealt_to(&filter, &member) {
+            let begun = self.begun_items(&member);
+            for stamp in self.tables.groups.dealt_to(&filter, &member).into_iter().filter(|of| !begun.contains(of)) {
                 let Some(deal) = self.tables.groups.deal(stamp).cloned() else { continue };
                 if self.deal(deal.message, &filter, None) {
                     self.retract([stamp]);

@@ -150,6 +150,25 @@ fn members_of_a_group_take_turns_and_leave_messages_to_each_other() {
     assert_eq!(bench.got(2).len(), 2);
 }
 
+/// MQTT-4.8.2-4, 4.8.2-5
+#[test]
+fn a_shared_message_of_qos_2_stays_with_a_member_that_is_away_or_ends_its_session() {
+    let mut bench = Bench::new(1);
+    bench.connect(0, 1, lasting("worker-1"));
+    bench.subscribe(0, 1, "$share/g/jobs", at_qos(2));
+    bench.connect(0, 2, lasting("worker-2"));
+    bench.publish(0, 2, message("jobs", "1", 2));
+    assert_eq!(bench.got(1).len(), 1);
+    bench.subscribe(0, 2, "$share/g/jobs", at_qos(2));
+    bench.lose(0, 1);
+    bench.wait(2);
+    assert_eq!(bench.got(2).len(), 0);
+    bench.connect(0, 3, clean("worker-1"));
+    bench.wait(2);
+    assert_eq!(bench.got(2).len(), 0);
+    assert_eq!(bench.nodes[0].tables.groups.hands(), []);
+}
+
 #[test]
 fn a_message_waits_until_its_identifier_is_cleared() {
     for responds in [true, false] {
