@@ -53,7 +53,7 @@ const OWNERS: [(&str, &str); 18] = [
     ("parquet", "lake"),
     ("datafusion", "sql"),
     ("object_store", "lake sim"),
-    ("zstd", "lake firmware"),
+    ("zstd", "core lake firmware"),
     ("axum", "http"),
     ("sonic-rs", "payload"),
     ("quinn", "cluster sim"),

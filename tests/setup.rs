@@ -78,10 +78,7 @@ fn users_are_added_exported_and_removed_while_the_node_runs() {
 
     // An export has no secrets, and applying it keeps them.
     let (exported, file) = (printed(&["config", "export"]), home.path().join("site.toml"));
-    assert!(
-        exported.contains("viewer") && exported.contains("per-minute") && !exported.contains("argon2"),
-        "{exported}"
-    );
+    assert!(exported.contains("viewer") && !exported.contains("windows") && !exported.contains("argon2"), "{exported}");
     std::fs::write(&file, exported).expect("written");
     printed(&["config", "apply", file.to_str().expect("text"), "--prune"]);
     assert_eq!(login(&node, "anna", password.trim()), 200);

@@ -146,7 +146,7 @@ impl OpenJournal {
                 reader: reader.clone(),
                 journal_id: (opened.origin, opened.incarnation),
                 next_seq: opened.next_seq,
-                ingress: Arc::new(Ingress::new(settings.in_flight_bytes)),
+                ingress: Arc::new(Ingress::new(settings.in_flight_bytes, env.clock.clone())),
                 progress,
                 acks: Arc::new(PendingAcks::new(ack)),
                 ages: ages.clone(),

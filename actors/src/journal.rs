@@ -41,7 +41,7 @@ use millpond_core::{
     record::{Class, Hlc},
     time::{Span, Timestamp},
 };
-use millpond_env::{DiskSpace, Env, Mono, Worker};
+use millpond_env::{DiskSpace, Env, Medium, Mono, Worker};
 use millpond_store::{Commit, CommitError, Committed, NodeLog, Put, Reader, Shed, Store, Table};
 use pace::Limit;
 use parking_lot::Mutex;
@@ -166,6 +166,7 @@ pub struct State {
     settings: Arc<Settings>,
     store: Arc<Mutex<Store>>,
     log: NodeLog,
+    medium: Medium,
     worker: Box<dyn Worker>,
     group: Group<Unit>,
     parties: Parties,
@@ -234,10 +235,12 @@ impl Actor for Journal {
         let reader = args.store.lock().reader();
         let log = args.store.lock().log();
         let may_give_way = args.settings.store.when_full == crate::settings::WhenFull::DropOldest;
+        let medium = args.env.disk.medium();
         Ok(State {
             log,
+            medium,
             worker: args.env.blocking.worker("journal"),
-            group: Group::new(Limit::of(&args.settings.store, args.env.disk.medium()), may_give_way),
+            group: Group::new(Limit::of(&args.settings.store, medium), may_give_way),
             parties: Parties::default(),
             hlc: args.hlc,
             committed: Seq(args.next_seq.0 - 1),
@@ -507,6 +510,9 @@ impl State {
                 self.append(Unit::other(Class::State, Work::default()));
             }
         }
+        // The budget of an unknown medium is a guess.
+        let is_known = self.settings.store.write_bytes_per_day.is_some() || self.medium != Medium::Unknown;
+        self.health.set_overdrawn(self.group.pace.overdrawn_budget(now).filter(|_| is_known));
         if now >= self.losses_due && losses::follow_store(&self.env, &self.reader).is_ok() {
             self.losses_due = now.after(LOSSES_EVERY);
         }

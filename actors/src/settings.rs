@@ -208,12 +208,12 @@ impl Ack {
 pub struct StoreSettings {
     /// Memory in bytes for cached pages of the journal, from 1 MiB to 1 GiB. Default: 8388608 (8 MiB).
     pub cache_bytes: u64,
-    /// Bytes per day that the journal and the replicas may write before small commits wait for each other, at least 432000000.
-    /// Each writes 5 kB, which wears out flash memory. An hour's share can be spent at once. Default: what the disk bears for
+    /// Bytes per day that the journal and the replicas may write before commits wait longer, at least 432000000. An hour's
+    /// share can be spent at once. Health says when waiting cannot keep it. Default: what the disk bears for
     /// five years, but at least 21600000000; unlimited for a hard disk. `millpond doctor` shows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_bytes_per_day: Option<u64>,
-    /// Instead of that budget: how long a commit always waits for more events after the last one while few arrive. Ten
+    /// Instead of that budget, and of gathering events for 40 ms: how long a commit always waits for more events after the last one while few arrive. Ten
     /// devices with an event each per second cause at most 50 kB/s, and with `1s` 9 kB/s. A single event after a pause is
     /// committed at once. From 0s to 1s. Default: unset.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -30,6 +30,7 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::calls::Handlers;
 use millpond_core::{
     ids::{Origin, Seq},
+    packing::Reach,
     record::{Class, Track},
     time::Span,
 };
@@ -241,6 +242,10 @@ impl Shared {
     fn pause_ms(&self) -> Option<u32> {
         let least = if self.replicas.is_of_cloud() { 0 } else { PAUSE_OF_SITE_MS };
         Some(beat::pause_ms(self.board.lock().rows().len()).max(least)).filter(|ms| *ms > 0)
+    }
+
+    fn unpacks(&self) -> Option<Reach> {
+        beat::reach(self.board.lock().rows().len())
     }
 }
 

@@ -57,6 +57,9 @@ pub struct SiteSettings {
     /// majority of its site, and otherwise after this time. Events that a device sent to both sides of a longer
     /// partition can reach a sink twice. Default: `5m`.
     pub forward_alone_after: Span,
+    /// How long events may wait for others before they are sent to a cloud, up to `5s`. A longer time takes less traffic.
+    /// Alerts and results never wait. Default: `250ms`.
+    pub uplink_linger: Span,
     /// This node's addresses in two to four separate networks, such as `["10.1.0.5/24", "10.2.0.5/24"]`. The node sends
     /// everything for its peers over all of them. Each node needs the same host number in each network, and the same order
     /// of networks. Default: empty.
@@ -101,6 +104,7 @@ impl Default for SiteSettings {
             ack: None,
             replica_max_bytes: None,
             forward_alone_after: Span::from_secs(300),
+            uplink_linger: Span::from_millis(250),
             paths: Vec::new(),
             alert_dscp: None,
             alert_priority: None,

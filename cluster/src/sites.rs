@@ -38,7 +38,7 @@ use millpond_api::{
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
-use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track, window::WindowSpec};
+use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track, time::Span, window::WindowSpec};
 use millpond_env::{Env, catalog::Register};
 use millpond_proto::{
     RangeSet,
@@ -57,7 +57,7 @@ pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
 pub use self::{
     cloud_links::CloudLinks,
     firmware_links::{FirmwareLinks, Responder},
-    replica_store::{FOLDER, SiteReplicas},
+    replica_store::{FOLDER, SiteReplicas, has_log, log_of},
 };
 use crate::{
     identity::{self, Revocations, Trusted},
@@ -102,6 +102,7 @@ pub(crate) fn handlers_of_cloud() -> Handlers<Sites, Caller> {
 pub struct Parts {
     pub replicas: Arc<SiteReplicas>,
     pub trail: Trail,
+    pub uplink_linger: Span,
 }
 
 /// The exchange with other sites; one per node of a site.
@@ -109,6 +110,8 @@ pub struct Parts {
 pub(crate) struct Sites(pub Arc<Inner>);
 
 pub(crate) struct Inner {
+    /// How long events wait for others on their way to a cloud.
+    pub uplink_linger: Span,
     pub env: Env,
     pub transport: Transport,
     pub mesh: ActorRef<MeshMsg>,
@@ -217,7 +220,7 @@ impl Sites {
         journal_id: JournalId,
         transport: Transport,
         mesh: ActorRef<MeshMsg>,
-        Parts { replicas, trail }: Parts,
+        Parts { replicas, trail, uplink_linger }: Parts,
     ) -> Result<Sites, prometheus::Error> {
         Ok(Sites(Arc::new(Inner {
             env: node.env.clone(),
@@ -226,6 +229,7 @@ impl Sites {
             own: Own { journal_id, node: node.clone() },
             firmware: firmware_links::Requests::default(),
             audit: audit::State::new(trail),
+            uplink_linger,
             own_nodes: Mutex::default(),
             lines: Mutex::default(),
             unstarted: Mutex::default(),

@@ -599,7 +599,7 @@ impl Shared {
         for class in Class::ALL {
             let (shared, link) = (self.clone(), link.clone());
             link.clone().spawn(&self.env, async move {
-                link.lanes().write(&shared.env, link.connection(), class, link.retired()).await;
+                link.lanes().write(&shared.env, link.connection(), class, link.retired(), link.unpacks()).await;
             });
         }
         let closed = tokio::select! {

@@ -494,6 +494,10 @@ fn at_rest(disk: &Disk, path: &str) -> OpenDevice {
         let path = path.to_owned();
         Box::new(move || disk.snapshot(&path).ok_or_else(|| std::io::ErrorKind::NotFound.into()))
     };
+    let own = millpond_cluster::sites::log_of(path);
+    if disk.snapshot(&own).is_some() {
+        return with_log(open(path), open(&own));
+    }
     with_log(open(path), open(if disk.snapshot(LOG_FILE).is_some() { LOG_FILE } else { EARLIER_LOG_FILE }))
 }
 

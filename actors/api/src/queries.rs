@@ -5,7 +5,8 @@ use std::sync::Arc;
 use millpond_core::{description::Description, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
-    ApiError, MetricUnits,
+    ApiError, MetricUnits, Query,
+    present::Seen,
     read::Pages,
     scope::{DeviceId, Scope},
     series::{Series, SeriesQuery, TypePatterns},
@@ -19,6 +20,11 @@ use crate::rules::Preview;
 pub trait QueryApi: Pages {
     /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
+
+    /// For a query [of the present](Query::of_present), one result for each wish. `None` where an ordinary query has to tell.
+    async fn present(&self, query: Query) -> Result<Listed<Option<Seen>>, ApiError> {
+        Ok(Listed::complete(vec![None; query.present.len()]))
+    }
 
     /// The device types in their order. A device has the first type with a matching pattern.
     fn device_types(&self) -> Vec<TypePatterns>;

@@ -55,6 +55,7 @@ mod known;
 mod names;
 mod policy;
 mod resend;
+mod rhythm;
 mod saved;
 mod seen;
 mod spec;

@@ -43,6 +43,7 @@ pub const LEVELS: [Described; 2] = [
             "forgetting a device of one site",
             "tickets between sites, and copies of their records",
             "machine types, attributes, locations and contacts",
+            "compressed logs, also for the records of other sites",
         ],
     },
 ];
@@ -62,6 +63,9 @@ impl Level {
 
     /// From it on, entries and definitions can have the keys of descriptions.
     pub const DESCRIPTIONS: Level = Level(5);
+
+    /// From it on, entries of a log can be compressed, and the replicas of other sites have logs.
+    pub const PACKED_LOGS: Level = Level(5);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

@@ -32,6 +32,7 @@ pub mod limits;
 pub mod losses;
 pub mod map;
 pub mod noise;
+pub mod packing;
 pub mod plant;
 pub mod planted;
 pub mod problem;

@@ -1,10 +1,16 @@
 //! What a search of stored events finds. Journals and the cloud's archive produce these types, and queries consume them.
 
 mod aggregate;
+mod names;
+mod trail;
 
 use std::ops::Range;
 
-pub use self::aggregate::{Aggregate, Part, add_exactly};
+pub use self::{
+    aggregate::{Aggregate, Part, add_exactly},
+    names::NameRange,
+    trail::{Tail, Trail},
+};
 use crate::{
     signal::Sample,
     time::Timestamp,

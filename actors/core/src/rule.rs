@@ -42,6 +42,7 @@ use crate::time::{Span, Timestamp};
 mod book;
 mod check;
 
+mod foresight;
 mod judge;
 mod orphans;
 mod pace;

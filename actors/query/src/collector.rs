@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, ops::Range};
 
 use millpond_core::{
     correction::{Overlay, Placed},
-    readings::{Aggregate, Event, Run, Sink},
+    readings::{Aggregate, Event, NameRange, Run, Sink},
     signal::Sample,
 };
 
 use crate::{
     ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, events, newest::Newest, points::FirstPoints,
-    series, steps::Steps,
+    present::Presence, series, steps::Steps,
 };
 
 /// Takes stored readings in any order, corrects them, and ignores those of other devices and times. The query is charged
@@ -24,6 +24,8 @@ pub struct Collector {
     former_names: BTreeSet<String>,
     /// With those.
     stored_devices: Option<Vec<String>>,
+    /// All of these are in this range.
+    names: NameRange,
     /// What went wrong while a search fed it.
     failure: Option<ApiError>,
 }
@@ -38,6 +40,8 @@ enum Form {
     Points(FirstPoints<Json>),
     Samples(FirstPoints<Sample>),
     Newest(Newest),
+    /// It takes no readings.
+    Present(Presence),
     Steps(Box<Steps>),
 }
 
@@ -47,6 +51,8 @@ impl Collector {
     pub fn new(query: &Query) -> Result<Collector, ApiError> {
         let (invalid, sought) = (|why: &str| Err(ApiError::Invalid(why.into())), series::sought(query));
         let devices = sought.as_ref().map_or_else(|| Some(vec![query.device_id.clone()]), series::Sought::names);
+        let has_renames = query.overlay.renames().next().is_some();
+        let names = sought.as_ref().filter(|_| !has_renames).map(series::Sought::range).unwrap_or_default();
         let form = match query.aggregate {
             _ if query.end < query.start => return invalid("`end` is before `start`"),
             Some(_) if query.metric == WHOLE_EVENTS => {
@@ -55,6 +61,7 @@ impl Collector {
             Some(aggregate) => Form::Steps(Box::new(Steps::new(query, aggregate, sought))),
             None if sought.is_some() => return invalid("several devices need an `aggregate`"),
             None if query.step.is_some() => return invalid("`step` needs an `aggregate`"),
+            None if !query.present.is_empty() => Form::Present(Presence::empty(&query.present)),
             None if query.metric == NEWEST_VALUES => Form::Newest(Newest::new(query)),
             None if query.purpose.is_some() && query.metric != WHOLE_EVENTS => Form::Samples(FirstPoints::new(query)),
             None => Form::Points(FirstPoints::new(query)),
@@ -70,7 +77,7 @@ impl Collector {
             all
         };
         // The newest reading of a stored name is that of one of its new names, unless these change.
-        let is_even = matches!(gathered.form, Form::Newest(_)) && overlay.renames().next().is_none();
+        let is_even = matches!(gathered.form, Form::Newest(_)) && !has_renames;
         Ok(Collector {
             stored_devices: gathered.devices.as_ref().map(with_former),
             uneven: if is_even { Vec::new() } else { overlay.uneven() },
@@ -78,6 +85,7 @@ impl Collector {
             gathered,
             overlay,
             former_names,
+            names,
             failure: None,
         })
     }
@@ -85,6 +93,11 @@ impl Collector {
     /// The sorted names under which the readings are stored, unless a pattern or only a type selects the devices.
     pub fn devices(&self) -> Option<&[String]> {
         self.stored_devices.as_deref()
+    }
+
+    /// The range of the names under which the readings are stored.
+    pub fn names(&self) -> &NameRange {
+        &self.names
     }
 
     /// Whether readings that are stored under this name may count.
@@ -99,6 +112,7 @@ impl Collector {
             Form::Points(points) => points.range.clone(),
             Form::Samples(samples) => samples.range.clone(),
             Form::Newest(newest) => newest.range.clone(),
+            Form::Present(_) => 0..0,
             Form::Steps(steps) => steps.range.clone(),
         }
     }
@@ -162,6 +176,7 @@ impl Collector {
             Form::Points(points) => points.finish(),
             Form::Samples(samples) => samples.finish(),
             Form::Newest(newest) => newest.finish(),
+            Form::Present(presence) => PartialResult::Present(presence),
             Form::Steps(steps) => PartialResult::Rows(steps.finish()),
         }
     }

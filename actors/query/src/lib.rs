@@ -12,6 +12,7 @@ mod events;
 pub mod historian;
 mod newest;
 mod points;
+pub mod present;
 pub mod promql;
 pub mod read;
 mod request;
@@ -65,6 +66,8 @@ pub enum PartialResult {
     LastPage(Points, i64),
     /// For a query with a `purpose`.
     Samples(SamplePage),
+    /// For a query of the `present`.
+    Present(present::Presence),
 }
 
 impl PartialResult {
@@ -104,6 +107,7 @@ impl PartialResult {
             PartialResult::Steps(steps) => steps.len() * STEP_BYTES,
             PartialResult::Rows(rows) => rows.bytes(),
             PartialResult::Samples(page) => page.bytes(),
+            PartialResult::Present(presence) => presence.bytes(),
             PartialResult::Coarse(found, _) => found.bytes(),
         }
     }
@@ -117,6 +121,7 @@ impl PartialResult {
             PartialResult::Steps(steps) => steps.is_empty(),
             PartialResult::Rows(rows) => rows.is_empty(),
             PartialResult::Samples(page) => page.bytes() == 0,
+            PartialResult::Present(presence) => presence.bytes() == 0,
             PartialResult::Coarse(found, _) => found.is_empty(),
         }
     }
@@ -135,6 +140,10 @@ pub fn join(found: &mut PartialResult, more: PartialResult) {
     more_coarse.into_iter().for_each(|(resolution, times)| widen(&mut coarse, resolution, times));
     if [&values, &more].iter().any(|result| matches!(result, PartialResult::Samples(_))) {
         *found = PartialResult::Samples(SamplePage::of(values).join(SamplePage::of(more))).with(coarse);
+        return;
+    }
+    if [&values, &more].iter().any(|result| matches!(result, PartialResult::Present(_))) {
+        *found = PartialResult::Present(present::Presence::of(values).join(present::Presence::of(more)));
         return;
     }
     let is_last = [&values, &more].iter().any(|page| matches!(page, PartialResult::LastPage(..)));
@@ -278,7 +287,7 @@ pub fn json_of(value: Value<'_>) -> Json {
 }
 
 /// Whole milliseconds are exact; a fraction is rounded to about 200 ns.
-fn epoch_ms(time: Timestamp) -> f64 {
+pub fn epoch_ms(time: Timestamp) -> f64 {
     match (time.0.div_euclid(1_000_000) as f64, time.0.rem_euclid(1_000_000)) {
         (ms, 0) => ms,
         (ms, ns) => ms + ns as f64 / 1e6,

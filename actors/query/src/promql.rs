@@ -8,7 +8,7 @@
 //! | [`window`] | functions over ranges |
 //! | [`eval`] | the rest: `functions`, `binary` operators and `aggregate`s |
 
-mod aggregate;
+pub mod aggregate;
 mod binary;
 pub mod eval;
 mod functions;

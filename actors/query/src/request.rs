@@ -11,7 +11,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{budget::Meter, corrected::View, scope::Scope, warnings::Warnings};
+use crate::{budget::Meter, corrected::View, present::Wish, scope::Scope, warnings::Warnings};
 
 /// Used in place of a metric's name to query whole events.
 pub const WHOLE_EVENTS: &str = "*";
@@ -70,6 +70,9 @@ pub struct Query {
     /// What corrections do to the readings. Only nodes set it, for their searches. Version 0.3 ignores it.
     #[serde(default, skip_serializing_if = "Overlay::is_empty")]
     pub overlay: Overlay,
+    /// Replaces `device_id`, for the [newest values](NEWEST_VALUES). Version 0.4 ignores it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub present: Vec<Wish>,
     #[serde(skip)]
     pub view: View,
     /// Is charged for the search and its result.

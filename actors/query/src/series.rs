@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{
     map::FixedSet,
+    readings::NameRange,
     schema::{Pattern, TypeIndex},
 };
 use serde::{Deserialize, Serialize};
@@ -70,14 +71,24 @@ impl Sought {
         self.selection.names()
     }
 
+    /// A range that has the names of all selected devices.
+    pub fn range(&self) -> NameRange {
+        let Selection { devices, device_type, among, .. } = &self.selection;
+        let types = self.types.iter().filter(|of| Some(&of.name) == device_type.as_ref());
+        let of_type = NameRange::around(types.flat_map(|of| &of.devices).map(String::as_str));
+        NameRange::around(devices.iter().map(String::as_str)).within(of_type).within(among.clone())
+    }
+
     /// Finds the series of devices.
     pub fn classes(&self) -> Classes {
-        let Selection { devices, device_type, by, .. } = self.selection.clone();
+        let Selection { devices, device_type, by, among, .. } = self.selection.clone();
         Classes {
             is_all: by == By::None
                 && device_type.is_none()
+                && among.is_all()
                 && (devices.is_empty() || devices.iter().any(|name| name == "*")),
             by,
+            among,
             patterns: devices.iter().filter(|name| name.contains('*')).map(|pattern| Pattern::new(pattern)).collect(),
             // A name can contain a star itself.
             names: devices.into_iter().collect(),
@@ -93,6 +104,7 @@ pub struct Classes {
     /// All devices form one.
     pub(crate) is_all: bool,
     by: By,
+    among: NameRange,
     names: FixedSet<String>,
     patterns: Vec<Pattern>,
     device_type: Option<String>,
@@ -111,7 +123,10 @@ impl Classes {
             || self.patterns.iter().any(|pattern| pattern.matches(device));
         let needs_type = self.device_type.is_some() || self.by == By::Type;
         let device_type = if is_named && needs_type { self.types.of(device) } else { None };
-        if !is_named || self.device_type.as_deref().is_some_and(|wanted| device_type != Some(wanted)) {
+        if !is_named
+            || !self.among.contains(device)
+            || self.device_type.as_deref().is_some_and(|wanted| device_type != Some(wanted))
+        {
             return None;
         }
         Some(match self.by {
@@ -133,6 +148,9 @@ pub struct Selection {
     pub devices: Vec<String>,
     pub device_type: Option<String>,
     pub by: By,
+    /// Only those with these names. Version 0.4 ignores it.
+    #[serde(default, skip_serializing_if = "NameRange::is_all")]
+    pub among: NameRange,
     /// With them, `devices` has their names, and `by` only says how the series are named.
     #[serde(skip)]
     pub groups: Option<Arc<Groups>>,

@@ -1,13 +1,17 @@
 //! The entry of the data plane: byte credits, the ticket of each submission, and the distribution of batches among
 //! shards.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use millpond_api::ingest::{Receipt, Refusal, Submission};
-use millpond_core::{batch::Batch, ids::device_hash, limits};
+use millpond_core::{admission::Sender, batch::Batch, ids::device_hash, limits};
+use millpond_env::Clock;
 use millpond_payload::Inbound;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
@@ -26,6 +30,10 @@ use crate::pipeline::{
 pub struct Ticket {
     /// See [`Submission::is_polled`].
     pub is_polled: bool,
+    /// Its sender waits for the receipt before it sends more, so its commit does not wait for other events.
+    pub is_awaited: bool,
+    /// Learns when the receipt is sent.
+    sender: Option<(Sender, Arc<dyn Clock>)>,
     receipt: Mutex<Option<oneshot::Sender<Receipt>>>,
     accepted: AtomicU64,
     duplicates: AtomicU64,
@@ -37,9 +45,17 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    fn new(receipt: oneshot::Sender<Receipt>, credit: Option<Credit>, parts: u64, is_polled: bool) -> Ticket {
+    fn new(
+        receipt: oneshot::Sender<Receipt>,
+        credit: Option<Credit>,
+        parts: u64,
+        is_polled: bool,
+        sender: Option<(Sender, Arc<dyn Clock>)>,
+    ) -> Ticket {
         Ticket {
             is_polled,
+            is_awaited: sender.as_ref().is_none_or(|(sender, clock)| sender.sends(clock.now())),
+            sender,
             receipt: Mutex::new(Some(receipt)),
             accepted: AtomicU64::new(0),
             duplicates: AtomicU64::new(0),
@@ -81,6 +97,9 @@ impl Drop for Ticket {
                 rejected: *self.rejected.get_mut(),
             }
         };
+        if let Some((sender, clock)) = &self.sender {
+            sender.answered(clock.now());
+        }
         if let Some(sender) = self.receipt.get_mut().take() {
             let _ = sender.send(receipt);
         }
@@ -103,14 +122,19 @@ pub struct Ingress {
     /// Limit for the results of windows that are not journaled yet.
     windows: Arc<Credits>,
     way: RwLock<Way>,
+    clock: Arc<dyn Clock>,
+    /// Stand for the sources that poll, by name.
+    sources: Mutex<BTreeMap<Arc<str>, Sender>>,
 }
 
 impl Ingress {
-    pub fn new(in_flight_bytes: usize) -> Ingress {
+    pub fn new(in_flight_bytes: usize, clock: Arc<dyn Clock>) -> Ingress {
         Ingress {
             listeners: FairShares::new(in_flight_bytes.max(limits::PAYLOAD_BYTES_MAX)),
             windows: Arc::new(Credits::new(in_flight_bytes)),
             way: RwLock::new(Way::Waiting(Vec::new())),
+            clock,
+            sources: Mutex::default(),
         }
     }
 
@@ -146,7 +170,7 @@ impl Ingress {
         // The lock is held to the end, so that no new submission overtakes one that has waited.
         let mut way = self.way.write();
         if let Way::Waiting(submissions) = std::mem::replace(&mut *way, Way::Open(plane.clone())) {
-            submissions.into_iter().for_each(|submission| hand_over(&plane, submission));
+            submissions.into_iter().for_each(|submission| self.hand_over(&plane, submission));
         }
     }
 
@@ -162,15 +186,25 @@ impl Ingress {
 
     pub fn submit(&self, submission: Submission) {
         if let Way::Open(plane) = &*self.way.read() {
-            return hand_over(plane, submission);
+            return self.hand_over(plane, submission);
         }
         match &mut *self.way.write() {
-            Way::Open(plane) => hand_over(plane, submission),
+            Way::Open(plane) => self.hand_over(plane, submission),
             Way::Waiting(submissions) => submissions.push(submission),
             Way::Closed => {
                 let _ = submission.receipt.send(Receipt::Refused(Refusal::Stopping));
             }
         }
+    }
+
+    fn hand_over(&self, plane: &Pipeline, submission: Submission) {
+        let sender = match &submission.source.sender {
+            None if submission.is_polled => {
+                Some(self.sources.lock().entry(submission.source.login.clone()).or_default().clone())
+            }
+            sender => sender.clone(),
+        };
+        distribute(plane, submission, sender.map(|sender| (sender, self.clock.clone())));
     }
 }
 
@@ -182,7 +216,7 @@ pub fn shard_of(device: &str, shards: usize) -> usize {
     (device_hash(device) % shards as u64) as usize
 }
 
-fn hand_over(plane: &Pipeline, submission: Submission) {
+fn distribute(plane: &Pipeline, submission: Submission, sender: Option<(Sender, Arc<dyn Clock>)>) {
     let Submission { batches, dead_letters, source, received, credit, receipt, keeper: _, is_polled, mut traces } =
         submission;
     let shards = plane.shards.len();
@@ -193,7 +227,7 @@ fn hand_over(plane: &Pipeline, submission: Submission) {
     // Dead letters and traces go to the first shard that has a part of the submission, or to shard 0.
     let first = parts.iter().position(|part| !part.is_empty()).unwrap_or(0);
     let used = parts.iter().enumerate().filter(|(index, part)| *index == first || !part.is_empty()).count();
-    let ticket = Arc::new(Ticket::new(receipt, credit, used as u64, is_polled));
+    let ticket = Arc::new(Ticket::new(receipt, credit, used as u64, is_polled, sender));
     let mut dead_letters = Some(dead_letters);
     for (index, batches) in parts.into_iter().enumerate() {
         if batches.is_empty() && index != first {

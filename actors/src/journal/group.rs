@@ -36,8 +36,10 @@ use super::pace::{Limit, Pace};
 
 /// Maximum payload of one commit. It limits how long a unit waits for the previous commit.
 const COMMIT_BYTES_MAX: usize = 16 << 20;
-/// A queue of this size is committed without waiting.
+/// A queue with so many bytes for which senders wait is committed at once.
 pub const LINGER_BYTES_MAX: usize = 16 << 10;
+/// So is any queue of this size.
+pub const GATHER_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of rows that a commit takes from the second queue, unless one unit has more.
 const SPARE_ROWS_MAX: usize = 512;
 const PROBE_EVERY: Span = Span::from_secs(1);
@@ -47,6 +49,7 @@ pub trait Weighed {
     fn bytes(&self) -> usize;
     fn class(&self) -> Class;
     fn is_urgent(&self) -> bool;
+    fn is_patient(&self) -> bool;
     /// The number of its rows, if it belongs into the second queue.
     fn spare_rows(&self) -> Option<usize>;
 }
@@ -159,10 +162,15 @@ impl<U: Weighed> Group<U> {
             return Next::WaitUntil(self.retry_at);
         }
         let due = self.pace.due();
-        if self.queued_bytes < LINGER_BYTES_MAX && !self.is_urgent && now < due {
+        if now < due && !self.is_urgent && self.is_small() {
             return Next::WaitUntil(due);
         }
         self.commit_now()
+    }
+
+    fn is_small(&self) -> bool {
+        let patient: usize = self.queue.iter().filter(|unit| unit.is_patient()).map(U::bytes).sum();
+        self.queued_bytes < GATHER_BYTES_MAX && self.queued_bytes - patient < LINGER_BYTES_MAX
     }
 
     /// An empty commit, when it is time to check whether the disk works again.
@@ -298,10 +306,18 @@ mod tests {
 
     const LARGE: u32 = 70;
     const CRITICAL: u32 = 80;
+    const GATHERED: u32 = 90;
 
     impl Weighed for Small {
         fn bytes(&self) -> usize {
-            if self.0 == LARGE { 1 << 20 } else { 100 }
+            match self.0 {
+                LARGE => 1 << 20,
+                GATHERED => GATHER_BYTES_MAX / 2,
+                _ => 100,
+            }
+        }
+        fn is_patient(&self) -> bool {
+            self.0 == GATHERED
         }
         fn class(&self) -> Class {
             self.1
@@ -341,6 +357,16 @@ mod tests {
         group.push(at(1005), Small(3, Class::Raw));
         assert_eq!(group.next(at(1005)), Next::WaitUntil(at(1022)));
         assert_eq!(committed_numbers(group.next(at(1022))), [2, 3]);
+    }
+
+    #[test]
+    fn events_that_no_sender_waits_for_keep_to_the_pace_until_they_are_many() {
+        let mut group = Group::new(Limit::Linger(Span::from_secs(1)), true);
+        group.pace.committed(at(5000), millpond_store::Wear::default());
+        group.push(at(5999), Small(GATHERED, Class::Raw));
+        assert_eq!(group.next(at(5999)), Next::WaitUntil(at(6000)));
+        group.push(at(5999), Small(GATHERED, Class::Raw));
+        assert_eq!(committed_numbers(group.next(at(5999))), [GATHERED; 2]);
     }
 
     #[test]

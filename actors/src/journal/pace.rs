@@ -2,7 +2,8 @@
 //!
 //! A commit writes some kilobytes, however little it contains. The node has one budget for the writes of its journal and its
 //! replicas, which grows with time up to the amount of [`SAVED_MAX`]. While some is left, nothing waits. When it is spent,
-//! a commit waits until the budget covers it and the replicas' commits since the last one.
+//! a commit waits until the budget covers the bytes that the node has written for the last one. That wait has a limit, so
+//! the budget can be overdrawn, which health then reports.
 //! With `store.linger`, commits keep that distance instead, unless much arrives.
 //!
 //! Clock: monotonic.
@@ -15,8 +16,12 @@ use crate::settings::StoreSettings;
 
 /// What a small commit writes: a sector of the log, and its share of the database's pages.
 const COMMIT_BYTES: u64 = 5_000;
-/// A commit waits for the budget of at most so many. A busy peer must not stop the devices of this node.
-const COMMITS_MAX: u64 = 4;
+/// A commit waits for the budget of at most so many bytes. A busy peer must not stop the devices of this node.
+const AWAITED_BYTES_MAX: u64 = 4 * COMMIT_BYTES;
+/// What was overdrawn fades in about this time.
+const FADING: Span = Span::from_secs(300);
+/// The budget is not kept when the node writes half as much again, on average in that time.
+const OVERDRAWN_SHARE_MAX: f64 = 0.5;
 /// The budget that allows a commit per second.
 pub const BYTES_PER_DAY_MIN: u64 = COMMIT_BYTES * 86_400;
 /// No default is lower: it allows a commit every 20 ms.
@@ -55,8 +60,10 @@ pub struct Pace {
     saved: Span,
     /// What the node had written then.
     wear: Wear,
-    /// How many small commits it has had for the last one of the journal.
-    commits: u64,
+    /// The bytes for whose budget the next commit waits.
+    awaited_bytes: u64,
+    /// What the node had written beyond the budget by then, as a share of the budget for [`FADING`].
+    overdrawn: f64,
     last_arrival: Mono,
     bytes_per_s: f64,
 }
@@ -68,7 +75,8 @@ impl Pace {
             last_done: Mono(0),
             saved: SAVED_MAX,
             wear: Wear::default(),
-            commits: 1,
+            awaited_bytes: COMMIT_BYTES,
+            overdrawn: 0.0,
             last_arrival: Mono(0),
             bytes_per_s: 0.0,
         }
@@ -86,17 +94,29 @@ impl Pace {
     pub fn committed(&mut self, now: Mono, wear: Wear) {
         let earlier = std::mem::replace(&mut self.wear, wear);
         let saved = self.saved.0.saturating_add(now.since(self.last_done).0).min(SAVED_MAX.0);
-        self.commits = wear.syncs.saturating_sub(earlier.syncs).clamp(1, COMMITS_MAX);
-        let written = wear.bytes.saturating_sub(earlier.bytes).max(self.commits * COMMIT_BYTES);
-        self.saved = Span((saved - self.time_for(written).0).max(0));
+        let written = wear.bytes.saturating_sub(earlier.bytes).max(COMMIT_BYTES);
+        let left = saved - self.time_for(written).0;
+        self.awaited_bytes = written.min(AWAITED_BYTES_MAX);
+        self.saved = Span(left.max(0));
+        self.overdrawn = (self.overdrawn_at(now) - left.min(0) as f64 / FADING.0 as f64).min(1.0);
         self.last_done = now;
+    }
+
+    /// The budget per day, if the node cannot keep it.
+    pub fn overdrawn_budget(&self, now: Mono) -> Option<u64> {
+        let Limit::BytesPerDay(budget) = self.limit else { return None };
+        (self.overdrawn_at(now) > OVERDRAWN_SHARE_MAX).then_some(budget)
+    }
+
+    fn overdrawn_at(&self, now: Mono) -> f64 {
+        self.overdrawn / (1.0 + now.since(self.last_done).0 as f64 / FADING.0 as f64)
     }
 
     /// The time from which the next small commit is allowed.
     pub fn due(&self) -> Mono {
         self.last_done.after(match self.limit {
             Limit::Linger(linger) if self.bytes_per_s < TRICKLE_BYTES_PER_S => linger,
-            _ => Span((self.time_for(self.commits * COMMIT_BYTES).0 - self.saved.0).max(0)),
+            _ => Span((self.time_for(self.awaited_bytes).0 - self.saved.0).max(0)),
         })
     }
 
@@ -137,10 +157,28 @@ mod tests {
     #[test]
     fn replicas_share_the_budget_and_a_flood_does_not_lengthen_the_wait() {
         let mut pace = Pace::new(Limit::BytesPerDay(DEFAULT_MIN));
-        for (syncs, wait_ms) in [(1, 20), (3, 40), (1000, 80)] {
-            pace.committed(Mono(0), Wear { bytes: 1 << 40, syncs });
+        let mut wear = Wear::default();
+        for (bytes, wait_ms) in [(1 << 40, 80), (100, 20), (2 * COMMIT_BYTES, 40)] {
+            wear.bytes += bytes;
+            pace.committed(Mono(0), wear);
             assert_eq!(pace.due(), Mono(wait_ms * 1_000_000));
         }
+    }
+
+    #[test]
+    fn a_budget_that_waiting_cannot_keep_is_reported_until_it_is_kept() {
+        let mut pace = Pace::new(Limit::BytesPerDay(BYTES_PER_DAY_MIN));
+        let mut wear = Wear::default();
+        let mut now = Mono(0);
+        let is_overdrawn = [AWAITED_BYTES_MAX, 2 * AWAITED_BYTES_MAX, COMMIT_BYTES].map(|bytes| {
+            for _ in 0..2000 {
+                now = now.max(pace.due());
+                wear.bytes += bytes;
+                pace.committed(now, wear);
+            }
+            pace.overdrawn_budget(now).is_some()
+        });
+        assert_eq!(is_overdrawn, [false, true, false]);
     }
 
     #[test]

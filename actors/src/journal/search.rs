@@ -1,5 +1,6 @@
 //! Feeds the readings of journals to the collector of a query.
 
+mod present;
 mod summaries;
 
 use std::{collections::BTreeSet, ops::Range};
@@ -92,13 +93,18 @@ pub fn devices_in(journal: &Journal) -> Result<BTreeSet<String>, ApiError> {
 }
 
 fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError> {
+    if !query.present.is_empty() {
+        return present::of_wishes(journal, query);
+    }
     let mut collector = Collector::new(query)?;
     let mut coarse = Coarse::new();
     let devices = collector.devices().map(<[_]>::to_vec);
     let search = journal.reader.search(devices.as_deref(), &journal.without).map_err(unreadable)?;
-    let search = search.backward(query.newest_first && query.aggregate.is_none());
+    let search = search.among(collector.names().clone()).backward(query.newest_first && query.aggregate.is_none());
     if query.metric == NEWEST_VALUES && query.aggregate.is_none() {
-        search.newest(&mut collector).map_err(unreadable)?;
+        if !present::feed(journal, query, &mut collector)? {
+            search.newest(&mut collector).map_err(unreadable)?;
+        }
         return collector.outcome();
     }
     let summaries = Summaries::of(&journal.reader, query.start, query.end)?;

@@ -21,6 +21,8 @@ pub struct Unit {
     pub bytes: usize,
     /// Its commit does not wait.
     pub is_urgent: bool,
+    /// No sender waits for it, so it can wait for the budget although it is not small.
+    pub is_patient: bool,
     spare_rows: Option<usize>,
     /// Gets the result: whether the unit is on disk.
     pub done: Option<oneshot::Sender<bool>>,
@@ -49,7 +51,19 @@ impl Unit {
         let is_urgent = party == Party::Alerts || work.puts.iter().any(|put| put.table == Table::Commands);
         let is_of_broker = |put: &Put| matches!(put.table, Table::Broker | Table::Retained | Table::Sessions);
         let spare_rows = (!work.puts.is_empty() && work.puts.iter().all(is_of_broker)).then_some(work.puts.len());
-        Unit { party, no, generation, class, work, bytes, is_urgent, spare_rows, done: None, lent: [0; 4] }
+        Unit {
+            party,
+            no,
+            generation,
+            class,
+            work,
+            bytes,
+            is_urgent,
+            is_patient: false,
+            spare_rows,
+            done: None,
+            lent: [0; 4],
+        }
     }
 
     /// Work that needs no verdict.
@@ -83,6 +97,10 @@ impl Weighed for Unit {
 
     fn is_urgent(&self) -> bool {
         self.is_urgent
+    }
+
+    fn is_patient(&self) -> bool {
+        self.is_patient
     }
 
     fn spare_rows(&self) -> Option<usize> {

@@ -34,6 +34,8 @@ pub struct HealthState {
 struct State {
     beat: Mono,
     room: Room,
+    /// The bytes per day that the node exceeds.
+    overdrawn: Option<u64>,
     failure: Option<String>,
     /// While the data plane is being rebuilt: from when the node is not ready.
     rebuilding: Option<Mono>,
@@ -50,6 +52,7 @@ impl HealthState {
         let beats = State {
             beat: now,
             room: Room::Enough,
+            overdrawn: None,
             failure: None,
             rebuilding: Some(now),
             ended: None,
@@ -106,6 +109,11 @@ impl HealthState {
         self.with(|beats| beats.room = room);
     }
 
+    /// Reports the budget of writes per day, if the node cannot keep it.
+    pub fn set_overdrawn(&self, budget: Option<u64>) {
+        self.with(|beats| beats.overdrawn = budget);
+    }
+
     /// Reports that the data plane is being rebuilt. Events wait meanwhile, so the node stays ready if that is brief.
     pub fn rebuilding(&self, now: Mono) {
         self.with(|beats| beats.rebuilding = beats.rebuilding.or(Some(now.after(BRIEF))));
@@ -143,6 +151,13 @@ impl HealthState {
                 Room::Failing { .. } => Some("the disk reports errors: new events are refused (MP0405)"),
             };
             reasons.extend(of_disk.map(|text| Topic::Disk.reason(text)));
+            if let Some(budget) = beats.overdrawn {
+                let gigabytes = budget as f64 / 1e9;
+                reasons.push(Topic::Disk.reason(format!(
+                    "the node writes more than its budget of {gigabytes:.2} GB a day, which wears out flash memory: sample \
+                     values, use a larger disk, or raise `store.write_bytes_per_day`"
+                )));
+            }
             reasons.extend(beats.schema_problems.iter().map(|problem| Topic::Configuration.reason(problem)));
             reasons.extend(beats.site_problems.iter().cloned());
             reasons.extend(self.outages.lock().reasons(now).map(|outage| Topic::Work.reason(outage)));

@@ -67,15 +67,19 @@ use crate::{
         credits::{Credit, Credits},
         ingress::Ticket,
     },
-    journal::{JournalMsg, Unit, Verdict, Work, ages::Ages, resends, search::Journal},
+    journal::{
+        JournalMsg, Unit, Verdict, Work,
+        ages::Ages,
+        group::{GATHER_BYTES_MAX, LINGER_BYTES_MAX},
+        resends,
+        search::Journal,
+    },
     monitoring::metrics::ShardMetrics,
     settings::Settings,
     site::Site,
 };
 
 const TICK: Span = Span::from_millis(200);
-/// A unit of this size goes to the journal even while an earlier unit is being written.
-const GATHER_BYTES_MAX: usize = 256 << 10;
 /// A unit goes to the journal this long before its commit is due, because timers are not exact.
 const AHEAD: Span = Span::from_millis(2);
 /// Minimum number of changed devices that are sent to a window together.
@@ -160,6 +164,8 @@ pub struct State {
     flush_sent: bool,
     /// Until then the journal would let a small unit wait, and later events would miss its commit.
     holds_until: Mono,
+    /// Until then a unit that nothing waits for gathers more events.
+    gathers_until: Mono,
     /// When the current unit goes to the journal, if it is held.
     due: Option<Mono>,
     crowd: crowd::Crowd,
@@ -206,6 +212,7 @@ impl Actor for Shard {
             observer: observed::Observer::default(),
             flush_sent: false,
             holds_until: Mono(0),
+            gathers_until: Mono(0),
             due: None,
             crowd: Default::default(),
             in_flight: VecDeque::new(),
@@ -239,7 +246,7 @@ impl Actor for Shard {
                 state.flush_sent = false;
                 // While the journal is busy the shard continues to collect rows: large units save more than early ones
                 // gain.
-                if state.in_flight.is_empty() || state.args.env.now() < state.holds_until {
+                if state.in_flight.is_empty() || state.args.env.now() < state.held_until() {
                     state.flush_or_hold(&me);
                 }
             }
@@ -331,10 +338,12 @@ impl State {
         self.doubted.admitted(&part, &admissions);
         self.note_times(&part, &admissions);
         self.gather.is_urgent |= is_critical;
+        self.gather.is_awaited |= part.ticket.is_awaited;
         self.events(part, admissions);
+        let has_timer = self.due.is_some_and(|due| due <= self.held_until());
         if is_critical || self.gather.bytes >= GATHER_BYTES_MAX {
             self.flush();
-        } else if !self.flush_sent {
+        } else if !self.flush_sent && !has_timer {
             self.flush_sent = true;
             let _ = me.cast(ShardMsg::Flush);
         }
@@ -447,6 +456,9 @@ impl State {
     ) -> u64 {
         let is_sampled = self.sampler.applies_to(&admitted);
         let extended = self.args.core.compute(&batch, &|row| admitted.is_accepted(row));
+        if !self.gather.is_awaited && admitted.accepted > 0 {
+            self.gather.is_awaited = self.args.core.will_fire(extended.as_ref().unwrap_or(&batch), &admitted.devices);
+        }
         if admitted.rows.is_none() && !is_sampled && extended.is_none() {
             match block.filter(|_| !admitted.altered) {
                 Some(block) => {
@@ -490,10 +502,19 @@ impl State {
         skipped
     }
 
+    /// When the current unit may go to the journal.
+    fn held_until(&self) -> Mono {
+        match self.gather.is_awaited {
+            false => self.holds_until.max(self.gathers_until),
+            true if self.gather.bytes < LINGER_BYTES_MAX => self.holds_until,
+            true => Mono(0),
+        }
+    }
+
     fn flush_or_hold(&mut self, me: &ActorRef<ShardMsg>) {
         let (env, now) = (&self.args.env, self.args.env.now());
-        let due = if now < self.holds_until && self.gather.bytes < crate::journal::group::LINGER_BYTES_MAX {
-            self.holds_until
+        let due = if now < self.held_until() {
+            self.held_until()
         } else if self.crowd.is_enough(self.gather.tickets.len()) {
             return self.flush();
         } else {
@@ -515,6 +536,9 @@ impl State {
             return;
         }
         self.due = None;
+        if self.args.settings.store.linger.is_none() {
+            self.gathers_until = gather::end_of_period(self.args.env.now());
+        }
         let loose = self.gather.join();
         let mut gather = std::mem::take(&mut self.gather);
         for (batch, devices) in loose {
@@ -530,6 +554,8 @@ impl State {
         }
         let mut unit = Unit::new(Party::Shard(self.args.index), self.next_no, self.args.generation, Class::Raw, work);
         unit.is_urgent = gather.is_urgent;
+        unit.is_patient =
+            !gather.is_awaited && gather.bytes < GATHER_BYTES_MAX && self.args.settings.store.linger.is_none();
         self.in_flight.push_back(InFlight {
             no: self.next_no,
             pieces: gather.pieces,

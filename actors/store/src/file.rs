@@ -9,7 +9,6 @@ use std::{
     },
 };
 
-use bytes::Bytes;
 use millpond_core::{
     disk::BlockDevice,
     epoch::Timeline,
@@ -27,11 +26,11 @@ use crate::{
     entries,
     fault::Fault,
     held::Held,
-    history::catalog::Caches,
+    history::{catalog::Caches, present::Present},
     holes,
     layout::Author,
     level,
-    log::{Log, Loggable, NodeLog, Owner, SharedLog},
+    log::{Encoded, Log, Loggable, NodeLog, Owner, SharedLog},
     options::Options,
     overlay::Overlay,
     reader::Reader,
@@ -89,6 +88,9 @@ pub(crate) struct Shared {
     pub watch: Arc<Watch>,
     pub suspect: Mutex<Option<(Class, u64)>>,
     pub caches: Mutex<Caches>,
+    pub present: Mutex<Present>,
+    /// The values since the last durable commit will soon be written to the file.
+    pub is_log_aging: AtomicBool,
     pub unreadable: Mutex<Unreadable>,
     pub timeline: Mutex<Option<Timeline>>,
     pub undecodable: Mutex<BTreeMap<RecordKind, BTreeSet<Seq>>>,
@@ -144,19 +146,14 @@ impl File {
             accept(found)?;
         }
         let created = found.is_none();
-        let FileState { has_log, mut identity, state, ballast, .. } = found.unwrap_or(fresh);
-        let shared = Arc::new(Shared {
-            db: RwLock::new(Some(db)),
-            watch,
-            suspect: Mutex::default(),
-            caches: Mutex::default(),
-            unreadable: Mutex::default(),
-            undecodable: Mutex::default(),
-            timeline: Mutex::default(),
-        });
+        let FileState { has_log, mut identity, state, ballast, schema } = found.unwrap_or(fresh);
+        let shared = Shared::new(db, watch);
         identity.boots += 1;
         let log = log()?.map(|log| Log::open(log, owner(&identity, &state), state.logged));
         let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health: Health::Good, log };
+        if !created {
+            file.note_level(Level(schema));
+        }
         file.apply_log(has_log && !created).map_err(open_error)?;
         if !created {
             guarded(|| Ok(file.reader().load_timeline())).map_err(open_error)?.map_err(|error| match error {
@@ -176,6 +173,13 @@ impl File {
     pub fn note_rows(&self, puts: &[crate::Put]) {
         if !puts.is_empty() {
             self.reader().note_timeline(puts);
+        }
+    }
+
+    /// Call it when the file keeps out the programs below a level.
+    pub fn note_level(&self, level: Level) {
+        if let Some(log) = self.log.as_ref().filter(|_| level >= Level::PACKED_LOGS) {
+            log.shared().allow_packing();
         }
     }
 
@@ -375,7 +379,7 @@ impl File {
     fn run_once<T>(
         &mut self,
         now_ms: i64,
-        logged: Option<Bytes>,
+        logged: Option<Encoded>,
         body: impl FnOnce(&WriteTransaction, &mut State, Author) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
         match &self.health {
@@ -412,7 +416,7 @@ impl File {
     fn transact<T>(
         &mut self,
         state: &mut State,
-        logged: Option<Bytes>,
+        logged: Option<Encoded>,
         author: Author,
         body: impl FnOnce(&WriteTransaction, &mut State, Author) -> Result<T, Fault>,
         done: &mut Option<T>,
@@ -444,6 +448,7 @@ impl File {
                 }
             }
         }
+        self.shared.is_log_aging.store(self.log.as_ref().is_some_and(Log::is_aging), Ordering::Relaxed);
         Ok(())
     }
 
@@ -533,15 +538,7 @@ impl File {
         }
         let log =
             Log::open(log().and_then(SharedLog::open).map_err(Fault::io)?, owner(&identity, &state), state.logged);
-        let shared = Arc::new(Shared {
-            db: RwLock::new(Some(db)),
-            watch,
-            suspect: Default::default(),
-            unreadable: Default::default(),
-            undecodable: Mutex::default(),
-            timeline: Mutex::default(),
-            caches: Mutex::default(),
-        });
+        let shared = Shared::new(db, watch);
         let (health, log) = (Health::Good, Some(log));
         let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health, log };
         file.replay()
@@ -554,7 +551,7 @@ impl File {
         now_ms: i64,
         write: impl FnOnce(&WriteTransaction, &mut State, Author) -> Result<T, Fault>,
     ) -> Option<T> {
-        let entry = self.log.as_ref().filter(|_| matches!(self.health, Health::Good))?.encode(commit)?;
+        let entry = self.log.as_mut().filter(|_| matches!(self.health, Health::Good))?.encode(commit)?;
         // After any failure the database is written directly, which also reports the failure if it persists.
         self.run_once(now_ms, Some(entry), write).ok()
     }
@@ -599,10 +596,10 @@ impl File {
             let mut txn = self.shared.begin_write()?;
             txn.set_durability(Durability::None)?;
             if state.held.is_some() {
-                let commit = ReplicaCommit::decode(&entry.commit).ok_or_else(malformed)?;
+                let commit = entry.decode::<ReplicaCommit>().ok_or_else(malformed)?;
                 replica::write::write(&txn, &mut state, author(commit.now_ms), &commit)?;
             } else {
-                let commit = Commit::decode(&entry.commit).ok_or_else(malformed)?;
+                let commit = entry.decode::<Commit>().ok_or_else(malformed)?;
                 transaction::write(&txn, &mut state.usage, author(commit.now_ms), &commit, limits)?;
             }
             state.save(&txn)?;
@@ -634,6 +631,20 @@ pub(crate) fn open_log(open: &OpenDevice) -> Result<Option<Arc<SharedLog>>, Open
 }
 
 impl Shared {
+    fn new(db: Database, watch: Arc<Watch>) -> Arc<Shared> {
+        Arc::new(Shared {
+            db: RwLock::new(Some(db)),
+            watch,
+            suspect: Mutex::default(),
+            caches: Mutex::default(),
+            present: Mutex::default(),
+            is_log_aging: AtomicBool::new(false),
+            unreadable: Mutex::default(),
+            undecodable: Mutex::default(),
+            timeline: Mutex::default(),
+        })
+    }
+
     fn begin_write(&self) -> Result<WriteTransaction, Fault> {
         let db = self.db.read();
         Ok(db.as_ref().ok_or(Fault::Closed)?.begin_write()?)

@@ -15,6 +15,7 @@
 //! | `plan`, `sealer` | what is sealed, merged or rolled up next |
 //! | `copies` | the rollups that a replica cannot compute, because their records are deleted |
 //! | `search`, `events`, `newest`, `excluded` | reading |
+//! | `present` | the newest values in memory, while somebody asks for them |
 //!
 //! # Invariants
 //! 1. A segment is written in the transaction that removes what it replaces. So a record is in exactly one value.
@@ -33,6 +34,7 @@ pub(crate) mod excluded;
 mod newest;
 mod numbers;
 mod plan;
+pub(crate) mod present;
 mod readings;
 pub(crate) mod restore;
 mod rollup;
@@ -50,6 +52,7 @@ pub use self::{
     catalog::{Reach, Sealed},
     copies::{Copying, Listing, Source, Wanted},
     plan::{Policy, Urge},
+    present::Device,
     sealer::{Change, Sealer, sealed_bytes},
     search::{Coarse, Search, Steps},
 };

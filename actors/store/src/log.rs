@@ -6,7 +6,7 @@
 //! next one after the log has gone round. The entries until then are needed no more.
 //!
 //! A node has one log for its journal and its replicas, the *owners* of its entries. Entries that wait at the same time
-//! share a write and a sync.
+//! share a write and a sync. The replica of another site's journal can have a log of its own.
 //!
 //! Invariants
 //! 1. The numbers of an owner's entries increase by one, and none is used twice. Its database contains the number of the
@@ -24,16 +24,24 @@ mod shared;
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use millpond_core::ids::{Incarnation, Origin};
+use millpond_core::{
+    ids::{Incarnation, Origin},
+    packing::{self, Thrift},
+};
 
+use self::shared::Room;
 pub(crate) use self::{entry::Loggable, shared::SharedLog};
 pub use self::{
     merged::{merge_log, with_log},
     shared::{NodeLog, Wear},
 };
 
-/// Larger commits are written to the database directly: the log would only add to their cost.
-const COMMIT_BYTES_MAX: usize = 16 << 10;
+/// Larger entries are written to the database directly: the log would only add to their cost.
+const ENTRY_BYTES_MAX: usize = 96 << 10;
+/// The same for commits before they are packed.
+const COMMIT_BYTES_MAX: usize = 1 << 20;
+/// Smaller commits fit into one sector as they are.
+const PACKED_FROM: usize = 3500;
 
 /// The file to which an entry belongs. A node can have a replica of its own earlier journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +59,26 @@ pub(crate) struct Entry {
     pub opening: u32,
     /// Empty to revoke the entry with this number.
     pub commit: Bytes,
+    pub is_packed: bool,
+}
+
+/// A commit that has its place in the log.
+#[derive(Debug)]
+pub(crate) struct Encoded {
+    commit: Bytes,
+    is_packed: bool,
+    _room: Room,
+}
+
+impl Entry {
+    /// `None` when it is no such commit.
+    pub fn decode<C: Loggable>(&self) -> Option<C> {
+        if self.is_packed {
+            C::decode(&packing::unpack_alone(&self.commit, 2 * COMMIT_BYTES_MAX).ok()?)
+        } else {
+            C::decode(&self.commit)
+        }
+    }
 }
 
 /// One owner's part of the log.
@@ -66,6 +94,7 @@ pub(crate) struct Log {
     has_failed: bool,
     /// So many entries were found missing, or behind a missing one.
     lost: u64,
+    thrift: Thrift,
 }
 
 impl Log {
@@ -79,7 +108,7 @@ impl Log {
         let lost = entries.last().map_or(0, |entry| entry.number - readable);
         entries.truncate(following);
         let last = last.max(applied);
-        Log { shared, owner, has_failed: last != readable, entries, last, lost }
+        Log { shared, owner, has_failed: last != readable, entries, last, lost, thrift: Thrift::default() }
     }
 
     /// How many durable commits could not be applied when it was opened. Damage to the last one looks like a power
@@ -105,22 +134,36 @@ impl Log {
     }
 
     /// The encoded commit, if it belongs into the log and has space there.
-    pub fn encode(&self, commit: &impl Loggable) -> Option<Bytes> {
-        let size = commit.size().filter(|size| *size <= COMMIT_BYTES_MAX)?;
-        if self.has_failed || !self.shared.takes(self.owner) {
+    pub fn encode(&mut self, commit: &impl Loggable) -> Option<Encoded> {
+        let size = commit.size().filter(|size| *size <= COMMIT_BYTES_MAX && !self.has_failed)?;
+        let packs = size >= PACKED_FROM && self.shared.packs() && self.thrift.tries(size);
+        if size > ENTRY_BYTES_MAX && !packs {
             return None;
         }
         let mut bytes = Vec::with_capacity(size);
         commit.encode(&mut bytes);
-        Some(bytes.into())
+        let packed = if packs { packing::pack_alone(&bytes) } else { None };
+        let is_packed = packed.is_some();
+        let commit = packed.as_deref().unwrap_or(&bytes);
+        let fits = commit.len() <= ENTRY_BYTES_MAX;
+        if packs {
+            self.thrift.tried(size, if fits { commit.len() } else { size });
+        }
+        let room = if fits { self.shared.reserve(self.owner, commit.len()) } else { None }?;
+        Some(Encoded { commit: Bytes::copy_from_slice(commit), is_packed, _room: room })
+    }
+
+    /// Whether the database will soon have to be made durable.
+    pub fn is_aging(&self) -> bool {
+        self.shared.is_aging(self.owner)
     }
 
     /// Writes an [encoded](Self::encode) commit, which is durable on return and has the number after
     /// [`last`](Self::last).
-    pub fn write(&mut self, commit: Bytes, opening: u32) -> io::Result<()> {
+    pub fn write(&mut self, encoded: Encoded, opening: u32) -> io::Result<()> {
         // From now on the number is used, even if the write fails.
         self.last += 1;
-        let entry = Entry { number: self.last, opening, commit };
+        let entry = Entry { number: self.last, opening, commit: encoded.commit, is_packed: encoded.is_packed };
         self.shared.write(self.owner, &entry).inspect_err(|_| self.has_failed = true)?;
         self.entries.push(entry);
         Ok(())

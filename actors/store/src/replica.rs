@@ -4,9 +4,12 @@
 //! arrive in runs, in any order and possibly repeatedly. Covered records are skipped, so that none is stored twice. A
 //! value never extends beyond the end of a run, so that the values of a class never interleave.
 
+use std::sync::Arc;
+
 use millpond_core::{
     epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
+    level::Level,
     record::{DropRange, Track},
 };
 use redb::WriteTransaction;
@@ -14,10 +17,10 @@ use redb::WriteTransaction;
 use crate::{
     commit::{Append, CommitError, Put, Retention, Shed},
     device::OpenDevice,
-    file::{File, FileState, OpenError, OpenedFile, State},
+    file::{self, File, FileState, OpenError, OpenedFile, State},
     held::Held,
     history::{Change, Copying},
-    log::NodeLog,
+    log::{NodeLog, SharedLog},
     options::Options,
     reader::Reader,
     scrub::{self, Hole},
@@ -107,6 +110,32 @@ impl ReplicaStore {
         origin: Origin,
         incarnation: Incarnation,
     ) -> Result<(ReplicaStore, Opened), OpenError> {
+        ReplicaStore::open_file(open, || Ok(log.0.upgrade()), options, origin, incarnation)
+    }
+
+    /// The same with a log of its own, which no program below [`Level::PACKED_LOGS`] reads.
+    ///
+    /// # Errors
+    /// See [`open`](Self::open).
+    pub fn open_with_own_log(
+        open: OpenDevice,
+        log: &OpenDevice,
+        options: Options,
+        origin: Origin,
+        incarnation: Incarnation,
+    ) -> Result<(ReplicaStore, Opened), OpenError> {
+        let opened = ReplicaStore::open_file(open, || file::open_log(log), options, origin, incarnation)?;
+        opened.0.file.note_level(Level::PACKED_LOGS);
+        Ok(opened)
+    }
+
+    fn open_file(
+        open: OpenDevice,
+        log: impl FnOnce() -> Result<Option<Arc<SharedLog>>, OpenError>,
+        options: Options,
+        origin: Origin,
+        incarnation: Incarnation,
+    ) -> Result<(ReplicaStore, Opened), OpenError> {
         let fresh = FileState::fresh(origin, incarnation, Some(Held::default()));
         let accept = |found: &FileState| {
             let theirs = found.identity;
@@ -117,8 +146,7 @@ impl ReplicaStore {
             let detail = format!("{what} the journal of {}, incarnation {}", theirs.origin, theirs.incarnation.0);
             Err(OpenError::Foreign { detail: detail.trim_start().to_owned() })
         };
-        let (file, OpenedFile { created, repaired, was_open }) =
-            File::open(open, || Ok(log.0.upgrade()), options, fresh, accept)?;
+        let (file, OpenedFile { created, repaired, was_open }) = File::open(open, log, options, fresh, accept)?;
         let (next_seq, boots) = (file.state.usage.next_seq, file.identity.boots);
         let lost_commits = file.lost_commits();
         Ok((

@@ -346,7 +346,11 @@ impl Parts {
             publisher: broker.clone(),
             broker: broker.clone(),
             budgets: broker.budgets.clone(),
-            sites: sites::Parts { replicas: replicas.clone(), trail: trail.clone() },
+            sites: sites::Parts {
+                replicas: replicas.clone(),
+                trail: trail.clone(),
+                uplink_linger: config.site.uplink_linger,
+            },
         };
         let mesh = self.mesh.insert(MeshHandle::start(plane, &merged.config.site, parts).await?);
         let mut of_cloud = None;
@@ -556,7 +560,8 @@ async fn open_replicas(
     let sealing = (!is_cloud).then(|| plane.sealing.clone());
     let env = plane.env.clone();
     let retention = config.site.retention_of_other_sites(&config.retention);
-    let opened = plane.env.unblock(move || SiteReplicas::open(env, retention, sealing)).await;
+    let site = plane.site.clone();
+    let opened = plane.env.unblock(move || SiteReplicas::open(env, site, retention, sealing)).await;
     opened.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into())).map(Arc::new).map_err(MeshError::Replicas)
 }
 

@@ -5,6 +5,8 @@
 //! readings ─┬─ survey ─┬─ days ─┬─ storing ─ shared rows ─ uplink ─ sites (in a cloud)
 //! entries ──┘          └────────┴─ report ─ sums ─ routes, mailing
 //! ```
+//!
+//! A survey of the shift that is running continues the sums in `running`.
 
 mod days;
 mod entries;
@@ -13,6 +15,7 @@ mod mailing;
 mod preview;
 pub mod readings;
 mod report;
+mod running;
 mod sites;
 mod storing;
 mod sums;
@@ -44,6 +47,7 @@ pub struct Floor {
     /// Why the shifts of machines are not stored, by their names.
     unstored: Mutex<BTreeMap<String, String>>,
     history: Mutex<Option<Built>>,
+    running: running::RunningShifts,
 }
 
 /// A history, and what it was built from.
@@ -56,7 +60,15 @@ struct Built {
 
 impl Floor {
     pub fn new(plane: DataPlaneHandle, queries: Arc<dyn QueryApi>, cloud: Option<Cloud>) -> Floor {
-        Floor { plane, queries, cloud, unsent: Mutex::default(), unstored: Mutex::default(), history: Mutex::default() }
+        Floor {
+            plane,
+            queries,
+            cloud,
+            unsent: Mutex::default(),
+            unstored: Mutex::default(),
+            history: Mutex::default(),
+            running: Default::default(),
+        }
     }
 
     fn history(&self) -> Arc<History> {

@@ -56,6 +56,10 @@ pub(crate) async fn publish(node: &Node, devices: &[&str], seconds: std::ops::Ra
             rows.end();
         }
     }
+    submit(node, rows).await
+}
+
+pub(crate) async fn submit(node: &Node, mut rows: BatchBuilder) -> Receipt {
     let (receipt, answer) = oneshot::channel();
     node.services.ingest.submit(Submission {
         batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),

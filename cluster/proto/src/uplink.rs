@@ -48,6 +48,7 @@ use millpond_core::{
     clock::judge::ClockReading,
     epoch::EpochId,
     ids::{Incarnation, Origin, Seq},
+    packing::Reach,
     record::{Track, Undecodable},
     summary::Summary,
     trace::TraceContext,
@@ -156,6 +157,9 @@ pub struct Brought {
     /// The [`beat`] for which the cloud asks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_ms: Option<u32>,
+    /// The receiver reads packed frames that refer so far back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unpacks: Option<Reach>,
     /// The last epoch of its [timeline](crate::timelines::cloud).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tip: Option<EpochId>,

@@ -139,6 +139,9 @@ pub struct Hello {
     /// It is at a format level with epochs, and so the site is.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub has_epochs: bool,
+    /// It reads packed frames.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub unpacks: bool,
 }
 
 /// The records of one track of a journal that a node has, as ranges of sequence numbers, ascending, with gaps between

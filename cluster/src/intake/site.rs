@@ -283,9 +283,10 @@ impl State {
 
     fn brought(&self) -> Vec<Brought> {
         let pause_ms = self.shared.pause_ms();
+        let unpacks = self.shared.unpacks();
         let brought = |entry: &Entry| {
             let tip = entry.timeline.as_ref().and_then(|timeline| timeline.epoch_of(Seq::END));
-            let mut brought = Brought { pause_ms, tip, ..entry.intake.brought(self.shared.env.now()) };
+            let mut brought = Brought { pause_ms, unpacks, tip, ..entry.intake.brought(self.shared.env.now()) };
             for (class, wanted) in Class::ALL.into_iter().zip(&entry.wanted).filter(|(_, wanted)| !wanted.is_empty()) {
                 let held = brought.held(class.track()).without(wanted);
                 brought.ranges[class.track() as usize] =

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millpond_core::{
     ids::Seq,
+    packing::Reach,
     record::{Class, Track},
     time::Span,
 };
@@ -59,6 +60,8 @@ pub(super) struct Feeding {
     /// By lane.
     pub paces: Mutex<[Pace; 3]>,
     pub beat: Arc<Mutex<Beat>>,
+    /// What the receiver unpacks.
+    pub reach: Arc<Mutex<Option<Reach>>>,
     /// The records on this node, by track. For the own journal, its head is used instead.
     pub here: Mutex<[RangeSet; 2]>,
     pub ended: CancellationToken,
@@ -242,13 +245,16 @@ impl Feeding {
             let records = sent.run.records.len();
             let counts_as = bandwidth::lane_of(lane, &sent);
             spans.send(&mut sent);
-            let frame = wire::encode(&sent.into_delivery());
+            if let Some(reach) = *self.reach.lock() {
+                out.pack(if lane == Lane::Results { Reach::Short } else { reach });
+            }
+            let frame = out.prepare(wire::encode(&sent.into_delivery()));
             self.meter.count();
-            self.line.sites.afford(&self.line.trusted, counts_as, frame.len()).await;
-            self.count(lane, records, frame.len());
+            self.line.sites.afford(&self.line.trusted, counts_as, frame.size()).await;
+            self.count(lane, records, frame.size());
             let now = self.now();
             self.pace(lane, |pace| pace.sent(now, first));
-            out.send(frame).await.map_err(|error| error.to_string())?;
+            out.send_prepared(frame).await.map_err(|error| error.to_string())?;
             empty_due = self.next_beat();
             let pause = if through == last { live_pause.max(empty_due.since(self.now())) } else { live_pause };
             if lane == Lane::Live && pause > Span::ZERO {

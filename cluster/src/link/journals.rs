@@ -11,7 +11,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{ids::Seq, record::Track, time::Span};
+use millpond_core::{ids::Seq, packing::Reach, record::Track, time::Span};
 use millpond_env::Env;
 use millpond_proto::{
     RangeSet,
@@ -58,6 +58,7 @@ pub(crate) struct Deliveries<'a> {
     pub placement: Placement<'a>,
     meter: Arc<Meter>,
     beat: Arc<Mutex<Beat>>,
+    reach: Arc<Mutex<Option<Reach>>>,
     broken: Arc<Mutex<Option<String>>>,
     feeding: BTreeMap<Route, Arc<Feeding>>,
     dry: BTreeMap<Route, Finished>,
@@ -82,6 +83,7 @@ impl<'a> Deliveries<'a> {
             placement: Placement::new(sites, &trusted.site, link),
             meter: Arc::new(Meter::new(sites.clone(), trusted.clone(), link.clone())),
             beat: Arc::new(Mutex::new(Beat { since: sites.env.now(), pause_ms: 0 })),
+            reach: Arc::default(),
             broken: Arc::default(),
             feeding: BTreeMap::new(),
             dry: BTreeMap::new(),
@@ -118,7 +120,10 @@ impl<'a> Deliveries<'a> {
         }
         let placed = self.placement.place(&on_offer);
         self.known = Some(ledger.to_vec());
-        self.beat.lock().pause_ms = ledger.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
+        let linger = if self.line.recipient == Recipient::Cloud { self.line.sites.uplink_linger } else { Span::ZERO };
+        let pause_ms = ledger.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
+        self.beat.lock().pause_ms = pause_ms.max(u32::try_from(linger.as_millis()).unwrap_or(0));
+        *self.reach.lock() = ledger.iter().find_map(|brought| brought.unpacks);
         self.review_feeds(&placed, ledger);
         for one in &placed {
             self.feed(env, one, row_of(ledger, one.part.journal_id));
@@ -222,6 +227,7 @@ impl<'a> Deliveries<'a> {
             reader: offer.reader.clone(),
             paces: Mutex::default(),
             beat: self.beat.clone(),
+            reach: self.reach.clone(),
             book: Mutex::new(Feed::new(held, head)),
             here: Mutex::new(offer.ranges.clone()),
             ended: self.session.child_token(),

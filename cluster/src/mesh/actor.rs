@@ -353,6 +353,12 @@ impl Mesh {
                 match wire::decode::<Message>(&frame) {
                     Ok(message) => {
                         let is_hello = matches!(message, Message::Hello(_));
+                        if matches!(&message, Message::Hello(hello) if hello.unpacks) {
+                            self.connections
+                                .link(from)
+                                .filter(|present| present.id() == link)
+                                .inspect(|link| link.allow_packing());
+                        }
                         self.input(Input::Message { from, link, message });
                         // One from a replaced link would start everything twice for the present one.
                         if is_hello && self.connections.link(from).is_some_and(|present| present.id() == link) {

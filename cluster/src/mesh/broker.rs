@@ -7,7 +7,7 @@ use millpond_api::{
     broker::{BrokerLink, BrokerPeers},
     calls::{Call, Codec, Handlers},
 };
-use millpond_core::{ids::Origin, site::SiteView, time::Span};
+use millpond_core::{ids::Origin, packing::Reach, site::SiteView, time::Span};
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 
@@ -21,6 +21,9 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
         api.broker.receive(from, &frame).then_some(()).ok_or(ApiError::Unavailable)
     })
 }
+
+/// With more peers, the memory for a long reach to each would be too much for a small box.
+const LONG_REACH_PEERS_MAX: usize = 4;
 
 struct ToPeer(Series);
 
@@ -41,7 +44,9 @@ impl Mesh {
             self.separate_brokers.insert(peer);
         }
         if let Some(link) = self.connections.link(peer).filter(|_| hello.shares_facts) {
-            let series = Series::new(self.context.env.clone(), link.clone());
+            let reach =
+                if self.core.members_of_site().count() <= LONG_REACH_PEERS_MAX { Reach::Long } else { Reach::Short };
+            let series = Series::new(self.context.env.clone(), link.clone(), reach);
             self.context.broker.linked(peer, Arc::new(ToPeer(series)));
         }
     }

@@ -11,6 +11,7 @@ use millpond_api::{
 };
 use millpond_core::{
     ids::Origin,
+    packing::Reach,
     record::Class,
     time::{Mono, Span},
 };
@@ -150,13 +151,14 @@ pub(crate) fn ask<Request, Response>(
 pub(super) struct Series {
     env: Env,
     link: Link,
+    reach: Reach,
     /// `None` before the first call, during one, and after one without a response.
     stream: Mutex<Option<(Replies, ReplyFrames)>>,
 }
 
 impl Series {
-    pub fn new(env: Env, link: Link) -> Series {
-        Series { env, link, stream: Mutex::default() }
+    pub fn new(env: Env, link: Link, reach: Reach) -> Series {
+        Series { env, link, reach, stream: Mutex::default() }
     }
 
     pub async fn ask<Request, Response>(
@@ -173,6 +175,9 @@ impl Series {
         let open = self.stream.lock().take();
         let (requests, mut replies) = match open {
             Some((mut requests, replies)) => {
+                if self.link.allows_packing() {
+                    requests.pack(self.reach);
+                }
                 requests.send(frame).await.ok()?;
                 (requests, replies)
             }

@@ -625,11 +625,15 @@ pub(crate) fn open_at(
     journal_id: JournalId,
 ) -> Result<Open, OpenError> {
     let (replica, _) = ReplicaStore::open_with_log(device, log, options, journal_id.origin, journal_id.incarnation)?;
+    Ok(opened(replica, journal_id))
+}
+
+pub(crate) fn opened(replica: ReplicaStore, journal_id: JournalId) -> Open {
     let held = replica.held();
     let copied = |track| Copied { journal_id, track, covered: held.track(track).clone(), floor: held.floor(track) };
     let copied = Track::ALL.into_iter().map(copied).collect();
     let reader = replica.reader();
-    Ok(Open { replica: Arc::new(Mutex::new(replica)), reader, copied, share: Share::default() })
+    Open { replica: Arc::new(Mutex::new(replica)), reader, copied, share: Share::default() }
 }
 
 /// Removes the log of a stopped node whose journal is lost. The commits of replicas are moved to their files first. Blocks.

@@ -1,5 +1,5 @@
 //! The replicas of other sites' records. `sites/NAME/` has one file per journal, as in `replicas/`, and the definitions
-//! of the site's windows.
+//! of the site's windows. The first of these files each have a log beside them.
 //!
 //! They remain when a site is no longer trusted, until an operator deletes the folder.
 
@@ -13,10 +13,11 @@ use std::{
 };
 
 use millpond_actors::journal::{replica::Replica, sealing::Sealing};
-use millpond_core::{ids::Seq, record::RecordKind, window::WindowSpec};
-use millpond_env::{Encoding, Env, StateFile};
+use millpond_actors::site::Site;
+use millpond_core::{ids::Seq, level::Level, record::RecordKind, window::WindowSpec};
+use millpond_env::{Disk, Encoding, Env, StateFile};
 use millpond_proto::replication::JournalId;
-use millpond_store::{NodeLog, OpenError, Options, Reader, Retention};
+use millpond_store::{NodeLog, OpenError, Options, Reader, ReplicaStore, Retention};
 use parking_lot::Mutex;
 use tracing::error;
 
@@ -30,13 +31,14 @@ use crate::{
 pub const FOLDER: &str = "sites";
 const WINDOWS: &str = "windows";
 
-/// Only so many replicas get a page cache of the usual size.
+/// Only so many replicas get a page cache of the usual size, and a log.
 const CACHED_MAX: usize = 32;
 
 pub struct SiteReplicas {
     files: Arc<OpenFiles>,
     opened: AtomicUsize,
     env: Env,
+    site: Arc<Site>,
     retention: Retention,
     /// A cloud has none: its archive is its history.
     sealing: Option<Arc<Sealing>>,
@@ -56,10 +58,23 @@ impl SiteReplicas {
     ///
     /// # Errors
     /// When the folder cannot be listed.
-    pub fn open(env: Env, retention: Retention, sealing: Option<Arc<Sealing>>) -> io::Result<SiteReplicas> {
+    pub fn open(
+        env: Env,
+        site: Arc<Site>,
+        retention: Retention,
+        sealing: Option<Arc<Sealing>>,
+    ) -> io::Result<SiteReplicas> {
         let (files, opened, sites) = (OpenFiles::new(env.disk.clone()), AtomicUsize::new(0), Mutex::default());
-        let all =
-            SiteReplicas { env: env.clone(), retention, sealing, sites, files, opened, unopened: Mutex::default() };
+        let all = SiteReplicas {
+            env: env.clone(),
+            site,
+            retention,
+            sealing,
+            sites,
+            files,
+            opened,
+            unopened: Mutex::default(),
+        };
         for site in env.disk.list(FOLDER)?.into_iter().filter(|site| is_file_name(site)) {
             let mut held = Held::default();
             for journal_id in env.disk.list(&format!("{FOLDER}/{site}"))?.iter().filter_map(|name| journal_of(name)) {
@@ -95,6 +110,10 @@ impl SiteReplicas {
         if let Err(error) = self.env.disk.rename(&path, &renamed) {
             error!(path, %error, "a damaged replica could not be renamed");
         }
+        let log = log_of(&path);
+        self.files.retire(&log);
+        // A new replica ignores a log that is left.
+        let _ = self.env.disk.rename(&log, &format!("{log}.damaged"));
     }
 
     fn open_file(&self, site: &str, journal_id: JournalId) -> Result<replicas::Open, OpenError> {
@@ -113,14 +132,24 @@ impl SiteReplicas {
     }
 
     fn try_open(&self, site: &str, journal_id: JournalId) -> Result<replicas::Open, OpenError> {
-        let options = if self.opened.fetch_add(1, Ordering::Relaxed) < CACHED_MAX {
+        let is_among_first = self.opened.fetch_add(1, Ordering::Relaxed) < CACHED_MAX;
+        let options = if is_among_first {
             Options { cache_bytes: replicas::CACHE_BYTES, ..Options::default() }
         } else {
             // The system caches their pages. After a crash there is no time to read thousands of files whole.
             Options { cache_bytes: 0, ballast_bytes: 64 << 10, quick_repair_above: 4 << 20, ..Options::default() }
         };
-        let open =
-            replicas::open_at(self.files.device(path_of(site, journal_id)), &NodeLog::default(), options, journal_id)?;
+        let path = path_of(site, journal_id);
+        let file = self.files.device(path.clone());
+        let gets_log = is_among_first && self.site.level() >= Level::PACKED_LOGS;
+        let open = if gets_log || has_log(self.env.disk.as_ref(), &path).map_err(OpenError::Device)? {
+            let log = self.files.device(log_of(&path));
+            let (replica, _) =
+                ReplicaStore::open_with_own_log(file, &log, options, journal_id.origin, journal_id.incarnation)?;
+            replicas::opened(replica, journal_id)
+        } else {
+            replicas::open_at(file, &NodeLog::default(), options, journal_id)?
+        };
         self.sealing.iter().for_each(|sealing| drop(open.keep_sealed(sealing, &self.retention)));
         Ok(open)
     }
@@ -222,6 +251,18 @@ impl SiteReplicas {
 
 fn path_of(site: &str, journal_id: JournalId) -> String {
     format!("{FOLDER}/{site}/{}-{}.redb", journal_id.origin, journal_id.incarnation.0)
+}
+
+/// The path of the log that a replica may have.
+pub fn log_of(path: &str) -> String {
+    format!("{path}.commits")
+}
+
+/// # Errors
+/// When the replica's folder cannot be listed.
+pub fn has_log(disk: &dyn Disk, path: &str) -> io::Result<bool> {
+    let (folder, name) = path.rsplit_once('/').unwrap_or_default();
+    Ok(disk.list(folder)?.contains(&log_of(name)))
 }
 
 fn windows_file(env: &Env, site: &str) -> StateFile<Vec<WindowSpec>> {

@@ -21,7 +21,7 @@ pub(super) async fn maintain(shared: Arc<Shared>, endpoint: Endpoint, link: Link
             tokio::select! {
                 biased;
                 _ = link.connection().closed() => {}
-                () = lanes.write(&shared.env, &connection, Class::Alert, link.retired()) => {}
+                () = lanes.write(&shared.env, &connection, Class::Alert, link.retired(), link.unpacks()) => {}
             }
             link.set_express(None);
             connection.close(VarInt::from_u32(GOODBYE), b"goodbye");

@@ -7,10 +7,13 @@
 //! priority in one of eight time slices. This costs nothing when no lower class is waiting. When all are waiting, the
 //! lowest gets at least 1/32 of the bandwidth.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
-use millpond_core::{record::Class, time::Span};
+use millpond_core::{packing::Packer, record::Class, time::Span};
 use millpond_env::{Env, Mono};
 use parking_lot::Mutex;
 use quinn::{Connection, SendStream, VarInt};
@@ -19,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ABANDONED,
-    frame::{LinkError, length_of, priority},
+    frame::{Framed, LinkError, length_of, priority, reach_of},
 };
 
 /// Maximum number of queued bytes, by class. A longer frame is accepted only by an empty queue.
@@ -75,11 +78,20 @@ impl Lanes {
         }
     }
 
-    /// Writes a lane to a connection until the connection is replaced or closes.
-    pub async fn write(&self, env: &Env, connection: &Connection, class: Class, retired: &CancellationToken) {
+    /// Writes a lane to a connection until the connection is replaced or closes. Frames are packed from when the peer
+    /// `unpacks`.
+    pub async fn write(
+        &self,
+        env: &Env,
+        connection: &Connection,
+        class: Class,
+        retired: &CancellationToken,
+        unpacks: &AtomicBool,
+    ) {
         let lane = &self.lanes[class as usize];
         let _writing = lane.writing.lock().await;
         let mut stream = None;
+        let mut packer = Packer::new(reach_of(class));
         loop {
             let frame = tokio::select! {
                 biased;
@@ -87,10 +99,11 @@ impl Lanes {
                 _ = connection.closed() => return,
                 frame = lane.next() => frame,
             };
+            let framed = Framed::new(frame.clone(), unpacks.load(Ordering::Relaxed).then_some(&mut packer));
             let written = tokio::select! {
                 biased;
                 () = retired.cancelled() => None,
-                written = self.write_frame(env, connection, class, &mut stream, frame.clone()) => Some(written),
+                written = self.write_frame(env, connection, class, &mut stream, framed) => Some(written),
             };
             match written {
                 Some(Ok(())) => lane.written(&frame),
@@ -115,9 +128,10 @@ impl Lanes {
         connection: &Connection,
         class: Class,
         stream: &mut Option<SendStream>,
-        mut frame: Bytes,
+        framed: Framed,
     ) -> Result<(), LinkError> {
-        let length = length_of(&frame)?;
+        let mut head = framed.head()?;
+        let mut frame = framed.bytes;
         if stream.is_none() {
             let mut opened = connection.open_uni().await?;
             let _ = opened.set_priority(priority(class));
@@ -126,7 +140,6 @@ impl Lanes {
         }
         let Some(stream) = stream else { return Ok(()) };
         // Written alone, the length could leave in a datagram of its own.
-        let mut head = Bytes::copy_from_slice(&length);
         while !head.is_empty() || !frame.is_empty() {
             let _ = stream.set_priority(priority_at(env.now(), class));
             let piece = frame.split_to(frame.len().min(PIECE_BYTES));

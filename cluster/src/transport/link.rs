@@ -1,6 +1,13 @@
 //! A connection to a peer, as the rest of the node uses it.
 
-use std::{fmt, net::SocketAddr, sync::Arc};
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
@@ -35,6 +42,7 @@ struct Inner {
     /// The express connection that the peer has opened.
     peer_express: Mutex<Option<Connection>>,
     dialect: Dialect,
+    unpacks: AtomicBool,
     /// Cancelled when another connection to the same peer takes over.
     retired: CancellationToken,
 }
@@ -48,7 +56,18 @@ impl Link {
         (lanes, dialect): (Arc<Lanes>, Dialect),
     ) -> Link {
         let (express, peer_express, retired) = (Mutex::default(), Mutex::default(), CancellationToken::new());
-        Link(Arc::new(Inner { peer, id, mark, connection, lanes, express, peer_express, dialect, retired }))
+        Link(Arc::new(Inner {
+            peer,
+            id,
+            mark,
+            connection,
+            lanes,
+            express,
+            peer_express,
+            dialect,
+            unpacks: AtomicBool::new(false),
+            retired,
+        }))
     }
 
     pub fn peer(&self) -> Origin {
@@ -61,6 +80,19 @@ impl Link {
 
     pub fn remote(&self) -> SocketAddr {
         self.0.connection.remote_address()
+    }
+
+    /// The peer has said that it reads packed frames.
+    pub fn allow_packing(&self) {
+        self.0.unpacks.store(true, Ordering::Relaxed);
+    }
+
+    pub fn allows_packing(&self) -> bool {
+        self.0.unpacks.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn unpacks(&self) -> &AtomicBool {
+        &self.0.unpacks
     }
 
     /// The smoothed round-trip time.

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use millpond_core::record::Class;
+use millpond_core::{packing::Unpacker, record::Class};
 use millpond_proto::wire::FRAME_BYTES_MAX;
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -77,9 +77,16 @@ async fn accept_pushes(shared: Arc<Shared>, link: Link, credits: Arc<Credits>) {
 async fn pushes(shared: &Shared, link: &Link, credits: &Credits, mut stream: RecvStream) -> Result<(), LinkError> {
     let Some(kind) = frame::read_kind(&mut stream).await? else { return Ok(()) };
     let class = frame::class_of(kind)?;
-    while let Some(length) = frame::read_length(&mut stream, FRAME_BYTES_MAX).await? {
-        let credit = take(&credits.classes[class as usize], length).await?;
-        let frame = frame::read_body(&mut stream, length).await?;
+    let pool = &credits.classes[class as usize];
+    let mut unpacker = Unpacker::default();
+    while let Some(head) = frame::read_head(&mut stream, FRAME_BYTES_MAX).await? {
+        let mut credit = take(pool, head.length).await?;
+        let framed = head.body(&mut stream).await?;
+        if let Some(length) = framed.unpacked_size() {
+            drop(credit);
+            credit = take(pool, length).await?;
+        }
+        let frame = framed.content(&mut unpacker, FRAME_BYTES_MAX)?;
         let event = Event::Message { from: link.peer(), link: link.id(), class, frame, credit: Credit(credit) };
         shared.tell(event).await?;
     }

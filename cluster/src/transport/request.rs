@@ -2,14 +2,17 @@
 //! number of frames. A caller that leaves its side open can send further requests, each after the response to the last.
 
 use bytes::Bytes;
-use millpond_core::record::Class;
+use millpond_core::{
+    packing::{Packer, Reach, Unpacker},
+    record::Class,
+};
 use millpond_proto::wire::FRAME_BYTES_MAX;
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     ABANDONED, Dialect, MALFORMED,
-    frame::{self, LinkError, priority},
+    frame::{self, Framed, LinkError, priority},
 };
 
 /// The response frames of a request. Dropping it tells the other side to stop.
@@ -18,6 +21,7 @@ pub struct ReplyFrames {
     connection: Connection,
     stream: RecvStream,
     bytes_max: usize,
+    unpacker: Unpacker,
 }
 
 impl ReplyFrames {
@@ -50,7 +54,7 @@ impl ReplyFrames {
     }
 
     pub(super) fn new(connection: Connection, stream: RecvStream, bytes_max: usize) -> ReplyFrames {
-        ReplyFrames { connection, stream, bytes_max }
+        ReplyFrames { connection, stream, bytes_max, unpacker: Unpacker::default() }
     }
 
     /// The next frame of the response. `None` after the last one. As long as the caller does not call it, the other
@@ -59,11 +63,16 @@ impl ReplyFrames {
     /// # Errors
     /// When the connection or the stream has closed before the last frame. A malformed frame closes the connection.
     pub async fn next(&mut self) -> Result<Option<Bytes>, LinkError> {
-        let read = frame::read(&mut self.stream, self.bytes_max).await;
+        let read = self.read().await;
         if let Err(LinkError::Malformed(why)) = read {
             self.connection.close(VarInt::from_u32(MALFORMED), why.as_bytes());
         }
         read
+    }
+
+    async fn read(&mut self) -> Result<Option<Bytes>, LinkError> {
+        let Some(head) = frame::read_head(&mut self.stream, self.bytes_max).await? else { return Ok(None) };
+        head.body(&mut self.stream).await?.content(&mut self.unpacker, self.bytes_max).map(Some)
     }
 }
 
@@ -74,16 +83,17 @@ pub struct Replies {
     dialect: Dialect,
     /// Held until the response is complete.
     credit: Option<OwnedSemaphorePermit>,
-    further: Option<ReplyFrames>,
+    further: Option<Box<ReplyFrames>>,
+    packer: Option<Box<Packer>>,
 }
 
 impl Replies {
     pub(super) fn new(stream: SendStream, dialect: Dialect, credit: Option<OwnedSemaphorePermit>) -> Replies {
-        Replies { stream: Some(stream), dialect, credit, further: None }
+        Replies { stream: Some(stream), dialect, credit, further: None, packer: None }
     }
 
     pub(super) fn with_further(mut self, requests: ReplyFrames) -> Replies {
-        self.further = Some(requests);
+        self.further = Some(Box::new(requests));
         self
     }
 
@@ -98,8 +108,25 @@ impl Replies {
     /// # Errors
     /// When the connection has closed, the other side has stopped reading, or the frame is too long.
     pub async fn send(&mut self, frame: Bytes) -> Result<(), LinkError> {
+        let framed = self.prepare(frame);
+        self.send_prepared(framed).await
+    }
+
+    /// Packs the frames from now on. The other side must have said that it reads these.
+    pub fn pack(&mut self, reach: Reach) {
+        self.packer.get_or_insert_with(|| Box::new(Packer::new(reach)));
+    }
+
+    /// The first half of [`send`](Self::send), for those who need the size. No other frame may be sent before this one.
+    pub fn prepare(&mut self, frame: Bytes) -> Framed {
+        Framed::new(self.dialect.speak(frame), self.packer.as_deref_mut())
+    }
+
+    /// # Errors
+    /// As for [`send`](Self::send).
+    pub async fn send_prepared(&mut self, framed: Framed) -> Result<(), LinkError> {
         match &mut self.stream {
-            Some(stream) => frame::write(stream, self.dialect.speak(frame)).await,
+            Some(stream) => frame::write_framed(stream, framed).await,
             None => Err(LinkError::Abandoned),
         }
     }

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use millpond_actors::{STORE_FILE, stopped_journal};
+use millpond_cluster::sites::{has_log, log_of};
 use millpond_env::Env;
 use millpond_node::backup::{self, BackupError, Last, Source};
-use millpond_store::{OpenDevice, OpenError, Options, Reader, Store, read_only};
+use millpond_store::{OpenDevice, OpenError, Options, Reader, Store, read_only, with_log};
 
 use super::{backup_told, folder, with_bar};
 use crate::{
@@ -40,6 +41,9 @@ impl Stopped {
                 // After a crash, the newest commits are only in the log.
                 let device: OpenDevice = if path == STORE_FILE {
                     stopped_journal(&disk)
+                } else if has_log(disk.as_ref(), &path).map_err(OpenError::Device)? {
+                    let log = (disk.clone(), log_of(&path));
+                    with_log(Box::new(move || disk.open(&name)), Box::new(move || log.0.open(&log.1)))
                 } else {
                     read_only(Box::new(move || disk.open(&name)))
                 };

@@ -120,10 +120,10 @@ fn budget(subject: &Subject, medium: Medium, report: &mut Report) {
         Medium::Unknown => "an unknown medium".to_owned(),
     };
     let choice = match Limit::of(&settings, medium) {
-        Limit::None => "commits never wait".to_owned(),
+        Limit::None => "commits wait only to gather events".to_owned(),
         Limit::Linger(linger) => format!("small commits are {linger} apart (store.linger)"),
         Limit::BytesPerDay(bytes) => {
-            format!("commits wait beyond {} per day (store.write_bytes_per_day)", words::bytes(bytes))
+            format!("commits wait longer beyond {} per day (store.write_bytes_per_day)", words::bytes(bytes))
         }
     };
     report.note("write budget", format!("the data is on {disk}; {choice}"));

@@ -46,12 +46,11 @@ token_hash = "{token_hash}"
     )
 }
 
-/// What a new site starts with: an administrator, and results for each device and minute.
+/// What a new site starts with: an administrator, and its time zone.
 pub fn entries(user: &str, password_hash: &str, time_zone: Option<&str>) -> Vec<Entry> {
     entries::of_tree(&json!({
         "auth": { "users": [{ "name": user, "role": "admin", "password_hash": password_hash }] },
         "ingest": { "time_zone": time_zone },
-        "windows": [{ "name": "per-minute", "size": "1m" }],
     }))
 }
 

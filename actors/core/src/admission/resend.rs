@@ -3,12 +3,15 @@
 //! event that was sent three times.
 
 use std::sync::{
-    Arc,
+    Arc, Mutex, MutexGuard, PoisonError,
     atomic::{AtomicBool, Ordering},
 };
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
+
+use super::rhythm::Rhythm;
+use crate::time::Mono;
 
 /// When the node treats an event that looks like an earlier one of its device as a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -44,16 +47,41 @@ impl Dedup {
 /// The connection from which a batch came. Its events may be resent over another connection, unless
 /// [`settle`](Self::settle) was called at its end.
 #[derive(Clone, Debug, Default)]
-pub struct Sender(Arc<AtomicBool>);
+pub struct Sender(Arc<SenderState>);
+
+#[derive(Debug, Default)]
+struct SenderState {
+    is_settled: AtomicBool,
+    rhythm: Mutex<Rhythm>,
+}
 
 impl Sender {
     /// Reports that the client has received every acknowledgement that it waited for.
     pub fn settle(&self) {
-        self.0.store(true, Ordering::Release);
+        self.0.is_settled.store(true, Ordering::Release);
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        self.0.load(Ordering::Acquire)
+        self.0.is_settled.load(Ordering::Acquire)
+    }
+
+    /// Reports a submission. Returns whether the sender would be held up if its commit waited for other events.
+    pub fn sends(&self, now: Mono) -> bool {
+        self.rhythm().sends(now)
+    }
+
+    /// Reports the outcome of a submission.
+    pub fn answered(&self, now: Mono) {
+        self.rhythm().answered(now);
+    }
+
+    /// Whether it is known to wait for its acknowledgements.
+    pub fn is_held_up(&self, now: Mono) -> bool {
+        self.rhythm().is_leased(now)
+    }
+
+    fn rhythm(&self) -> MutexGuard<'_, Rhythm> {
+        self.0.rhythm.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -33,6 +33,11 @@ impl Course {
         Course { start, end, stays: Vec::new(), assumed: Vec::new(), doubts: Doubts::default() }
     }
 
+    /// Moves the end of the range, which no stay has passed yet.
+    pub fn extend_to(&mut self, end: Timestamp) {
+        self.end = end;
+    }
+
     /// Adds the next stay, as far as it lies in the range. `machine` is given if this is its state.
     pub fn add(&mut self, stay: &signal::Stay, machine: Option<&MachineSpec>) {
         let start = stay.start.max(self.start);

@@ -6,7 +6,7 @@ use super::{
     MachineSpec, StateKind,
     calendar::Shift,
     course::Course,
-    history::History,
+    history::{History, mix},
     spans::Spans,
     stops::{Entries, Given, Stretch, stretches},
     totals::Totals,
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     correction::Added,
-    signal::{Doubt, KNOWN_MIN, LastReading, NOTICEABLE, Reason, Shortfall, Step},
+    signal::{Doubt, Doubts, KNOWN_MIN, LastReading, NOTICEABLE, Reason, Shortfall, Step},
     time::{Span, Timestamp},
     value::rounded,
 };
@@ -45,6 +45,25 @@ pub struct Sheet<'a> {
     scrap: Coverage,
 }
 
+/// The steps of one counter so far. It also fits a later sheet of the same shifts and products, if the
+/// [course](Sheet::course_until) up to its steps is the same.
+#[derive(Clone, Debug)]
+pub struct Count {
+    counted: Counted,
+    /// By run.
+    sums: Vec<Sum>,
+    coverage: Coverage,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Sum {
+    amount: Option<f64>,
+    ideal_s: f64,
+    shortfall: Shortfall,
+    step_max: f64,
+    doubts: Doubts,
+}
+
 /// One product in one shift, without interruption.
 struct Line {
     shift: usize,
@@ -65,7 +84,7 @@ pub enum Counted {
 }
 
 /// For which time a counter has readings.
-#[derive(Default)]
+#[derive(Clone, Debug, Default)]
 struct Coverage {
     first: Option<Timestamp>,
     last: Option<LastReading>,
@@ -92,6 +111,11 @@ fn overlap(shift: &Shift, start: Timestamp, end: Timestamp) -> (f64, f64) {
     let end = end.min(shift.end);
     let seconds = |from: Timestamp, to: Timestamp| to.min(end).since(from.max(start)).as_secs_f64().max(0.0);
     (seconds(start, end), shift.breaks.iter().fold(0.0, |sum, (from, to)| sum + seconds(*from, *to)))
+}
+
+/// A counter may be read a little later than the state, or have amounts that are stamped at their start.
+fn margin_of(step: &Step) -> Span {
+    if step.spread.is_some() { Span::ZERO } else { step.end.since(step.start) }
 }
 
 fn shortened(text: &str) -> &str {
@@ -278,14 +302,31 @@ impl<'a> Sheet<'a> {
         self.results[self.lines[at].shift].worked.doubt(metric.unwrap_or("product"), doubt);
     }
 
+    pub fn count(&self, counted: Counted) -> Count {
+        Count { counted, sums: vec![Sum::default(); self.runs.len()], coverage: Coverage::default() }
+    }
+
+    /// A digest of all on which the share of a step depends, up to a time.
+    pub fn course_until(&self, time: Timestamp) -> u64 {
+        let of_runs = self.runs.iter().fold(0, |digest, run| mix(digest, run.start.0 as u64));
+        [&self.running, &self.stopped, &self.stood]
+            .iter()
+            .fold(of_runs, |digest, spans| mix(digest, spans.digest_until(time)))
+    }
+
+    /// The time up to which the course matters to a step.
+    pub fn reach_of(step: &Step) -> Timestamp {
+        step.end.saturating_add(margin_of(step))
+    }
+
     /// Adds the next step of a counter. One across a gap is spread over the time in which the machine may have run.
-    pub fn step(&mut self, counted: Counted, step: &Step) {
-        let coverage = if counted == Counted::Pieces { &mut self.pieces } else { &mut self.scrap };
+    pub fn step(&self, count: &mut Count, step: &Step) {
+        let counted = count.counted;
+        let coverage = &mut count.coverage;
         coverage.first.get_or_insert(step.start);
         if !step.is_gap {
             coverage.known.push(step.start, step.end);
         }
-        let metric = if counted == Counted::Pieces { &self.machine.pieces } else { &self.machine.scrap };
         let is_in_stop = counted == Counted::Pieces && step.amount > 0.0 && self.is_in_stop(step);
         for at in touched(&self.runs, step.start, step.end) {
             let may_have_run =
@@ -293,8 +334,9 @@ impl<'a> Sheet<'a> {
             let run = &self.runs[at];
             let factor = self.lines[at].factor(counted);
             let mut share = step.share_by(run.start, run.end, &may_have_run).times(factor);
-            let Line { cycle_s, part: Part { totals, .. }, shortfalls, step_max, .. } = &mut self.lines[at];
-            shortfalls[counted as usize].add(share.shortfall);
+            let cycle_s = self.lines[at].cycle_s;
+            let sum = &mut count.sums[at];
+            sum.shortfall.add(share.shortfall);
             if is_in_stop && share.amount > 0.0 {
                 share.doubts.add(Doubt::new(
                     Reason::NoState,
@@ -305,7 +347,7 @@ impl<'a> Sheet<'a> {
             }
             // A shift within a gap has no count, unless some of the step is spread over it.
             if !step.is_gap || step.spread.is_some() || step.end <= run.end {
-                *totals.count(counted) += share.amount;
+                *sum.amount.get_or_insert(0.0) += share.amount;
             }
             if let Some(cycle_s) = cycle_s.filter(|_| counted == Counted::Pieces && share.amount > 0.0) {
                 let start = step.start.max(run.start);
@@ -318,20 +360,17 @@ impl<'a> Sheet<'a> {
                 if without_state > 0.0 {
                     share.doubts.add(Doubt::new(Reason::NoState, start, end, Some(without_state)));
                 }
-                totals.weights.ideal_s += (share.amount - without_state) * cycle_s;
+                sum.ideal_s += (share.amount - without_state) * cycle_s;
                 if step.spread.is_none() {
-                    *step_max = step_max.max(step.amount * factor);
+                    sum.step_max = sum.step_max.max(step.amount * factor);
                 }
             }
-            for doubt in share.doubts.iter() {
-                self.doubt(at, metric.as_deref(), *doubt);
-            }
+            sum.doubts.add_all(&share.doubts);
         }
     }
 
-    /// A counter may be read a little later than the state, or have amounts that are stamped at their start.
     fn is_in_stop(&self, step: &Step) -> bool {
-        let margin = if step.spread.is_some() { Span::ZERO } else { step.end.since(step.start) };
+        let margin = margin_of(step);
         self.stood.holes(step.start.saturating_sub(margin), step.end.saturating_add(margin)).is_empty()
     }
 
@@ -347,9 +386,21 @@ impl<'a> Sheet<'a> {
     }
 
     /// A counter has no more steps.
-    pub fn end_counter(&mut self, counted: Counted, last: Option<LastReading>) {
+    pub fn end_counter(&mut self, count: Count, last: Option<LastReading>) {
+        let counted = count.counted;
+        let metric = if counted == Counted::Pieces { &self.machine.pieces } else { &self.machine.scrap };
+        for (at, sum) in count.sums.into_iter().enumerate() {
+            let Line { part: Part { totals, .. }, shortfalls, step_max, .. } = &mut self.lines[at];
+            if let Some(amount) = sum.amount {
+                *totals.count(counted) += amount;
+            }
+            totals.weights.ideal_s += sum.ideal_s;
+            shortfalls[counted as usize] = sum.shortfall;
+            *step_max = step_max.max(sum.step_max);
+            sum.doubts.iter().for_each(|doubt| self.doubt(at, metric.as_deref(), *doubt));
+        }
         let coverage = if counted == Counted::Pieces { &mut self.pieces } else { &mut self.scrap };
-        coverage.last = last;
+        *coverage = Coverage { last, ..count.coverage };
         let Some(last) = last else { return };
         coverage.first.get_or_insert(last.time);
         coverage.known.push(last.time, last.known_until);

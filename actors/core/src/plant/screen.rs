@@ -111,6 +111,12 @@ impl Screen {
         [metric, ALL].map(|name| metrics?.get(name).copied()).into_iter().flatten()
     }
 
+    /// The metrics of a device that it shows, sorted. `None` for all.
+    pub fn metrics(&self, device: &str) -> Option<Vec<String>> {
+        let metrics = self.series.get(device).into_iter().flat_map(BTreeMap::keys);
+        metrics.map(|metric| (metric != ALL).then(|| metric.clone())).collect()
+    }
+
     pub fn has_value(&self, device: &str, metric: &str) -> bool {
         self.ranges(device, metric).next().is_some()
     }

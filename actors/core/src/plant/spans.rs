@@ -1,12 +1,13 @@
 //! Ranges of time that can be measured quickly.
 
+use super::history::mix;
 use crate::time::Timestamp;
 
 /// Ranges that do not overlap, in order of time.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Spans(Vec<Entry>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Entry {
     start: Timestamp,
     end: Timestamp,
@@ -52,6 +53,11 @@ impl Spans {
             holes.push((from, end));
         }
         holes
+    }
+
+    pub fn digest_until(&self, time: Timestamp) -> u64 {
+        let begun = self.0.iter().take_while(|entry| entry.start < time);
+        begun.fold(0, |digest, entry| mix(mix(digest, entry.start.0 as u64), entry.end.min(time).0 as u64))
     }
 
     fn ns_until(&self, time: Timestamp) -> i128 {

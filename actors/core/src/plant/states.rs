@@ -56,12 +56,12 @@ impl MachineSpec {
         if self.runs_by_pieces() { self.pieces.as_deref() } else { self.state.as_deref() }
     }
 
-    pub(super) fn longest_cycle(&self) -> Span {
+    pub fn longest_cycle(&self) -> Span {
         self.cycles.values().copied().chain(self.cycle).max().unwrap_or_default()
     }
 
     /// After this time it stands, if its next piece is overdue. 0 for one with a state.
-    pub(super) fn overdue_max(&self) -> Span {
+    pub fn overdue_max(&self) -> Span {
         let by_cycle = Span(self.longest_cycle().0.saturating_mul(OVERDUE_CYCLES)).max(OVERDUE_MIN);
         if self.runs_by_pieces() { self.stopped_after.unwrap_or(by_cycle) } else { Span::ZERO }
     }

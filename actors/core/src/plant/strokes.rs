@@ -11,26 +11,27 @@ use crate::{
 const RUNNING: &str = "running";
 const IDLE: &str = "idle";
 
-pub struct Strokes<'a> {
-    machine: &'a MachineSpec,
-    /// From when it makes which.
-    products: &'a [(Timestamp, String)],
-    course: Course,
+/// From when a machine makes which product.
+type Products = [(Timestamp, String)];
+
+#[derive(Clone, Debug)]
+pub struct Strokes {
+    pub course: Course,
     /// The time of the last piece, or of the first reading after a gap.
     since: Option<Timestamp>,
     has_run: bool,
 }
 
-impl<'a> Strokes<'a> {
-    pub fn new(machine: &'a MachineSpec, products: &'a [(Timestamp, String)], course: Course) -> Strokes<'a> {
-        Strokes { machine, products, course, since: None, has_run: false }
+impl Strokes {
+    pub fn new(course: Course) -> Strokes {
+        Strokes { course, since: None, has_run: false }
     }
 
-    pub fn add(&mut self, step: &Step) {
+    pub fn add(&mut self, step: &Step, machine: &MachineSpec, products: &Products) {
         let since = *self.since.get_or_insert(step.start);
-        let work = Span((step.amount.max(0.0) * self.cycle_at(step.end).0 as f64) as i64);
+        let work = Span((step.amount.max(0.0) * cycle_at(machine, products, step.end).0 as f64) as i64);
         let began = step.end.saturating_sub(work).max(step.start);
-        let is_in_time = step.end.since(since).0.saturating_sub(work.0) <= self.machine.overdue_max().0;
+        let is_in_time = step.end.since(since).0.saturating_sub(work.0) <= machine.overdue_max().0;
         if step.amount > 0.0 && is_in_time && !step.is_gap {
             self.course.hold((since, step.end), RUNNING);
         } else if step.is_gap || step.spread.is_some() && step.amount > 0.0 {
@@ -53,19 +54,25 @@ impl<'a> Strokes<'a> {
         self.has_run = step.amount > 0.0;
     }
 
-    pub fn finish(mut self, last: Option<LastReading>, now: Timestamp) -> Course {
+    pub fn finish(
+        mut self,
+        last: Option<LastReading>,
+        now: Timestamp,
+        machine: &MachineSpec,
+        products: &Products,
+    ) -> Course {
         let Some(last) = last else { return self.course };
         let since = self.since.unwrap_or(last.time);
-        let due = since.saturating_add(self.cycle_at(now)).saturating_add(self.machine.overdue_max());
+        let due = since.saturating_add(cycle_at(machine, products, now)).saturating_add(machine.overdue_max());
         let end = if last.is_periodic { last.known_until.min(now) } else { now };
         self.course.hold((since, end), if self.has_run && now <= due { RUNNING } else { IDLE });
         self.course.assume((last.known_until, end));
         self.course
     }
+}
 
-    fn cycle_at(&self, time: Timestamp) -> Span {
-        let begun = &self.products[..self.products.partition_point(|(since, _)| *since < time)];
-        let product = begun.last().map_or("", |(_, product)| product);
-        self.machine.cycle_of(product).unwrap_or_else(|| self.machine.longest_cycle())
-    }
+fn cycle_at(machine: &MachineSpec, products: &Products, time: Timestamp) -> Span {
+    let begun = &products[..products.partition_point(|(since, _)| *since < time)];
+    let product = begun.last().map_or("", |(_, product)| product);
+    machine.cycle_of(product).unwrap_or_else(|| machine.longest_cycle())
 }

@@ -81,12 +81,12 @@ fn survey_shifts(
         stays.finish(all[all.len() - 1].end).inspect(|stay| course.add(stay, Some(spec)));
         if spec.runs_by_pieces() {
             let mut counter = Counter::new(spec.meaning_of("parts"));
-            let mut strokes = Strokes::new(spec, &products, course);
+            let mut strokes = Strokes::new(course);
             let mut steps = Vec::new();
             readings.pieces.iter().for_each(|sample| counter.add(sample, &mut steps));
             let last = counter.finish(&mut steps);
-            steps.iter().for_each(|step| strokes.add(step));
-            course = strokes.finish(last, all[all.len() - 1].end);
+            steps.iter().for_each(|step| strokes.add(step, spec, &products));
+            course = strokes.finish(last, all[all.len() - 1].end, spec, &products);
         }
         course.settle(spec, &course::without(&course.unheard(spec), readings.heard.iter().copied()));
         sheet.course(&course, &readings.entries, history);
@@ -95,8 +95,9 @@ fn survey_shifts(
             let mut steps = Vec::new();
             samples.iter().for_each(|sample| counter.add(sample, &mut steps));
             let last = counter.finish(&mut steps);
-            steps.iter().for_each(|step| sheet.step(counted, step));
-            sheet.end_counter(counted, last);
+            let mut count = sheet.count(counted);
+            steps.iter().for_each(|step| sheet.step(&mut count, step));
+            sheet.end_counter(count, last);
         }
         let mut watch = Watch::new(spec, shifts);
         readings.pieces.iter().for_each(|sample| watch.add(sample.time));

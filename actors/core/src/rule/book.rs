@@ -171,6 +171,28 @@ impl RuleBook {
         }
     }
 
+    /// Whether these events are expected to fire an alert when they are applied.
+    pub fn will_fire(&mut self, batch: &Batch, devices: &[DeviceRef]) -> bool {
+        let plans = self.plans(&batch.shape);
+        let mut planned = plans.iter().filter_map(|(at, plan)| Some((&self.rules[*at], plan.as_ref()?)));
+        planned.any(|(rule, plan)| {
+            batch.runs().iter().zip(devices).any(|(run, device)| {
+                let events = Events {
+                    batch,
+                    run: *run,
+                    device: *device,
+                    rows: None,
+                    types: &self.types,
+                    plant: &self.plant,
+                    since: Timestamp::MIN,
+                    high: Timestamp::MAX,
+                    received: Timestamp::MAX,
+                };
+                rule.concerns(&self.plant, events.name(), device.device_type) && rule.will_fire(plan, &events)
+            })
+        })
+    }
+
     /// Determines for each run the newest time that its device had reached before.
     fn pace(&mut self, batch: &Batch, devices: &[DeviceRef], received: Timestamp) {
         self.since.clear();

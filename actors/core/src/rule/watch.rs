@@ -98,7 +98,7 @@ impl<'a> Events<'a> {
         self.run.rows().filter(move |row| rows.is_none_or(|rows| rows[*row]) && counts(row))
     }
 
-    fn view(&self, row: usize) -> EventView<'a> {
+    pub fn view(&self, row: usize) -> EventView<'a> {
         let device_type = type_name(self.device, self.types);
         EventView { batch: self.batch, row, device: self.name(), device_type, time: self.batch.times[row] }
     }

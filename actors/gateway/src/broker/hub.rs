@@ -38,6 +38,8 @@ use crate::mqtt::MqttSettings;
 
 const TICK: Span = Span::from_millis(100);
 const IDLE_TICK: Span = Span::from_secs(1);
+/// The connections that one commit releases take about so long to pass their messages on.
+const SOON: Span = Span::from_millis(1);
 /// How long a node that stops waits for its disk and its peers.
 const FLUSH_WAIT: Span = Span::from_secs(2);
 
@@ -74,6 +76,8 @@ pub(super) struct State {
     pub copies: Vec<Origin>,
     counted: millpond_broker::Counts,
     is_idle: bool,
+    /// A task will carry out the effects of packets that wait.
+    is_due_soon: bool,
 }
 
 impl fmt::Debug for Hub {
@@ -113,6 +117,7 @@ impl Hub {
             copies: Vec::new(),
             counted: millpond_broker::Counts::default(),
             is_idle: false,
+            is_due_soon: false,
         };
         let hub = Arc::new(Hub {
             env: env.clone(),
@@ -136,6 +141,20 @@ impl Hub {
 
     pub fn handle(self: &Arc<Hub>, input: Input) {
         self.act(|state, time| state.machine.handle(time, input));
+    }
+
+    /// For packets whose effects can wait for those of other connections.
+    pub fn handle_soon(self: &Arc<Hub>, inputs: impl Iterator<Item = Input>) {
+        let mut state = self.state.lock();
+        let time = Time { now: self.env.now(), wall: self.env.wall() };
+        inputs.for_each(|input| state.machine.handle(time, input));
+        if !std::mem::replace(&mut state.is_due_soon, true) {
+            let hub = self.clone();
+            self.spawn(async move {
+                hub.env.sleep(SOON).await;
+                hub.act(|state, _| state.is_due_soon = false);
+            });
+        }
     }
 
     /// Changes the state, and carries out the effects.

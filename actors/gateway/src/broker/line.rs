@@ -124,6 +124,13 @@ impl Line {
         }
     }
 
+    /// The same for publishes that a commit has released. Those of other connections follow at once, and share their write.
+    pub fn submit_with_others(&self, packets: &mut Vec<FromClient>) {
+        if !packets.is_empty() {
+            self.hub.handle_soon(packets.drain(..).map(|packet| Input::Packet(self.id, packet)));
+        }
+    }
+
     /// The filters that the session has subscribed to.
     pub fn filters(&self) -> Vec<Arc<str>> {
         self.hub.state.lock().machine.filters(&self.client).cloned().collect()

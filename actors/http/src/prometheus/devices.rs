@@ -6,6 +6,7 @@ use std::{
 };
 
 use millpond_api::alerts::Alert;
+use millpond_core::readings::NameRange;
 use millpond_query::{
     ApiError,
     promql::{
@@ -39,10 +40,13 @@ pub struct Sought {
 }
 
 /// The devices that a selector matches.
+#[derive(Clone)]
 pub enum Chosen {
     Few(Vec<DeviceId>),
     Many(Vec<DeviceId>),
     All,
+    /// All whose names are in a range.
+    Among(NameRange),
     /// Their values were combined for all times.
     Combined(Vec<TimeSeries>),
 }

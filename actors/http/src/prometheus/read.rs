@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use millpond_api::alerts::{Alert, AlertOrder, AlertQuery};
-use millpond_core::{limits::LIST_LINES_MAX, time::Span};
+use millpond_core::{limits::LIST_LINES_MAX, readings::NameRange, time::Span};
 use millpond_query::{
     Query,
     budget::Meter,
     promql::{
         eval::{LabelSet, TimeSeries},
-        read::{Points, VALUES_MAX, Window},
+        read::{Named, Points, VALUES_MAX, Window},
         times::Times,
         tree::{ALERT_NAME, ALERT_STATE, ALERTS, Leaf, NAME, Plan, SEVERITY, Selector},
         window::{ABSENT, Function},
@@ -81,17 +81,19 @@ impl Values {
     }
 
     pub fn lines(mut self, leaf: &Leaf, devices: &Devices) -> Vec<TimeSeries> {
-        let line = |(metric, device, values): (String, DeviceId, _)| {
-            let mut labels = devices.labels(&metric, &device);
-            if !leaf.function.keeps_name() {
-                labels.remove(NAME);
-            }
-            TimeSeries { labels, values }
-        };
+        let line = |(metric, device, values): (String, DeviceId, _)| line_of(leaf, devices, &metric, &device, values);
         let (alerts, combined) =
             (alert_lines(&self.alerts, &leaf.selector, devices, self.part), std::mem::take(&mut self.combined));
         self.applied(leaf.function).map(line).chain(alerts).chain(combined).collect()
     }
+}
+
+pub fn line_of(leaf: &Leaf, devices: &Devices, metric: &str, device: &DeviceId, values: Vec<f64>) -> TimeSeries {
+    let mut labels = devices.labels(metric, device);
+    if !leaf.function.keeps_name() {
+        labels.remove(NAME);
+    }
+    TimeSeries { labels, values }
 }
 
 /// One series for each rule, device and state, which is 1 while there is such an alert.
@@ -169,8 +171,9 @@ pub async fn values(
         } else {
             let (queries, only) = match &sought.devices {
                 Chosen::Few(devices) | Chosen::Many(devices) => (by_query(asking, devices), Some(devices)),
-                Chosen::All | Chosen::Combined(_) => (BTreeMap::from([(None, Vec::new())]), None),
+                Chosen::All | Chosen::Among(_) | Chosen::Combined(_) => (BTreeMap::from([(None, Vec::new())]), None),
             };
+            let among = if let Chosen::Among(among) = &sought.devices { among } else { &NameRange::default() };
             for (site, names) in queries {
                 let Scope { tenant, site } = asking.scope(site);
                 let like = Query {
@@ -181,7 +184,7 @@ pub async fn values(
                     meter: asking.meter.clone(),
                     ..Query::default()
                 };
-                let mut found = window.read(&source, &like, &names, values_max).await?;
+                let mut found = window.read(&source, &like, Named { names: &names, among }, values_max).await?;
                 asking.warn(found.warnings);
                 // A name also selects its namesakes.
                 found.items.retain(|(device, _)| only.is_none_or(|only| only.binary_search(device).is_ok()));

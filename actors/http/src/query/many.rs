@@ -1,7 +1,7 @@
 //! The devices that a request selects.
 
-use millpond_api::devices::{DeviceFilter, DeviceQuery};
-use millpond_core::{description::Grouping, limits::LIST_LINES_MAX, schema::Pattern};
+use millpond_api::devices::DeviceQuery;
+use millpond_core::{description::Grouping, schema::Pattern};
 use millpond_query::{
     ApiError,
     read::{Devices, Plan, Wanted},
@@ -91,19 +91,12 @@ async fn selection(
         Some(list) => list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect(),
     };
     let by = by.unwrap_or(if devices.len() > 1 { By::Device } else { By::None });
-    Ok(Some(Selection { devices, device_type, by, groups: None }))
+    Ok(Some(Selection { devices, device_type, by, ..Selection::default() }))
 }
 
 async fn is_known(server: &Server, scope: &Scope, device: &str) -> Result<bool, Problem> {
     // A device of another tenant or site must not decide what the name means.
-    if *scope != Scope::default() {
-        let only = DeviceFilter::new(Some(device), None, None);
-        let asked = DeviceQuery { after: None, scope: scope.clone(), only, limit: LIST_LINES_MAX };
-        return Ok(server.node.devices.devices(asked).await?.items.iter().any(|known| known.name() == device));
-    }
-    match server.node.devices.device(device).await {
-        Ok(_) => Ok(true),
-        Err(ApiError::NotFound(_)) => Ok(false),
-        Err(error) => Err(error.into()),
-    }
+    let mut asked = DeviceQuery { scope: scope.clone(), limit: 1, ..DeviceQuery::default() };
+    asked.only.among = Some([device.to_owned()].into());
+    Ok(!server.node.devices.devices(asked).await?.items.is_empty())
 }

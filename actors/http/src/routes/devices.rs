@@ -1,23 +1,15 @@
 //! Routes: devices.
 
-use std::collections::BTreeMap;
+pub(super) mod latest;
 
 use millpond_api::{
     Services,
-    devices::{Deleted, Device, DeviceFilter, DeviceQuery, DeviceResponse, Devices, Fields, Latest, LatestValue},
+    devices::{Deleted, Device, DeviceFilter, DeviceQuery, DeviceResponse, Devices, Fields},
     instructions::{Action, WithInstruction},
     sources::SourceState,
 };
-use millpond_core::{
-    limits::QUERY_POINTS_MAX,
-    time::{Span, Timestamp},
-    value::Quality,
-};
-use millpond_query::{
-    ApiError, NEWEST_VALUES, Query,
-    budget::Meter,
-    warnings::{Listed, Warnings},
-};
+use millpond_core::time::Span;
+use millpond_query::{ApiError, warnings::Listed};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -74,7 +66,7 @@ pub(super) fn routes() -> Vec<Route> {
             Viewer,
             "Returns the newest value of each metric of a device, however old, with its quality unless that is good.",
             |call| async move {
-                Ok(latest(call.node(), call.scope.site.as_deref(), call.path("device"), call.meter()?).await?)
+                Ok(latest::of_one(call.node(), call.scope.site.as_deref(), call.path("device"), call.meter()?).await?)
             },
         )
         .params(const { &[SITE] })
@@ -192,52 +184,4 @@ async fn find(node: &Services, site: Option<&str>, device: &str) -> Result<Devic
         Some(warning) => ApiError::Busy(format!("`{device}` is not known here, but {}", warning.message)),
         None => ApiError::NotFound(format!("there is no device `{device}` of {site}")),
     })
-}
-
-pub(super) async fn latest(
-    node: &Services,
-    site: Option<&str>,
-    device: &str,
-    meter: Meter,
-) -> Result<Latest, ApiError> {
-    let known = find(node, site, device).await?.0;
-    // A node that the device has left knows an earlier time, so this does not limit the search.
-    let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
-    let query = Query {
-        device_id: device.to_owned(),
-        metric: NEWEST_VALUES.to_owned(),
-        tenant: known.get("tenant").and_then(Value::as_str).map(Into::into),
-        site: site.map(str::to_owned),
-        start: Timestamp::MIN,
-        end: Timestamp::MAX,
-        limit: QUERY_POINTS_MAX,
-        meter,
-        ..Query::default()
-    };
-    let (answer, conventions) = (node.queries.query(query).await?, node.ingest.conventions());
-    let newest_ms = answer.points.last().map(|(time, _)| *time);
-    let mut values = BTreeMap::new();
-    for (time, event) in &answer.points {
-        let quality = Quality::deserialize(&event["quality"]).ok();
-        for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
-            // A value that came with a unit was converted into that of the schema, if that is possible.
-            let unit = event["units"][metric]
-                .as_str()
-                .or_else(|| conventions.unit_of(device, metric).filter(|_| site.is_none() || node.cloud.is_some()));
-            let unit = unit.filter(|unit| !unit.is_empty()).map(str::to_owned);
-            values.insert(
-                metric,
-                LatestValue { metric: metric.clone(), value: value.clone(), time: *time, unit, quality },
-            );
-        }
-    }
-    let is_misdated = answer.warnings.iter().any(|warning| warning.is_of_clock());
-    let time = last.filter(|_| !is_misdated).max(newest_ms.map(|ms| ms as i64));
-    let values = values.into_values().collect();
-    let mut warnings = answer.warnings;
-    // Another tenant may have a device of this name.
-    if known.contains_key("tenant") {
-        warnings.add(Warnings::in_json(&known.into()));
-    }
-    Ok(Latest { device_id: device.to_owned(), time, values, warnings })
 }

@@ -3,7 +3,6 @@
 pub(crate) mod table;
 
 use axum::{response::IntoResponse, routing::get};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::header;
 use millpond_api::{
     devices::Latest,
@@ -14,7 +13,14 @@ use millpond_core::{
     plant::PlantSpec,
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, Query, budget::Meter, corrected::View, scope::Scope, warnings::Warnings};
+use millpond_query::{
+    ApiError, Query,
+    budget::Meter,
+    corrected::View,
+    present::Wish,
+    scope::Scope,
+    warnings::{Listed, Warnings},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +33,6 @@ use crate::{
 };
 
 const DEVICES_MAX: usize = 200;
-const AT_ONCE: usize = 8;
 const BY: Param =
     param("by", "The periods: shift (default), day, week or product. Without `start`, only the present or last one.");
 const PRODUCT: Param = param("product", "Only the times in which machines made this product.");
@@ -96,21 +101,12 @@ async fn values(call: Call) -> Result<PlantValues, Problem> {
     asked.iter().try_for_each(|(_, device)| call.who.must_see(call.server(), device))?;
     let screen = call.who.screen(call.server());
     asked.retain(|(_, device)| screen.as_ref().is_none_or(|screen| screen.devices().any(|shown| shown == device)));
-    let (node, meter) = (call.node(), &call.meter()?);
-    let read = stream::iter(asked).map(|(_, device)| async move {
-        match latest(node, None, &device, meter.clone()).await {
-            Err(ApiError::NotFound(_)) => {
-                Ok(Latest { device_id: device, time: None, values: Vec::new(), warnings: Warnings::default() })
-            }
-            found => found,
-        }
-    });
-    let (mut devices, mut warnings): (Vec<Latest>, _) =
-        (read.buffered(AT_ONCE).try_collect().await?, Warnings::default());
-    devices.iter_mut().for_each(|device| warnings.add(std::mem::take(&mut device.warnings)));
-    for Latest { device_id, values, .. } in &mut devices {
-        values.retain(|value| screen.as_ref().is_none_or(|screen| screen.has_value(device_id, &value.metric)));
-    }
+    let wish = |(_, device): (String, String)| {
+        let metrics = screen.as_ref().and_then(|screen| screen.metrics(&device));
+        Wish { device, metrics, followed: Vec::new() }
+    };
+    let wishes = asked.into_iter().map(wish).collect();
+    let Listed { items: devices, warnings } = latest::of_many(call.node(), wishes, &call.meter()?).await?;
     Ok(PlantValues { now: call.wall().as_millis(), devices, warnings })
 }
 

@@ -2,6 +2,7 @@
 
 use millpond_core::{
     correction::Added,
+    readings::NameRange,
     signal::{Counter, Kind, Meaning, Sample},
     time::{Span, Timestamp},
 };
@@ -26,6 +27,13 @@ const TICK: Span = Span(1);
 
 /// Times in ns, with their values.
 pub type Points = Vec<(i64, f64)>;
+
+/// The devices to read: those in a range that are named, or without names all in it.
+#[derive(Clone, Copy)]
+pub struct Named<'a> {
+    pub names: &'a [String],
+    pub among: &'a NameRange,
+}
 
 /// The node is queried for parts of the range before each time, which are combined afterwards.
 pub struct Window {
@@ -60,8 +68,7 @@ impl Window {
         self.function == Function::Avg && self.part.is_none_or(|part| part == self.range)
     }
 
-    /// For each device that has values, by name: its points of each aggregate that the function needs. No `devices` stand
-    /// for all. `like` has the scope, the metric and the meter.
+    /// For each device that has values, by name: its points of each aggregate that the function needs. `like` has the scope, the metric and the meter.
     ///
     /// # Errors
     /// When a query fails, or there are more values than `values_max`.
@@ -69,7 +76,7 @@ impl Window {
         &self,
         source: &dyn Source,
         like: &Query,
-        devices: &[String],
+        devices: Named<'_>,
         values_max: usize,
     ) -> Result<Listed<(DeviceId, Vec<Points>)>, ApiError> {
         let mut all = Listed::<(DeviceId, Vec<Points>)>::complete(Vec::new());
@@ -136,17 +143,22 @@ impl Window {
         &self,
         source: &dyn Source,
         query: Query,
-        names: &[String],
+        Named { names, among }: Named<'_>,
         values_max: usize,
     ) -> Result<Listed<(DeviceId, Points)>, ApiError> {
         // A star in a name also selects other devices.
         let has_stars = names.iter().any(|name| name.contains('*'));
-        let selection = Selection { devices: names.to_vec(), by: By::Device, ..Selection::default() };
+        let selection =
+            Selection { devices: names.to_vec(), by: By::Device, among: among.clone(), ..Selection::default() };
         let site = query.site.clone();
         let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max };
         let mut found = Vec::new();
         let all = source.series(asked).await?;
-        for mut series in all.items.into_iter().filter(|series| !has_stars || names.contains(&series.name)) {
+        for mut series in all
+            .items
+            .into_iter()
+            .filter(|series| among.contains(&series.name) && (!has_stars || names.contains(&series.name)))
+        {
             if series.truncated {
                 return Err(self.too_many());
             }

@@ -196,18 +196,21 @@ impl Plan {
 }
 
 impl Node {
-    /// The aggregations whose result follows from the totals of a leaf.
+    /// The aggregations that can take the series of a leaf one by one.
     pub fn totals(&mut self) -> Vec<&mut Node> {
         let is_total = match self {
             Node::Aggregate(aggregate) => {
-                use Across::{Avg, Count, Group, Max, Min, Sum};
+                use Across::{Avg, Bottom, Count, Group, Max, Min, Sum, Top};
                 let by_type = match &aggregate.by {
                     Labels::Only(labels) => labels.iter().all(|label| label == TYPE),
                     Labels::Without(_) => false,
                 };
-                by_type
-                    && matches!(aggregate.of, Node::Leaf(_))
-                    && matches!(aggregate.across, Sum | Avg | Min | Max | Count | Group)
+                let is_foldable = match aggregate.across {
+                    Sum | Avg | Min | Max | Count | Group => by_type,
+                    Top(_) | Bottom(_) => aggregate.by == Labels::Only(Vec::new()),
+                    _ => false,
+                };
+                is_foldable && matches!(aggregate.of, Node::Leaf(_))
             }
             _ => false,
         };

@@ -79,6 +79,6 @@ impl Devices {
         let mut devices = Vec::from_iter(series.keys().map(|device| device.name.clone()));
         devices.dedup();
         let groups = Some(Arc::new(Groups { title, series }));
-        Ok(Devices::Many(Selection { devices, device_type: None, by, groups }))
+        Ok(Devices::Many(Selection { devices, device_type: None, by, groups, ..Selection::default() }))
     }
 }

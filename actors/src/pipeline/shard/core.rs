@@ -121,6 +121,11 @@ impl ShardCore {
         extended
     }
 
+    /// Whether a checked batch is expected to fire an alert.
+    pub fn will_fire(&mut self, batch: &Batch, devices: &[DeviceRef]) -> bool {
+        self.has_rules && self.rules.will_fire(batch, devices)
+    }
+
     /// Remembers a committed batch after a restart, and returns its devices.
     pub fn observe(&mut self, received: Timestamp, batch: &Batch, devices: &mut Vec<DeviceRef>) {
         self.gate.observe(received, &self.plant.now().as_sent(batch), devices);

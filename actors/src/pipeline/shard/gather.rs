@@ -6,10 +6,19 @@ use millpond_core::{
     admission::Admitted,
     batch::{Batch, DeviceRef},
     map::FixedSet,
+    time::{Mono, Span},
     trace::TraceContext,
 };
 
 use crate::ingest::ingress::Ticket;
+
+/// Events that no sender and no alert waits for are committed at most once in this time.
+const GATHERING: Span = Span::from_millis(40);
+
+/// The end of the period in which a unit has left. The periods are the same for all shards, so that they share commits.
+pub fn end_of_period(now: Mono) -> Mono {
+    Mono((now.0 + 1).next_multiple_of(GATHERING.0 as u64))
+}
 
 /// The content of a shard's next unit of the journal.
 #[derive(Default)]
@@ -26,6 +35,8 @@ pub struct Gather {
     pub bytes: usize,
     /// It has events of a critical device.
     pub is_urgent: bool,
+    /// A sender or an alert waits for it.
+    pub is_awaited: bool,
 }
 
 /// A future record: its bytes, and the rows that are applied to windows and rules once it is on disk.

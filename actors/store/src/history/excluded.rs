@@ -21,6 +21,7 @@ pub(crate) struct Excluded {
     pub events: Arc<Exclusions>,
     /// Their number by record.
     counts: Arc<BTreeMap<u64, u64>>,
+    total: u64,
     /// How many records of the class `state` there have been, and the last one.
     read: (u64, Seq),
 }
@@ -31,7 +32,12 @@ impl Excluded {
         ranges.flat_map(|(first, last)| self.counts.range(first..=last)).map(|(_, count)| count).sum()
     }
 
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
     fn add(&mut self, left: LeftOut) {
+        self.total += 1;
         *Arc::make_mut(&mut self.counts).entry(left.record).or_default() += 1;
         Arc::make_mut(&mut self.events).add(left);
     }

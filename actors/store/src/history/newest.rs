@@ -19,7 +19,7 @@ use super::{
 use crate::{ReadError, fault::Fault, index::IndexRow};
 
 /// More than is unsealed, except in a flood or after an upgrade. Older records are then not searched for rare metrics.
-const UNSEALED_BYTES_MAX: u64 = 4 << 20;
+pub(super) const UNSEALED_BYTES_MAX: u64 = 4 << 20;
 /// Except for those within this time of the newest value, in ns.
 const RECENT: i64 = 60_000_000_000;
 

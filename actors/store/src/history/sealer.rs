@@ -1,6 +1,6 @@
 //! Seals, merges and rolls up. A reader prepares each change, so the writer is held up only for its commit.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::atomic::Ordering};
 
 use millpond_core::{
     batch::Batch,
@@ -33,6 +33,9 @@ use crate::{
     tables::{self, INDEX, STORE},
     verify::{guarded, seen_row},
 };
+
+/// Fewer bytes are not worth a segment before its time.
+const SPARED_BYTES_MIN: u64 = 256 << 10;
 
 /// Prepares the changes of one journal.
 #[derive(Debug)]
@@ -139,7 +142,9 @@ impl Sealer {
         let sum = |of: fn(&Segment) -> u64| catalog.segments.iter().map(of).sum::<u64>();
         let records = raw.records.saturating_sub(sum(|segment| segment.records) + self.skipped.1);
         let bytes = raw.bytes.saturating_sub(sum(|segment| segment.bytes) + self.skipped.2);
-        if !urge.is_due(records, bytes, &self.policy) {
+        // Values that are sealed before the next durable commit are never written to the file.
+        let spares_disk = bytes >= SPARED_BYTES_MIN && reader.shared.is_log_aging.load(Ordering::Relaxed);
+        if !urge.is_due(records, bytes, &self.policy) && !spares_disk {
             return Ok(None);
         }
         let (index, journal) = (txn.open_table(INDEX)?, txn.open_table(tables::journal(Class::Raw))?);
@@ -181,6 +186,7 @@ impl Sealer {
                 break;
             }
         }
+        self.reader.keep_present();
         Ok(builder.finish(reader.identity()?.origin).map(|value| What::Segment { value, replaces }))
     }
 }

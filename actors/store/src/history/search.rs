@@ -11,7 +11,7 @@ use millpond_core::{
     block::{self, BlockError, MetricReader},
     ids::{Seq, device_hash},
     ranges::RangeSet,
-    readings::{Aggregate, Part, Run, Sink, Values},
+    readings::{Aggregate, NameRange, Part, Run, Sink, Values},
     record::Class,
     signal::{Purpose, Sample},
     time::{Span, Timestamp},
@@ -61,6 +61,7 @@ pub struct Search<'a> {
     pub(super) unsealed: OnceLock<Option<Arc<Unsealed>>>,
     pub(super) excluded: Excluded,
     pub(super) devices: Option<&'a [String]>,
+    pub(super) names: NameRange,
     pub(super) without: &'a RangeSet,
     pub(super) is_backward: bool,
 }
@@ -92,6 +93,7 @@ impl Reader {
             excluded: reader.excluded()?,
             reader,
             devices,
+            names: NameRange::default(),
             without,
             is_backward: false,
         })
@@ -103,6 +105,12 @@ impl Search<'_> {
     #[must_use]
     pub fn backward(self, is_backward: bool) -> Self {
         Search { is_backward, ..self }
+    }
+
+    /// May skip the devices outside a range.
+    #[must_use]
+    pub fn among(self, names: NameRange) -> Self {
+        Search { names, ..self }
     }
 
     /// Also finds the events that count in another journal.
@@ -201,7 +209,7 @@ impl Search<'_> {
             return Ok(());
         }
         let hours = range.start.saturating_sub(HOUR)..range.end.saturating_add(HOUR);
-        let is_wanted = |page: &Extent<'_>| page.may_have(self.devices) && page.overlaps(&hours);
+        let is_wanted = |page: &Extent<'_>| self.may_have(page) && page.overlaps(&hours);
         self.reader.in_rollup(rollup, |columns| {
             let mut found = BTreeMap::<String, BTreeMap<i64, Vec<Sample>>>::new();
             for table in columns.tables(Kind::Digests, Some(metric))? {
@@ -310,8 +318,13 @@ impl Search<'_> {
         self.without.is_empty() || rollup.records.iter().all(|range| self.without.gaps(range.0, range.1) == [*range])
     }
 
+    fn may_have(&self, page: &Extent<'_>) -> bool {
+        page.may_have(self.devices) && self.names.overlaps(page.first, page.last)
+    }
+
     pub(super) fn wants(&self, device: &str) -> bool {
-        self.devices.is_none_or(|devices| devices.binary_search_by(|known| known.as_str().cmp(device)).is_ok())
+        self.names.contains(device)
+            && self.devices.is_none_or(|devices| devices.binary_search_by(|known| known.as_str().cmp(device)).is_ok())
     }
 
     fn aggregates(
@@ -327,7 +340,7 @@ impl Search<'_> {
         let wide = widened(range, rollup);
         self.reader.in_rollup(rollup, |columns| {
             for table in columns.tables(Kind::Aggregates, Some(metric))? {
-                let is_wanted = |page: &Extent<'_>| page.may_have(self.devices) && page.overlaps(&wide);
+                let is_wanted = |page: &Extent<'_>| self.may_have(page) && page.overlaps(&wide);
                 if !table.metric.unit.is_empty() {
                     units::read(columns, metric, &is_wanted, |device, unit, times| {
                         if overlaps(times, range) {
@@ -371,7 +384,7 @@ impl Search<'_> {
                 Found::Segment(segment, hidden) => self.reader.in_segment(segment, |columns| {
                     let rows = Rows::of(segment, hidden, columns);
                     let is_wanted = |page: &Extent<'_>| {
-                        page.may_have(self.devices) && page.overlaps(&range) && are_needed((page.earliest, page.latest))
+                        self.may_have(page) && page.overlaps(&range) && are_needed((page.earliest, page.latest))
                     };
                     rows.runs(&columns.tables(Kind::Readings, Some(metric))?, &is_wanted, &|name| self.wants(name), see)
                 }),

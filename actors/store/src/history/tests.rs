@@ -4,6 +4,7 @@ mod backdated;
 mod copies;
 mod faults;
 mod format;
+mod present;
 mod searches;
 mod signals;
 

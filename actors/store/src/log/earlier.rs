@@ -43,8 +43,8 @@ fn parse(bytes: &[u8], owner: Owner) -> Option<Entry> {
     for part in [&owner.origin.0, owner.incarnation.0.to_le_bytes().as_slice(), &header[4..20], commit] {
         hasher.update(part);
     }
-    let entry =
-        Entry { number: u64_at(header, 8), opening: u32_at(header, 16), commit: Bytes::copy_from_slice(commit) };
+    let commit = Bytes::copy_from_slice(commit);
+    let entry = Entry { number: u64_at(header, 8), opening: u32_at(header, 16), commit, is_packed: false };
     (hasher.finalize() == u32_at(header, 20)).then_some(entry)
 }
 

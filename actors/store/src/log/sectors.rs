@@ -4,7 +4,7 @@
 //! a sector; numbers are little-endian         an entry of a frame
 //!  0  4  magic "MPL\x02"                       0 16  origin
 //!  4  4  CRC32 of all that follows            16  4  incarnation
-//!  8  8  number of the frame                  20  1  1 for a replica
+//!  8  8  number of the frame                  20  1  1 for a replica, plus 2 if it is packed
 //! 16  2  place in the frame, from 0           21  8  number
 //! 18  2  sectors of the frame                 29  4  opening of the store that wrote it
 //! 20  2  bytes of content                     33  4  bytes of the commit
@@ -25,6 +25,7 @@ pub(super) const SECTOR: usize = 4096;
 pub(super) const HEADER: usize = 22;
 const MAGIC: [u8; 4] = *b"MPL\x02";
 const ENTRY_HEADER: usize = 37;
+const PACKED: u8 = 2;
 
 /// A frame of which all sectors were found.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,11 +38,16 @@ pub(super) struct Frame {
 pub(super) fn push(content: &mut Vec<u8>, owner: Owner, entry: &Entry) {
     content.extend_from_slice(&owner.origin.0);
     content.extend_from_slice(&owner.incarnation.0.to_le_bytes());
-    content.push(u8::from(owner.is_replica));
+    content.push(u8::from(owner.is_replica) | if entry.is_packed { PACKED } else { 0 });
     content.extend_from_slice(&entry.number.to_le_bytes());
     content.extend_from_slice(&entry.opening.to_le_bytes());
     content.extend_from_slice(&(entry.commit.len() as u32).to_le_bytes());
     content.extend_from_slice(&entry.commit);
+}
+
+/// The sectors for a frame with one commit of this size.
+pub(super) fn needed_for(bytes: usize) -> usize {
+    (ENTRY_HEADER + bytes).div_ceil(SECTOR - HEADER)
 }
 
 /// The beginnings of the sectors of a frame.
@@ -103,9 +109,10 @@ fn frame_of(mut pieces: Vec<Piece<'_>>) -> Option<Frame> {
         let (header, after) = rest.split_at_checked(ENTRY_HEADER)?;
         let (commit, after) = after.split_at_checked(u32_at(header, 33) as usize)?;
         let origin = Origin(*header.first_chunk()?);
-        let owner = Owner { origin, incarnation: Incarnation(u32_at(header, 16)), is_replica: header[20] == 1 };
+        let owner = Owner { origin, incarnation: Incarnation(u32_at(header, 16)), is_replica: header[20] & 1 == 1 };
         let commit = Bytes::copy_from_slice(commit);
-        entries.push((owner, Entry { number: u64_at(header, 21), opening: u32_at(header, 29), commit }));
+        let is_packed = header[20] & PACKED != 0;
+        entries.push((owner, Entry { number: u64_at(header, 21), opening: u32_at(header, 29), commit, is_packed }));
         rest = after;
     }
     Some(Frame { sectors: pieces.iter().map(|piece| piece.sector).collect(), entries })
@@ -134,7 +141,7 @@ mod tests {
             commits in vec(vec(any::<u8>(), 0..6000), 1..4),
             damaged: prop::sample::Index,
         ) {
-            let entry = |(commit, number)| (OWNER, Entry { number, opening: 3, commit: Bytes::from(commit) });
+            let entry = |(commit, number)| (OWNER, Entry { number, opening: 3, commit: Bytes::from(commit), is_packed: number == 2 });
             let entries = Vec::from_iter(commits.into_iter().zip(1..).map(entry));
             let mut file = file_of(&entries);
             let (frames, last) = decode(&file);
@@ -148,10 +155,13 @@ mod tests {
 
     #[test]
     fn a_payload_that_looks_like_a_sector_is_never_read_as_one() {
-        let forged = file_of(&[(OWNER, Entry { number: 2, opening: 0, commit: Bytes::from_static(b"forged") })]);
+        let forged = file_of(&[(
+            OWNER,
+            Entry { number: 2, opening: 0, commit: Bytes::from_static(b"forged"), is_packed: false },
+        )]);
         for padding in SECTOR - 2 * (HEADER + ENTRY_HEADER)..SECTOR {
             let commit = [&vec![0; padding], &forged[..100]].concat().into();
-            let file = file_of(&[(OWNER, Entry { number: 1, opening: 0, commit })]);
+            let file = file_of(&[(OWNER, Entry { number: 1, opening: 0, commit, is_packed: false })]);
             assert_eq!(decode(&file[..SECTOR]).0, []);
         }
     }

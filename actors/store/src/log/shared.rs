@@ -20,10 +20,12 @@ use super::{
 /// The file never grows, so that a sync only writes its content.
 const SECTORS: usize = 256;
 const LOG_BYTES: u64 = (SECTORS * SECTOR) as u64;
-/// With fewer free sectors no commit is taken. They are for those that are under way, and for revoking them.
+/// So many sectors stay free for revoking commits.
 const FREE_MIN: usize = 12;
 /// An owner makes its file durable when so many sectors were written since its oldest entry.
 const AGE_MAX: u64 = (SECTORS - 2 * FREE_MIN) as u64;
+/// From this age on, it gains from sealing its events before that.
+const AGE_AGING: u64 = AGE_MAX * 5 / 8;
 
 /// The log of a node's journal, for its replicas to share. It does not keep the file open.
 #[derive(Clone, Debug, Default)]
@@ -45,9 +47,20 @@ pub(crate) struct SharedLog {
     state: Mutex<State>,
 }
 
+/// Sectors for an entry that is under way.
+#[derive(Debug)]
+pub(super) struct Room {
+    log: Arc<SharedLog>,
+    sectors: usize,
+}
+
 #[derive(Debug, Default)]
 struct State {
     file: LogFile,
+    /// No earlier program will read it.
+    packs: bool,
+    /// The sectors of all that have [`Room`].
+    reserved: usize,
     /// By sector, how many owners need it.
     users: Vec<u16>,
     claims: BTreeMap<Owner, Claim>,
@@ -163,9 +176,29 @@ impl SharedLog {
         self.state.lock().closed.insert(owner, (entries, last));
     }
 
-    pub(super) fn takes(&self, owner: Owner) -> bool {
-        let state = self.state.lock();
-        state.file == LogFile::Ready && !state.is_overdue(owner) && state.free().nth(FREE_MIN).is_some()
+    /// Entries may be packed from now on.
+    pub fn allow_packing(&self) {
+        self.state.lock().packs = true;
+    }
+
+    pub(super) fn packs(&self) -> bool {
+        self.state.lock().packs
+    }
+
+    /// `None` when the log takes no commit of this size from the owner now.
+    pub(super) fn reserve(self: &Arc<Self>, owner: Owner, bytes: usize) -> Option<Room> {
+        let sectors = sectors::needed_for(bytes);
+        let mut state = self.state.lock();
+        if state.file != LogFile::Ready || state.is_overdue(owner) {
+            return None;
+        }
+        state.free().nth(FREE_MIN + state.reserved + sectors - 1)?;
+        state.reserved += sectors;
+        Some(Room { log: self.clone(), sectors })
+    }
+
+    pub(super) fn is_aging(&self, owner: Owner) -> bool {
+        self.state.lock().age_of(owner) >= AGE_AGING
     }
 
     /// Returns when the entry is durable. The first owner that gets the device writes all entries that wait.
@@ -217,6 +250,12 @@ impl SharedLog {
     }
 }
 
+impl Drop for Room {
+    fn drop(&mut self) {
+        self.log.state.lock().reserved -= self.sectors;
+    }
+}
+
 impl Waiting {
     fn add(&mut self, owner: Owner, entry: &Entry) -> Arc<OnceLock<io::Result<()>>> {
         self.owners.push(owner);
@@ -262,7 +301,11 @@ impl State {
     }
 
     fn is_overdue(&self, owner: Owner) -> bool {
-        self.claims.get(&owner).is_some_and(|claim| self.sectors_written - claim.since >= AGE_MAX)
+        self.age_of(owner) >= AGE_MAX
+    }
+
+    fn age_of(&self, owner: Owner) -> u64 {
+        self.claims.get(&owner).map_or(0, |claim| self.sectors_written - claim.since)
     }
 
     /// Creates the file anew, once nothing in it is needed.
@@ -294,7 +337,7 @@ mod tests {
     const REPLICA: Owner = Owner { is_replica: true, ..JOURNAL };
 
     fn entry(number: u64, commit: &'static str) -> Entry {
-        Entry { number, opening: 1, commit: Bytes::from_static(commit.as_bytes()) }
+        Entry { number, opening: 1, commit: Bytes::from_static(commit.as_bytes()), is_packed: false }
     }
 
     fn open(disk: &Disk) -> Arc<SharedLog> {
@@ -319,6 +362,18 @@ mod tests {
     }
 
     #[test]
+    fn large_entries_that_are_under_way_together_all_fit() {
+        let log = open(&Disk::default());
+        log.release(JOURNAL);
+        let large = Entry { commit: vec![7; 20 * SECTOR].into(), ..entry(1, "") };
+        let rooms = Vec::from_iter(std::iter::from_fn(|| log.reserve(JOURNAL, large.commit.len())));
+        assert_eq!(rooms.len(), 11);
+        for _room in rooms {
+            log.write(JOURNAL, &large).unwrap();
+        }
+    }
+
+    #[test]
     fn a_replica_that_cannot_be_opened_keeps_its_entries() {
         let disk = Disk::default();
         let log = open(&disk);
@@ -329,7 +384,7 @@ mod tests {
         let log = open(&disk);
         NodeLog(Arc::downgrade(&log)).keep_only(&[(ORIGIN, Incarnation(1))]);
         for number in 1..=3 * SECTORS as u64 {
-            if !log.takes(JOURNAL) {
+            if log.reserve(JOURNAL, 3).is_none() {
                 log.release(JOURNAL);
             }
             log.write(JOURNAL, &entry(number, "own")).unwrap();

@@ -193,6 +193,9 @@ fn site(config: &Config, found: &mut Vec<SpecProblem>) {
         let message = "`ack = \"site\"` needs at least one replica";
         found.push(SpecProblem::new("site.replicas", message).hint("use 1 or more, or `ack = \"local\"`"));
     }
+    if site.uplink_linger > Span::from_millis(millpond_proto::uplink::beat::PAUSE_MS_MAX.into()) {
+        found.push(SpecProblem::new("site.uplink_linger", "must be at most 5s"));
+    }
     if site.replica_max_bytes.is_some_and(|bytes| bytes < 16 << 10) {
         found.push(SpecProblem::new("site.replica_max_bytes", "must be at least 16384"));
     }

@@ -99,6 +99,10 @@ pub fn checked(
                 after.remove(&key);
                 continue;
             }
+            // The setup of earlier versions made this window, so scripts remove it from a new site.
+            if stored.is_none() && kind == "windows" && name == "per-minute" {
+                continue;
+            }
             let is_in_file = || {
                 ApiError::Invalid(format!(
                     "`{name}` is in the configuration file: remove it there, and run `millpond reload`"

@@ -1,6 +1,6 @@
 //! Reads the state and the counters of a device by their meaning.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use millpond_api::queries::QueryApi;
 use millpond_core::{
@@ -10,17 +10,22 @@ use millpond_core::{
         MachineSpec,
         course::{Course, Period, Stay, without},
         day::Watch,
+        figures::{Count, Counted, Sheet},
         strokes::Strokes,
     },
+    readings::Tail,
     signal::{self, Counter, Kind, LastReading, Meaning, Purpose, Sample, Stays, Step},
     time::{Span, Timestamp},
 };
 use millpond_query::{
     ApiError, Query, QueryAggregate, WHOLE_EVENTS,
     historian::time_of,
+    present::samples_after,
     read::{Context, SampleReader},
     warnings::Warnings,
 };
+
+use super::running::{Kept, LAG, Running};
 
 pub struct Readings<'a> {
     queries: &'a dyn QueryApi,
@@ -28,7 +33,35 @@ pub struct Readings<'a> {
     now: Timestamp,
     /// Sees the times of the good readings.
     pub watch: Option<Watch>,
+    /// For the running shift: the new samples by metric, and the folds that they continue.
+    pub resumed: Option<(&'a BTreeMap<String, Tail>, Running)>,
 }
+
+/// The fold of a state.
+#[derive(Clone)]
+pub struct Following {
+    stays: Stays,
+    pub course: Course,
+}
+
+/// The fold of the counter of a machine without a state.
+#[derive(Clone)]
+pub struct Stroking {
+    counter: Counter,
+    pub strokes: Strokes,
+}
+
+/// The fold of a counter on a sheet.
+#[derive(Clone)]
+pub struct Counting {
+    counter: Counter,
+    /// Steps for whose time the course may still change.
+    open: VecDeque<Step>,
+    count: Count,
+}
+
+/// Where the running shift keeps a fold.
+type Slot<F> = fn(&mut Running) -> &mut Option<Kept<F>>;
 
 /// So many of the newest readings are searched for a good one.
 const NEWEST: usize = 32;
@@ -50,7 +83,7 @@ fn note(watch: &mut Option<Watch>, sample: &Sample) {
 
 impl<'a> Readings<'a> {
     pub fn new(queries: &'a dyn QueryApi, now: Timestamp) -> Readings<'a> {
-        Readings { queries, reader: SampleReader::new(queries, now), now, watch: None }
+        Readings { queries, reader: SampleReader::new(queries, now), now, watch: None, resumed: None }
     }
 
     pub fn warnings(&mut self) -> &mut Warnings {
@@ -67,9 +100,22 @@ impl<'a> Readings<'a> {
     ) -> Result<Course, ApiError> {
         let meaning = machine.meaning_of(&query.metric);
         let mut course = if machine.runs_by_pieces() {
-            let mut strokes = Strokes::new(machine, products, Course::new(query.start, query.end));
-            let last = self.steps(query, meaning, &mut |step| strokes.add(step)).await?;
-            let course = strokes.finish(last, self.now);
+            let query = &query.clone().counting(&meaning);
+            let counter = Counter::new(meaning).adjusted(&self.adjustments(query));
+            let fresh = Stroking { counter, strokes: Strokes::new(Course::new(query.start, query.end)) };
+            let mut steps = Vec::new();
+            let mut add = |fold: &mut Stroking, sample: Sample| {
+                fold.strokes.course.extend_to(query.end);
+                fold.counter.add(&sample, &mut steps);
+                steps.drain(..).for_each(|step| fold.strokes.add(&step, machine, products));
+                Ok(())
+            };
+            let Stroking { mut counter, mut strokes } =
+                self.fold(query, Context::Counter, |running| &mut running.strokes, fresh, &mut add).await?;
+            strokes.course.extend_to(query.end);
+            let last = counter.finish(&mut steps);
+            steps.iter().for_each(|step| strokes.add(step, machine, products));
+            let course = strokes.finish(last, self.now, machine, products);
             query.meter.add(4 * size_of_val(&course.stays[..]))?;
             course
         } else {
@@ -149,19 +195,21 @@ impl<'a> Readings<'a> {
         meaning: Meaning,
         machine: Option<&MachineSpec>,
     ) -> Result<Course, ApiError> {
-        let mut stays = Stays::new(Meaning { kind: Some(Kind::State), ..meaning });
-        let mut course = Course::new(query.start, query.end);
-        let needs_next = self.watch.is_some() && query.end < self.now;
-        let mut add = |sample: Sample| {
-            note(&mut self.watch, &sample);
+        let stays = Stays::new(Meaning { kind: Some(Kind::State), ..meaning });
+        let fresh = Following { stays, course: Course::new(query.start, query.end) };
+        let context = Context::Stays { needs_next: self.watch.is_some() && query.end < self.now };
+        let mut add = |Following { stays, course }: &mut Following, sample: Sample| {
             let known = course.stays.len();
+            course.extend_to(query.end);
             stays.add(sample).inspect(|stay| course.add(stay, machine));
             if let Some(new) = course.stays.get(known) {
                 query.meter.add(4 * size_of::<Stay>() + new.value.len())?;
             }
-            Ok(true)
+            Ok(())
         };
-        unless_unknown(self.reader.each(query, Context::Stays { needs_next }, &mut add).await)?;
+        let Following { mut stays, mut course } =
+            self.fold(query, context, |running| &mut running.state, fresh, &mut add).await?;
+        course.extend_to(query.end);
         stays.finish(self.now).inspect(|stay| course.add(stay, machine));
         self.reader.warnings.add_doubts(&query.device_id, &query.metric, &course.doubts);
         Ok(course)
@@ -193,11 +241,9 @@ impl<'a> Readings<'a> {
         query: &Query,
         choices: &[(Timestamp, String)],
     ) -> Result<Vec<(Timestamp, String)>, ApiError> {
-        let mut all: Vec<(Timestamp, String)> = Vec::new();
         let chosen_before = |time: Timestamp| choices.partition_point(|(at, _)| *at < time);
-        let mut add = |sample: Sample| {
-            note(&mut self.watch, &sample);
-            let Some(product) = sample.value.as_ref().map(|value| value.word()) else { return Ok(true) };
+        let mut add = |all: &mut Vec<(Timestamp, String)>, sample: Sample| {
+            let Some(product) = sample.value.as_ref().map(|value| value.word()) else { return Ok(()) };
             let is_known = |(since, last): &(Timestamp, String)| {
                 *last == product && chosen_before(*since) == chosen_before(sample.time)
             };
@@ -205,10 +251,9 @@ impl<'a> Readings<'a> {
                 query.meter.add(PRODUCT_BYTES + 4 * product.len())?;
                 all.push((sample.time, product.into_owned()));
             }
-            Ok(true)
+            Ok(())
         };
-        unless_unknown(self.reader.each(query, Context::Previous, &mut add).await)?;
-        Ok(all)
+        self.fold(query, Context::Previous, |running| &mut running.sent, Vec::new(), &mut add).await
     }
 
     /// The last good readings of a metric, the newest first.
@@ -238,6 +283,90 @@ impl<'a> Readings<'a> {
     /// What corrections do to a counter, at any time.
     pub fn adjustments(&self, query: &Query) -> Adjustments {
         self.queries.adjustments(&query.device_id, query)
+    }
+
+    /// Adds the steps in and around the range to a sheet. Its course is final up to `settled`.
+    pub async fn count(
+        &mut self,
+        query: &Query,
+        meaning: Meaning,
+        sheet: &mut Sheet<'_>,
+        counted: Counted,
+        settled: Timestamp,
+    ) -> Result<(), ApiError> {
+        let query = &query.clone().counting(&meaning);
+        let adjustments = self.adjustments(query);
+        let counter = Counter::new(meaning).adjusted(&adjustments);
+        let fresh = Counting { counter, open: VecDeque::new(), count: sheet.count(counted) };
+        let mut steps = Vec::new();
+        let mut add = |Counting { counter, open, count }: &mut Counting, sample: Sample| {
+            counter.add(&sample, &mut steps);
+            open.extend(steps.drain(..));
+            let ripe = open.iter().take_while(|step| Sheet::reach_of(step) <= settled).count();
+            open.drain(..ripe).for_each(|step| sheet.step(count, &step));
+            Ok(())
+        };
+        let slot: Slot<Counting> = match counted {
+            Counted::Pieces => |running| &mut running.counters[0],
+            Counted::Scrap => |running| &mut running.counters[1],
+        };
+        let Counting { mut counter, open, mut count } =
+            self.fold(query, Context::Counter, slot, fresh, &mut add).await?;
+        let last = counter.finish(&mut steps);
+        open.iter().chain(&steps).for_each(|step| sheet.step(&mut count, step));
+        sheet.end_counter(count, last);
+        adjustments.added.into_iter().for_each(|added| sheet.add(counted, added));
+        Ok(())
+    }
+
+    /// Gives a fold the samples of a range and its context. In the running shift it continues the one that is kept.
+    async fn fold<F: Clone + Send>(
+        &mut self,
+        query: &Query,
+        context: Context,
+        slot: Slot<F>,
+        mut fold: F,
+        add: &mut (dyn FnMut(&mut F, Sample) -> Result<(), ApiError> + Send),
+    ) -> Result<F, ApiError> {
+        let kept = self.resumed.as_mut().and_then(|(_, running)| slot(running).take());
+        let tail = self.resumed.as_ref().and_then(|(tails, _)| tails.get(&query.metric));
+        let Some(tail) = tail.filter(|tail| tail.since < query.end) else {
+            let mut see = |sample: Sample| {
+                note(&mut self.watch, &sample);
+                add(&mut fold, sample).map(|()| true)
+            };
+            unless_unknown(self.reader.each(query, context, &mut see).await)?;
+            return Ok(fold);
+        };
+        let mut is_certain = true;
+        let mut until = tail.since.max(query.start.saturating_sub(Span(1)));
+        match kept.filter(|kept| kept.until < query.end && tail.digest_at(kept.until) == Some(kept.digest)) {
+            Some(kept) => {
+                fold = kept.fold;
+                until = kept.until;
+            }
+            None => {
+                let before = Query { end: until.saturating_add(Span(1)), ..query.clone() };
+                let mut reader = SampleReader::new(self.queries, before.end);
+                let mut see = |sample: Sample| {
+                    if sample.time > until { Ok(false) } else { add(&mut fold, sample).map(|()| true) }
+                };
+                unless_unknown(reader.each(&before, context, &mut see).await)?;
+                is_certain = reader.warnings.is_empty();
+                self.reader.warnings.add(reader.warnings);
+            }
+        }
+        let mut samples =
+            samples_after(tail, until).into_iter().take_while(|sample| sample.time < query.end).peekable();
+        while let Some(sample) = samples.next_if(|sample| sample.time <= self.now.saturating_sub(LAG)) {
+            until = sample.time;
+            add(&mut fold, sample)?;
+        }
+        if let Some(((_, running), digest)) = self.resumed.as_mut().zip(tail.digest_at(until)).filter(|_| is_certain) {
+            *slot(running) = Some(Kept { fold: fold.clone(), metric: query.metric.clone(), until, digest });
+        }
+        samples.try_for_each(|sample| add(&mut fold, sample))?;
+        Ok(fold)
     }
 
     /// Shows `see` the steps in and around the range.

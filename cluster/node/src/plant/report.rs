@@ -87,7 +87,7 @@ pub async fn of_range(
     only: Option<&[String]>,
 ) -> Result<Report, ApiError> {
     let plant = floor.model();
-    let history = &*floor.history();
+    let history = &floor.history();
     let now = floor.plane.env.wall();
     let range = bounded(range, now)?;
     let top = asked.places.as_deref().filter(|places| places.len() == 1).map_or("", |places| &places[0]);
@@ -95,20 +95,28 @@ pub async fn of_range(
     let sums = Sums::new(asked, top, label, plant.machine(top).is_some());
     let mut reporter = Reporter { asked, range: range.clone(), only, history, sums, stops: Vec::new() };
     let mut calendars = BTreeMap::<Calendar, Vec<Shift>>::new();
-    for machine in Vec::from_iter(history.machines()) {
-        if !machine.eras().any(|era| reporter.sums.wants(machine.name, &era.standing)) {
-            continue;
-        }
+    let mut machines = Vec::from_iter(history.machines());
+    machines.retain(|machine| machine.eras().any(|era| reporter.sums.wants(machine.name, &era.standing)));
+    for machine in &machines {
         if !calendars.contains_key(&machine.calendar) {
             let shifts = history.shifts(&machine.calendar, history.dates(range.start, range.end));
             asked.meter.add(shifts.len() * SHIFT_BYTES)?;
             calendars.insert(machine.calendar.clone(), shifts);
         }
+    }
+    let is_running = |shift: &&Shift| range.start <= shift.start && shift.start < now && now <= shift.end;
+    let running = machines.iter().filter(|_| range.end == now && reporter.is_as_stored());
+    let running = running.filter_map(|machine| Some((machine, calendars[&machine.calendar].iter().find(is_running)?)));
+    floor.running.forget_unused(now);
+    let resumed =
+        floor.running.resume(&*floor.queries, history, &Vec::from_iter(running), now, asked.meter.clone()).await?;
+    for machine in &machines {
         let view = asked.view.clone();
-        let survey = Survey { floor, history, machine: &machine, now, view, meter: asked.meter.part() };
+        let resumed = resumed.get(machine.name);
+        let survey = Survey { floor, history, machine, now, view, meter: asked.meter.part(), resumed };
         let tally = Tally::new(machine.name, plant.label(machine.name), None);
         reporter.add(Days::new(survey), tally, &calendars[&machine.calendar]).await?;
-        mark_corrections(floor, &machine, asked, &range);
+        mark_corrections(floor, machine, asked, &range);
         let first = calendars[&machine.calendar].iter().find(|shift| shift.end > range.start);
         if let Some(metric) = first.and_then(|shift| machine.of_other_kind(shift.end)) {
             let message = format!(

@@ -91,6 +91,7 @@ impl Storer {
                 now,
                 view: View::default(),
                 meter: Meter::default(),
+                resumed: None,
             };
             let agenda = self.machines.entry(machine.name.to_owned()).or_default();
             if let Err(error) = agenda.follow(&mut Days::new(survey)).await {

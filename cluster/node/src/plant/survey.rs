@@ -18,12 +18,18 @@ use millpond_core::{
 };
 use millpond_query::{ApiError, Query, budget::Meter, corrected::View, warnings::Warnings};
 
-use super::{Floor, entries, readings::Readings};
+use super::{
+    Floor, entries,
+    readings::Readings,
+    running::{Resumed, Running},
+};
 
 /// The readings of so much time are in memory at once.
 pub const BATCH: Span = Span::from_secs(31 * 86_400);
 /// The memory for one shift.
 const SHIFT_BYTES: usize = 2048;
+/// After this time, and that of a short stop, the course of a machine rarely changes.
+const SETTLING: Span = Span::from_secs(30);
 
 #[derive(Clone)]
 pub struct Survey<'a> {
@@ -33,6 +39,8 @@ pub struct Survey<'a> {
     pub now: Timestamp,
     pub view: View,
     pub meter: Meter,
+    /// Lets it continue the sums of the running shift.
+    pub resumed: Option<&'a Resumed>,
 }
 
 /// Its memory is charged as long as it exists.
@@ -114,12 +122,22 @@ impl<'a> Survey<'a> {
         };
         readings.watch = Some(Watch::new(spec, shifts));
 
+        let is_running = shifts.len() == 1 && range.end == self.now;
+        let resumed = self.resumed.filter(|resumed| is_running && resumed.running.is_for(range.start));
+        readings.resumed = resumed.map(|resumed| (&resumed.tails, Running::clone(&resumed.running)));
+        if let Some((_, running)) = &mut readings.resumed {
+            running.choose(&entries.products);
+        }
+
         let mut sent = Vec::new();
         if let Some(metric) = &spec.product {
             sent = readings.products(&self.query(metric, range.clone()), &entries.products).await?;
             note_inputs(&mut readings, metric);
         }
         let products = entries.products_with(sent);
+        if let Some((_, running)) = &mut readings.resumed {
+            running.make(&products);
+        }
         let mut sheet = Sheet::new(spec, shifts, range.clone(), &products);
         if let Some(metric) = spec.course_metric() {
             let since = range.start.saturating_sub(spec.short_stop.unwrap_or_default().max(Span::from_secs(1)));
@@ -133,13 +151,24 @@ impl<'a> Survey<'a> {
             self.follow_back(spec, metric, &entries, since, &mut course).await?;
             sheet.course(&course, &entries, self.history);
         }
+        let mut settled = Timestamp::MAX;
+        if let Some((_, running)) = &mut readings.resumed {
+            let overdue = if spec.runs_by_pieces() {
+                Span(spec.overdue_max().0.saturating_add(spec.longest_cycle().0))
+            } else {
+                Span::ZERO
+            };
+            let unsettled = [SETTLING, spec.short_stop.unwrap_or_default(), overdue];
+            settled = running.settle(&sheet, unsettled.into_iter().fold(self.now, Timestamp::saturating_sub));
+        }
         for (counted, metric) in [(Counted::Pieces, &spec.pieces), (Counted::Scrap, &spec.scrap)] {
             let Some(metric) = metric else { continue };
             let query = self.query(metric, range.start..until);
-            let last = readings.steps(&query, spec.meaning_of(metric), &mut |step| sheet.step(counted, step)).await?;
-            readings.adjustments(&query).added.into_iter().for_each(|added| sheet.add(counted, added));
-            sheet.end_counter(counted, last);
+            readings.count(&query, spec.meaning_of(metric), &mut sheet, counted, settled).await?;
             note_inputs(&mut readings, metric);
+        }
+        if let Some((_, running)) = readings.resumed.take() {
+            self.floor.running.keep(self.machine.name, running, self.now);
         }
         entries.scrap.iter().for_each(|added| sheet.add(Counted::Scrap, *added));
 

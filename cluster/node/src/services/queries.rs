@@ -9,6 +9,7 @@ use millpond_core::{correction::Adjustments, description::Description, time::Tim
 use millpond_macros::boxed_async;
 use millpond_query::{
     self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer, corrected,
+    present::{Presence, Seen},
     read::Pages,
     scope::{DeviceId, Directory, Scope, warning_of_namesakes},
     series::{By, Series, SeriesQuery, TypePatterns},
@@ -62,6 +63,24 @@ impl QueryApi for Combined {
         let found = self.search(&question).await?.ok_or_else(earlier_keeper)?.noting(&mut warnings);
         let items = query::series::of_sites(&asked, &question, &directory, found)?.noting(&mut warnings);
         Ok(Listed { items, warnings })
+    }
+
+    async fn present(&self, question: Query) -> Result<Listed<Option<Seen>>, ApiError> {
+        let mut listed = Listed::complete(Vec::new());
+        // The devices of a cloud are in its archive too.
+        if self.cloud.is_none() && !question.present.is_empty() {
+            for (_, found) in self.search(&question).await?.ok_or_else(earlier_keeper)?.noting(&mut listed.warnings) {
+                listed.items = Presence::of(found).0;
+            }
+        }
+        listed.items.resize(question.present.len(), None);
+        let books = self.plane.site.rows.corrections();
+        let now = self.plane.env.time().horizon();
+        for (seen, wish) in listed.items.iter_mut().zip(&question.present) {
+            let is_doubted = |seen: &Seen| wish.followed.is_empty() && seen.is_doubted(&listed.warnings, now);
+            seen.take_if(|seen| is_doubted(seen) || seen.is_corrected(wish, books.own()));
+        }
+        Ok(listed)
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {

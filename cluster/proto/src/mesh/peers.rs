@@ -55,6 +55,7 @@ impl<R: RngExt> MeshCore<R> {
             shares_broker: false,
             shares_facts: self.shares_broker,
             has_epochs: self.epochs.are_used,
+            unpacks: true,
         };
         effects.push(Effect::Send { to: peer, class: Class::Alert, message: Message::Hello(hello) });
         if !self.links.is_unlike(addr) {

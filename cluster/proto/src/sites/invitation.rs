@@ -130,6 +130,7 @@ mod tests {
                 by: Some(by),
                 idle_ms,
                 pause_ms: None,
+                unpacks: None,
                 tip: None,
                 clock: None,
             };

@@ -5,14 +5,26 @@
 //!
 //! Clock: monotonic.
 
-use millpond_core::time::{Mono, Span};
+use millpond_core::{
+    packing::Reach,
+    time::{Mono, Span},
+};
 
 /// Well below the silence after which another node takes a journal over.
-const PAUSE_MS_MAX: u32 = 5000;
+pub const PAUSE_MS_MAX: u32 = 5000;
 
 /// The pause with which so many journals cause about 500 commits a second.
 pub fn pause_ms(journals: usize) -> u32 {
     (journals / 50 * 100).min(PAUSE_MS_MAX as usize) as u32
+}
+
+/// How far back the deliveries of so many journals may refer, so that their receiver needs at most about 100 MB for it.
+pub fn reach(journals: usize) -> Option<Reach> {
+    match journals {
+        ..=32 => Some(Reach::Long),
+        33..=512 => Some(Reach::Short),
+        _ => None,
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

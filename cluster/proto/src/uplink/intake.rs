@@ -410,6 +410,7 @@ impl<S> Intake<S> {
             by,
             idle_ms,
             pause_ms: None,
+            unpacks: None,
             clock: None,
             tip: None,
         }

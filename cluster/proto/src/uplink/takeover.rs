@@ -66,6 +66,7 @@ mod tests {
             by: None,
             idle_ms: 10_000,
             pause_ms: None,
+            unpacks: None,
             clock: None,
             tip: None,
         };

@@ -109,6 +109,7 @@ mod tests {
             keeps_history: true,
             shares_facts: true,
             has_epochs: false,
+            unpacks: false,
         };
         let held = Held {
             origin: ORIGIN,

@@ -27,6 +27,7 @@ fn version_1() -> Vec<(&'static str, Bytes)> {
         has_births: false,
         keeps_history: false,
         has_epochs: false,
+        unpacks: false,
     };
     let held = Held {
         origin: origin(1),

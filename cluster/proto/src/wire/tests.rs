@@ -79,6 +79,7 @@ fn message() -> impl Strategy<Value = Message> {
         name,
         wall_ms,
         has_epochs: false,
+        unpacks: false,
     });
     let checkpoint = (journal_id(), any::<u64>(), vec((any::<u8>(), bytes(), bytes()), 0..5));
     let checkpoint = checkpoint.prop_map(|((origin, incarnation), cursor, rows)| Checkpoint {

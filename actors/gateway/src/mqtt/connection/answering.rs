@@ -20,6 +20,8 @@ const LOGGED_REFUSALS_MAX: usize = 8;
 impl Connection {
     /// Passes publishes whose outcome is known to the broker, and acknowledges those that it does not need.
     pub(super) fn settle(&mut self, mut entry: Entry) -> Result<(), Ended> {
+        let is_held_up = self.source.sender.as_ref().is_none_or(|sender| sender.is_held_up(self.server.env.now()));
+        let was_gathered = !is_held_up && entry.items.iter().all(|item| item.fate == Fate::Submitted);
         for item in entry.items.drain(..) {
             let reason = match item.fate {
                 Fate::Submitted => reason_of(&entry.verdict),
@@ -43,7 +45,11 @@ impl Connection {
             }
         }
         self.chunk.recycle(entry.items);
-        self.line.submit(&mut self.for_broker);
+        if was_gathered {
+            self.line.submit_with_others(&mut self.for_broker);
+        } else {
+            self.line.submit(&mut self.for_broker);
+        }
         self.answer()
     }
 
