@@ -468,8 +468,10 @@ impl World {
             let is_unlogged = sent.kind == Kind::Data("telemetry") && !is_known_there || self.plan.is_short_of_space();
             let is_unknown = is_unlogged && !is_known_everywhere && model.faults_until.is_some();
             let has_arrived = if is_shared {
-                // A member at QoS 0 may lose it.
-                let is_risked = model.subscriptions.iter().any(|of| of.filter == subscription.filter && of.qos == 0);
+                // A member at QoS 0 may lose it. One that leaves while it gets it at QoS 2 takes it along (MQTT-4.8.2-5).
+                let may_leave = |of: &Subscribed| of.has_ended || !self.plan.clients[of.client].stays;
+                let may_lose = |of: &Subscribed| of.qos == 0 || of.qos.min(sent.message.qos) == 2 && may_leave(of);
+                let is_risked = model.subscriptions.iter().any(|of| of.filter == subscription.filter && may_lose(of));
                 !sent.got_by.is_empty() || !sent.dropped_for.is_empty() || is_risked
             } else {
                 sent.got_by.contains(&client) || sent.dropped_for.contains(&client)

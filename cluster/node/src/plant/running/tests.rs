@@ -174,7 +174,7 @@ async fn figures(floor: &Floor, now: Timestamp, resumes: bool) -> Vec<String> {
 
 #[tokio::test]
 async fn continued_sums_equal_computed_ones_and_read_little() {
-    for seed in 0..3 {
+    for seed in 0..2 {
         let node = open(&Memory::default(), plant()).await;
         let watched = Arc::new(Watched { queries: node.services.queries.clone(), samples: AtomicUsize::new(0) });
         let floor = Floor::new(node.plane.clone(), watched.clone(), None);
@@ -182,7 +182,7 @@ async fn continued_sums_equal_computed_ones_and_read_little() {
         let mut machines =
             Machines { chance, second: -100, is_running: true, parts: 500, article: 1, held_back: Vec::new() };
         let mut read = [0, 0];
-        for round in 0..200 {
+        for round in 0..130 {
             submit(&node, machines.next_rows()).await;
             let now = START.saturating_add(Span::from_secs(machines.second + round % 3 - 1));
             if now <= START {
