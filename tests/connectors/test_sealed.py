@@ -47,7 +47,7 @@ class Sealed(Case):
             node.kill()
         archive = str([pyarrow.parquet.read_table(file).to_pylist() for file in cloud.data.rglob("*.parquet")]).encode()
         files = {file: file.read_bytes() for file in self.folder.rglob("*") if file.is_file()}
-        assert VISIBLE.encode() in archive and any(VISIBLE.encode() in files[file] for file in cloud.data.rglob("*.redb"))
+        assert VISIBLE.encode() in archive and any(VISIBLE.encode() in files[file] for file in cloud.data.rglob("*.redb*"))
         texts = [text.encode() for text in (SECRET, str(NUMBER))]
         forms = [*texts, *(base64.b64encode(text[skip : skip + 9]) for text in texts for skip in range(3))]
         for form in [*forms, struct.pack("<d", NUMBER), struct.pack(">d", NUMBER)]:

@@ -23,6 +23,7 @@ use crate::{
     log::{NodeLog, SharedLog},
     options::Options,
     reader::Reader,
+    salvage,
     scrub::{self, Hole},
     store::Opened,
     timeline::TIMELINE,
@@ -124,6 +125,11 @@ impl ReplicaStore {
         origin: Origin,
         incarnation: Incarnation,
     ) -> Result<(ReplicaStore, Opened), OpenError> {
+        // A log is made after its file, and can have all of its records.
+        let has_lost_header = || Ok(salvage::is_unfinished(open()?.as_ref())? && log()?.len()? > 0);
+        if has_lost_header().map_err(OpenError::Device)? {
+            return Err(OpenError::Corrupt { detail: "the file has a log, but no header".into() });
+        }
         let opened = ReplicaStore::open_file(open, || file::open_log(log), options, origin, incarnation)?;
         opened.0.file.note_level(Level::PACKED_LOGS);
         Ok(opened)
