@@ -15,7 +15,7 @@
 //! | `plan`, `sealer` | what is sealed, merged or rolled up next |
 //! | `copies` | the rollups that a replica cannot compute, because their records are deleted |
 //! | `search`, `events`, `newest`, `excluded` | reading |
-//! | `present` | the newest values in memory, while somebody asks for them |
+//! | `present` | the newest values in memory, while they are requested |
 //!
 //! # Invariants
 //! 1. A segment is written in the transaction that removes what it replaces. So a record is in exactly one value.

@@ -1,4 +1,4 @@
-//! Keeps the newest readings of devices in memory, while somebody asks for them.
+//! Keeps the newest readings of devices in memory, while they are requested.
 //!
 //! Each request first reads the records that have arrived since the last one. Any other change of the journal discards
 //! what is kept. So the writer does nothing for it, and it always equals the result of a search.

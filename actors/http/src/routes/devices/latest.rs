@@ -43,7 +43,8 @@ pub(super) async fn of_one(
         meter,
         ..Query::default()
     };
-    let (answer, conventions) = (node.queries.query(query).await?, node.ingest.conventions());
+    let answer = node.queries.query(query).await?;
+    let conventions = node.ingest.conventions();
     let newest_ms = answer.points.last().map(|(time, _)| *time);
     let mut values = BTreeMap::new();
     for (time, event) in &answer.points {
