@@ -26,7 +26,7 @@ mod open_files;
 mod replica_store;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
 };
 
@@ -155,6 +155,8 @@ pub(crate) struct State {
     has_looked: bool,
     /// By cloud or site.
     held_back: BTreeMap<String, HeldBack>,
+    /// The receivers without epochs that have more of an earlier journal of this node than the node itself.
+    pub ahead: BTreeSet<String>,
 }
 
 /// Why the records of a restored node wait.
@@ -177,8 +179,6 @@ pub(crate) struct Upward {
     /// Whether it has been connected since the start.
     pub known: bool,
     pub refill_left: u64,
-    /// The cloud has records of an earlier journal of this node, which wait for a format level with refills.
-    pub has_lost_records: bool,
     pub progress: Progress,
     /// What the cloud has of each journal known here: the journal, its node's name, the node that delivers it, and the
     /// number of records here that the cloud lacks, by track.
@@ -302,15 +302,15 @@ impl Sites {
         state.held_back.keys().any(|site| state.upward.contains_key(site))
     }
 
-    /// Whether a cloud has records of this node that it cannot get back at this format level.
-    pub fn has_parted_from_cloud(&self) -> bool {
+    /// Whether a cloud or another site has records of this node that it cannot get back at this format level.
+    pub fn has_parted(&self) -> bool {
         let state = self.0.state.lock();
-        state.held_back.iter().any(|(site, why)| *why != HeldBack::Branch && state.upward.contains_key(site))
+        state.held_back.iter().any(|(site, why)| *why != HeldBack::Branch && state.trusted.contains_key(site))
     }
 
     /// The same for records from before this node's present journal.
     pub fn has_lost_records(&self) -> bool {
-        self.0.state.lock().upward.values().any(|upward| upward.has_lost_records)
+        !self.0.state.lock().ahead.is_empty()
     }
 
     /// Whether a cloud may have records of this node that it does not know of.
@@ -462,6 +462,7 @@ impl State {
             self.cautions.remove(&site);
             self.contacts.remove(&site);
             self.confirmed.remove(&site);
+            self.ahead.remove(&site);
         }
         begun
     }

@@ -203,8 +203,6 @@ async fn deliver_over(
     loop {
         let ledger = deliveries.ledger(ask_and_follow(&line, &mut nodes)).await?;
         let placed = deliveries.follow(env, &ledger).await?;
-        let has_lost_records = deliveries.placement.has_lost_records;
-        sites.show_upward(cloud, |upward| upward.has_lost_records |= has_lost_records);
         if let Some(kept) = deliveries.placement.kept() {
             refiller.review(env, session, kept).await;
         }

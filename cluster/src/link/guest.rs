@@ -128,6 +128,7 @@ async fn deliver(env: &Env, line: &Line, mut replies: Replies) -> Result<Infalli
         if let Some(kept) = deliveries.placement.kept().filter(|_| trusted.uplink.is_empty()).map(<[_]>::to_vec) {
             let site = trusted.site.clone();
             sites.ask_mesh(move |mesh, reply| drop(reply.send(mesh.compare_with_cloud(&site, kept)))).await;
+            sites.state.lock().ahead.remove(&trusted.site);
         }
         let standing = Standing {
             has_corrections: corrections.is_current(line),

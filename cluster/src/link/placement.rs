@@ -43,8 +43,6 @@ pub(crate) struct Placement<'a> {
     asked_at: Option<Mono>,
     /// The cloud's journal for new records that was compared with this node's, and whether by epochs.
     compared: Option<(JournalId, bool)>,
-    /// The receiver has records of an earlier journal of this node, which wait for a format level with refills.
-    pub has_lost_records: bool,
     /// The records of a branch wait for the receiver's next format level.
     pub is_held_back: bool,
 }
@@ -70,7 +68,6 @@ impl<'a> Placement<'a> {
             kept: None,
             asked_at: None,
             compared: None,
-            has_lost_records: false,
             is_held_back: false,
         }
     }
@@ -98,8 +95,10 @@ impl<'a> Placement<'a> {
             self.compared = Some((live, self.kept.is_some()));
             self.sites.own.node.progress.begin_sharing();
         }
-        self.has_lost_records =
-            self.kept.is_none() && brought.iter().any(|brought| self.is_lost_here(brought, on_offer));
+        // Answers warn of this until the mesh has compared the receiver's timelines, and knows the gap itself.
+        if self.kept.is_none() && brought.iter().any(|brought| self.is_lost_here(brought, on_offer)) {
+            self.sites.state.lock().ahead.insert(self.receiver.to_owned());
+        }
         self.is_held_back = self.kept.is_none() && on_offer.iter().any(OnOffer::is_branch);
         self.sites.set_held_back(self.receiver, self.is_held_back.then_some(HeldBack::Branch));
         if let Some(brought) = brought.iter().find(|brought| brought.journal_id() == live) {

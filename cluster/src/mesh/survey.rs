@@ -277,13 +277,13 @@ impl Mesh {
                 .saturating_add(self.context.node.settings.now().ingest.future_limit)
     }
 
-    /// Whether a cloud has records from `start` on that this node cannot get back without epochs.
+    /// Whether a receiver has records from `start` on that this node cannot get back without epochs.
     fn awaits_refill(&self, start: Timestamp) -> bool {
         let precedes_journal = || match self.context.node.reader.stamp_from(Class::Raw, Seq(0)) {
             Ok(Some((_, first))) => start.as_millis() <= first.wall_ms(),
             Ok(None) | Err(_) => true,
         };
-        self.context.sites.has_parted_from_cloud() || self.context.sites.has_lost_records() && precedes_journal()
+        self.context.sites.has_parted() || self.context.sites.has_lost_records() && precedes_journal()
     }
 
     /// The gaps that matter from `start` on, for a response with events or panes.
@@ -297,8 +297,8 @@ impl Mesh {
         };
         let of_restore = (self.awaits_refill(start) && !planted::is(Bug::HideGaps)).then(|| {
             let node = name_of(self.context.me.origin);
-            let message =
-                format!("{} of {node} may be missing: it was restored, and only its cloud has them", noun(missing));
+            let why = "it was restored, and only its cloud or another site has them";
+            let message = format!("{} of {node} may be missing: {why}", noun(missing));
             Warning::new(node, missing, message)
         });
         gaps.map(|gap| warning(name_of(gap.store.origin), missing, gap.cause)).chain(of_restore).collect()
