@@ -26,7 +26,7 @@ use crate::{
     entries,
     fault::Fault,
     held::Held,
-    history::{catalog::Caches, present::Present},
+    history::{NewSegment, catalog::Caches, present::Present},
     holes,
     layout::Author,
     level,
@@ -556,6 +556,22 @@ impl File {
         self.run_once(now_ms, Some(entry), write).ok()
     }
 
+    /// Makes the file durable if the log will soon ask for that. Call it after sealing, when little is left to write.
+    pub fn relieve_log(&mut self) {
+        if !self.log.as_ref().is_some_and(Log::is_aging) {
+            return;
+        }
+        // redb writes the pages of removed values all the same, until a further commit in memory has freed them.
+        let free_pages = || -> Result<(), Fault> {
+            let mut txn = self.shared.begin_write()?;
+            txn.set_durability(Durability::None)?;
+            Ok(txn.commit()?)
+        };
+        // After a failure the log still has its commits.
+        let _ = free_pages();
+        let _ = self.run_once(0, None, |_, _, _| Ok(()));
+    }
+
     /// Applies the commits that are only in the log.
     fn apply_log(&mut self, has_log: bool) -> Result<(), Fault> {
         let Some(log) = &mut self.log else { return Ok(()) };
@@ -595,7 +611,9 @@ impl File {
             (state.usage.commits, state.logged) = (state.usage.commits + 1, entry.number);
             let mut txn = self.shared.begin_write()?;
             txn.set_durability(Durability::None)?;
-            if state.held.is_some() {
+            if entry.form.is_segment {
+                entry.decode::<NewSegment>().ok_or_else(malformed)?.write(&txn, &mut state)?;
+            } else if state.held.is_some() {
                 let commit = entry.decode::<ReplicaCommit>().ok_or_else(malformed)?;
                 replica::write::write(&txn, &mut state, author(commit.now_ms), &commit)?;
             } else {

@@ -48,6 +48,7 @@ pub(crate) mod tiers;
 mod units;
 mod unsealed;
 
+pub(crate) use self::sealer::NewSegment;
 pub use self::{
     catalog::{Reach, Sealed},
     copies::{Copying, Listing, Source, Wanted},

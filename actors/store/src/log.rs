@@ -59,21 +59,29 @@ pub(crate) struct Entry {
     pub opening: u32,
     /// Empty to revoke the entry with this number.
     pub commit: Bytes,
+    pub form: Form,
+}
+
+/// How the commit of an entry is read. Programs before [`PACKED_LOGS`](millpond_core::level::Level::PACKED_LOGS) know only
+/// the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Form {
     pub is_packed: bool,
+    pub is_segment: bool,
 }
 
 /// A commit that has its place in the log.
 #[derive(Debug)]
 pub(crate) struct Encoded {
     commit: Bytes,
-    is_packed: bool,
+    form: Form,
     _room: Room,
 }
 
 impl Entry {
     /// `None` when it is no such commit.
     pub fn decode<C: Loggable>(&self) -> Option<C> {
-        if self.is_packed {
+        if self.form.is_packed {
             C::decode(&packing::unpack_alone(&self.commit, 2 * COMMIT_BYTES_MAX).ok()?)
         } else {
             C::decode(&self.commit)
@@ -134,23 +142,27 @@ impl Log {
     }
 
     /// The encoded commit, if it belongs into the log and has space there.
-    pub fn encode(&mut self, commit: &impl Loggable) -> Option<Encoded> {
+    pub fn encode<C: Loggable>(&mut self, commit: &C) -> Option<Encoded> {
         let size = commit.size().filter(|size| *size <= COMMIT_BYTES_MAX && !self.has_failed)?;
-        let packs = size >= PACKED_FROM && self.shared.packs() && self.thrift.tries(size);
+        if C::IS_SEGMENT && !self.shared.packs() {
+            return None;
+        }
+        // A segment is dense already.
+        let packs = !C::IS_SEGMENT && size >= PACKED_FROM && self.shared.packs() && self.thrift.tries(size);
         if size > ENTRY_BYTES_MAX && !packs {
             return None;
         }
         let mut bytes = Vec::with_capacity(size);
         commit.encode(&mut bytes);
         let packed = if packs { packing::pack_alone(&bytes) } else { None };
-        let is_packed = packed.is_some();
+        let form = Form { is_packed: packed.is_some(), is_segment: C::IS_SEGMENT };
         let commit = packed.as_deref().unwrap_or(&bytes);
         let fits = commit.len() <= ENTRY_BYTES_MAX;
         if packs {
             self.thrift.tried(size, if fits { commit.len() } else { size });
         }
         let room = if fits { self.shared.reserve(self.owner, commit.len()) } else { None }?;
-        Some(Encoded { commit: Bytes::copy_from_slice(commit), is_packed, _room: room })
+        Some(Encoded { commit: Bytes::copy_from_slice(commit), form, _room: room })
     }
 
     /// Whether the database will soon have to be made durable.
@@ -163,7 +175,7 @@ impl Log {
     pub fn write(&mut self, encoded: Encoded, opening: u32) -> io::Result<()> {
         // From now on the number is used, even if the write fails.
         self.last += 1;
-        let entry = Entry { number: self.last, opening, commit: encoded.commit, is_packed: encoded.is_packed };
+        let entry = Entry { number: self.last, opening, commit: encoded.commit, form: encoded.form };
         self.shared.write(self.owner, &entry).inspect_err(|_| self.has_failed = true)?;
         self.entries.push(entry);
         Ok(())

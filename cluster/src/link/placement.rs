@@ -61,15 +61,7 @@ impl Placed {
 
 impl<'a> Placement<'a> {
     pub fn new(sites: &'a Inner, receiver: &'a str, link: &'a SiteLink) -> Placement<'a> {
-        Placement {
-            sites,
-            receiver,
-            link,
-            kept: None,
-            asked_at: None,
-            compared: None,
-            is_held_back: false,
-        }
+        Placement { sites, receiver, link, kept: None, asked_at: None, compared: None, is_held_back: false }
     }
 
     pub fn kept(&self) -> Option<&[InCloud]> {

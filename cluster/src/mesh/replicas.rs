@@ -44,8 +44,8 @@ use crate::{rearrange::RearrangeError, succession::device};
 pub const FOLDER: &str = "replicas";
 /// The tables whose rows are part of a checkpoint.
 const CHECKPOINT: [Table; 4] = [Table::Checkpoints, Table::Alerts, Table::Devices, Table::Meta];
-/// Page cache of one replica.
-pub(crate) const CACHE_BYTES: usize = 2 << 20;
+/// Page cache of one replica. Half of it holds the events until they are sealed.
+const CACHE_BYTES: usize = 4 << 20;
 
 pub(super) const HOUR_MS: i64 = 3_600_000;
 const INFO: Rows<JournalInfo> = Rows::new(RowKind::JournalInfo);

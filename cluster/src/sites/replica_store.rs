@@ -31,8 +31,9 @@ use crate::{
 pub const FOLDER: &str = "sites";
 const WINDOWS: &str = "windows";
 
-/// Only so many replicas get a page cache of the usual size, and a log.
+/// Only so many replicas get a page cache, and a log.
 const CACHED_MAX: usize = 32;
+const CACHE_BYTES: usize = 2 << 20;
 
 pub struct SiteReplicas {
     files: Arc<OpenFiles>,
@@ -134,7 +135,7 @@ impl SiteReplicas {
     fn try_open(&self, site: &str, journal_id: JournalId) -> Result<replicas::Open, OpenError> {
         let is_among_first = self.opened.fetch_add(1, Ordering::Relaxed) < CACHED_MAX;
         let options = if is_among_first {
-            Options { cache_bytes: replicas::CACHE_BYTES, ..Options::default() }
+            Options { cache_bytes: CACHE_BYTES, ..Options::default() }
         } else {
             // The system caches their pages. After a crash there is no time to read thousands of files whole.
             Options { cache_bytes: 0, ballast_bytes: 64 << 10, quick_repair_above: 4 << 20, ..Options::default() }

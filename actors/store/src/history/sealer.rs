@@ -56,11 +56,7 @@ pub struct Change {
 
 #[derive(Debug)]
 enum What {
-    /// With the number and the bytes of the values that it replaces.
-    Segment {
-        value: Vec<u8>,
-        replaces: (u64, u64),
-    },
+    Segment(NewSegment),
     /// Without content, the records get none in this tier.
     Rollup {
         tier: Tier,
@@ -73,6 +69,14 @@ enum What {
         is_damaged: bool,
     },
     Policy,
+}
+
+/// A segment that is not stored yet. A small one goes through the log, like the commits of its records.
+#[derive(Debug)]
+pub(crate) struct NewSegment {
+    pub value: Vec<u8>,
+    /// The number and the bytes of the values that it replaces.
+    pub replaces: (u64, u64),
 }
 
 impl Sealer {
@@ -187,7 +191,7 @@ impl Sealer {
             }
         }
         self.reader.keep_present();
-        Ok(builder.finish(reader.identity()?.origin).map(|value| What::Segment { value, replaces }))
+        Ok(builder.finish(reader.identity()?.origin).map(|value| What::Segment(NewSegment { value, replaces })))
     }
 }
 
@@ -248,7 +252,8 @@ fn merge(reader: &Reader, segments: &[Segment]) -> Result<What, Fault> {
         }
     }
     let value = builder.finish(reader.identity()?.origin).ok_or_else(super::malformed)?;
-    Ok(What::Segment { value, replaces: (segments.len() as u64, segments.iter().map(|segment| segment.bytes).sum()) })
+    let replaces = (segments.len() as u64, segments.iter().map(|segment| segment.bytes).sum());
+    Ok(What::Segment(NewSegment { value, replaces }))
 }
 
 fn roll_up(search: &Search<'_>, tier: Tier, segments: &[Segment]) -> Result<What, Fault> {
@@ -296,7 +301,7 @@ impl Change {
     /// What it does, for metrics.
     pub fn kind(&self) -> &'static str {
         match self.what {
-            What::Segment { .. } => "segment",
+            What::Segment(_) => "segment",
             What::Rollup { .. } | What::Policy => "rollup",
             What::Discard { is_damaged: false, .. } => "outdated",
             What::Discard { .. } => "damaged",
@@ -316,27 +321,30 @@ impl Change {
     pub(crate) fn commit(&self, file: &mut File) -> Result<bool, CommitError> {
         let refused = |detail: String| CommitError::Refused { detail };
         let reader = file.reader().snapshot().map_err(|error| refused(error.to_string()))?;
-        let mut is_valid = reader.catalog().map_err(|fault| refused(fault.detail()))?.generation == self.generation;
+        let generation = reader.catalog().map_err(|fault| refused(fault.detail()))?.generation;
         drop(reader);
-        let mut segment = None;
-        if let What::Segment { value, .. } = &self.what {
-            let value = Value::parse(value).map_err(|error| refused(error.to_string()))?;
+        if generation != self.generation {
+            return Ok(false);
+        }
+        let write = |txn: &WriteTransaction, state: &mut State, _| self.write(txn, state);
+        if let What::Segment(segment) = &self.what {
+            let (first, _) = segment.row().map_err(refused)?;
             let raw = file.state.usage.class(Class::Raw);
-            is_valid &= raw.values > 0 && raw.first_seq <= value.header.first;
-            segment = Some((value.header.first, seen_row(&value).map_err(refused)?));
+            if raw.values == 0 || raw.first_seq > first {
+                return Ok(false);
+            }
+            if file.commit_logged(segment, 0, write).is_some() {
+                file.relieve_log();
+                return Ok(true);
+            }
         }
-        if is_valid {
-            file.commit(None, |_, _, _| Ok(Vec::new()), |txn, state, _| self.write(txn, state, segment.as_ref()), 0)?;
-        }
-        Ok(is_valid)
+        file.commit(None, |_, _, _| Ok(Vec::new()), write, 0)?;
+        Ok(true)
     }
 
-    fn write(&self, txn: &WriteTransaction, state: &mut State, segment: Option<&(Seq, IndexRow)>) -> Result<(), Fault> {
-        if let (What::Segment { value, replaces }, Some((first, row))) = (&self.what, segment) {
-            stored::remove(txn, Class::Raw, first.0, row.last.0)?;
-            stored::insert(txn, Class::Raw, first.0, value, row)?;
-            state.usage.class_mut(Class::Raw).replace(*replaces, *first, row);
-            return Ok(());
+    fn write(&self, txn: &WriteTransaction, state: &mut State) -> Result<(), Fault> {
+        if let What::Segment(segment) = &self.what {
+            return segment.write(txn, state);
         }
         Tiers::change(txn, |tiers| {
             tiers.outlive = self.keeps_aggregates;
@@ -347,8 +355,24 @@ impl Change {
                     content.iter().try_for_each(|content| tiers.add(txn, rollup, content))
                 }
                 What::Discard { rollup, .. } => tiers.delete(txn, true, |other| other.id == rollup.id),
-                What::Segment { .. } | What::Policy => Ok(()),
+                What::Segment(_) | What::Policy => Ok(()),
             }
         })
+    }
+}
+
+impl NewSegment {
+    /// Its first record, and its row of the index.
+    fn row(&self) -> Result<(Seq, IndexRow), String> {
+        let value = Value::parse(&self.value).map_err(|error| error.to_string())?;
+        Ok((value.header.first, seen_row(&value)?))
+    }
+
+    pub fn write(&self, txn: &WriteTransaction, state: &mut State) -> Result<(), Fault> {
+        let (first, row) = self.row().map_err(Fault::corrupt)?;
+        stored::remove(txn, Class::Raw, first.0, row.last.0)?;
+        stored::insert(txn, Class::Raw, first.0, &self.value, &row)?;
+        state.usage.class_mut(Class::Raw).replace(self.replaces, first, &row);
+        Ok(())
     }
 }

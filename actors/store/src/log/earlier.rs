@@ -44,7 +44,7 @@ fn parse(bytes: &[u8], owner: Owner) -> Option<Entry> {
         hasher.update(part);
     }
     let commit = Bytes::copy_from_slice(commit);
-    let entry = Entry { number: u64_at(header, 8), opening: u32_at(header, 16), commit, is_packed: false };
+    let entry = Entry { number: u64_at(header, 8), opening: u32_at(header, 16), commit, form: Default::default() };
     (hasher.finalize() == u32_at(header, 20)).then_some(entry)
 }
 

@@ -17,6 +17,8 @@
 //!   keep from    1 and for each class u64, or 0
 //!   room         1 and u64, or 0
 //!   reclaim      1 and u64, or 0
+//! of a segment
+//!   number u64 and size u64 of the values that it replaces, and its bytes
 //!
 //! a record       kind u8, hlc u64, rows u32, first and last event time u64, devices (u32 count, u64 each), payload
 //! puts           u32 count; for each: table u8, key, 1 and value, or 0
@@ -34,12 +36,15 @@ use millpond_core::{
 
 use crate::{
     commit::{Append, Commit, Put, Retention, RetentionRule},
+    history::NewSegment,
     replica::{ReplicaCommit, ReplicaRun},
     tables::Table,
 };
 
 /// A commit that can be an entry of the log.
 pub(crate) trait Loggable: Sized {
+    const IS_SEGMENT: bool = false;
+
     /// Its approximate size. `None` when it does not belong into the log.
     fn size(&self) -> Option<usize>;
     fn encode(&self, out: &mut Vec<u8>);
@@ -115,6 +120,27 @@ impl Loggable for ReplicaCommit {
             shed: None,
         };
         from.0.is_empty().then_some(commit)
+    }
+}
+
+impl Loggable for NewSegment {
+    const IS_SEGMENT: bool = true;
+
+    fn size(&self) -> Option<usize> {
+        Some(self.value.len() + 20)
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        let mut to = Writer(out);
+        to.u64(self.replaces.0);
+        to.u64(self.replaces.1);
+        to.bytes(&self.value);
+    }
+
+    fn decode(bytes: &[u8]) -> Option<NewSegment> {
+        let mut from = Reader(bytes);
+        let segment = NewSegment { replaces: (from.u64()?, from.u64()?), value: from.bytes()?.into() };
+        from.0.is_empty().then_some(segment)
     }
 }
 

@@ -4,7 +4,7 @@
 //! a sector; numbers are little-endian         an entry of a frame
 //!  0  4  magic "MPL\x02"                       0 16  origin
 //!  4  4  CRC32 of all that follows            16  4  incarnation
-//!  8  8  number of the frame                  20  1  1 for a replica, plus 2 if it is packed
+//!  8  8  number of the frame                  20  1  1 for a replica, plus 2 if packed, plus 4 for a segment
 //! 16  2  place in the frame, from 0           21  8  number
 //! 18  2  sectors of the frame                 29  4  opening of the store that wrote it
 //! 20  2  bytes of content                     33  4  bytes of the commit
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use millpond_core::ids::{Incarnation, Origin};
 
-use super::{Entry, Owner};
+use super::{Entry, Form, Owner};
 use crate::layout::{u32_at, u64_at};
 
 pub(super) const SECTOR: usize = 4096;
@@ -26,6 +26,7 @@ pub(super) const HEADER: usize = 22;
 const MAGIC: [u8; 4] = *b"MPL\x02";
 const ENTRY_HEADER: usize = 37;
 const PACKED: u8 = 2;
+const SEGMENT: u8 = 4;
 
 /// A frame of which all sectors were found.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,7 +39,9 @@ pub(super) struct Frame {
 pub(super) fn push(content: &mut Vec<u8>, owner: Owner, entry: &Entry) {
     content.extend_from_slice(&owner.origin.0);
     content.extend_from_slice(&owner.incarnation.0.to_le_bytes());
-    content.push(u8::from(owner.is_replica) | if entry.is_packed { PACKED } else { 0 });
+    let packed = if entry.form.is_packed { PACKED } else { 0 };
+    let segment = if entry.form.is_segment { SEGMENT } else { 0 };
+    content.push(u8::from(owner.is_replica) | packed | segment);
     content.extend_from_slice(&entry.number.to_le_bytes());
     content.extend_from_slice(&entry.opening.to_le_bytes());
     content.extend_from_slice(&(entry.commit.len() as u32).to_le_bytes());
@@ -111,8 +114,8 @@ fn frame_of(mut pieces: Vec<Piece<'_>>) -> Option<Frame> {
         let origin = Origin(*header.first_chunk()?);
         let owner = Owner { origin, incarnation: Incarnation(u32_at(header, 16)), is_replica: header[20] & 1 == 1 };
         let commit = Bytes::copy_from_slice(commit);
-        let is_packed = header[20] & PACKED != 0;
-        entries.push((owner, Entry { number: u64_at(header, 21), opening: u32_at(header, 29), commit, is_packed }));
+        let form = Form { is_packed: header[20] & PACKED != 0, is_segment: header[20] & SEGMENT != 0 };
+        entries.push((owner, Entry { number: u64_at(header, 21), opening: u32_at(header, 29), commit, form }));
         rest = after;
     }
     Some(Frame { sectors: pieces.iter().map(|piece| piece.sector).collect(), entries })
@@ -141,7 +144,7 @@ mod tests {
             commits in vec(vec(any::<u8>(), 0..6000), 1..4),
             damaged: prop::sample::Index,
         ) {
-            let entry = |(commit, number)| (OWNER, Entry { number, opening: 3, commit: Bytes::from(commit), is_packed: number == 2 });
+            let entry = |(commit, number)| (OWNER, Entry { number, opening: 3, commit: Bytes::from(commit), form: Form { is_packed: number == 2, is_segment: number == 3 } });
             let entries = Vec::from_iter(commits.into_iter().zip(1..).map(entry));
             let mut file = file_of(&entries);
             let (frames, last) = decode(&file);
@@ -157,11 +160,11 @@ mod tests {
     fn a_payload_that_looks_like_a_sector_is_never_read_as_one() {
         let forged = file_of(&[(
             OWNER,
-            Entry { number: 2, opening: 0, commit: Bytes::from_static(b"forged"), is_packed: false },
+            Entry { number: 2, opening: 0, commit: Bytes::from_static(b"forged"), form: Form::default() },
         )]);
         for padding in SECTOR - 2 * (HEADER + ENTRY_HEADER)..SECTOR {
             let commit = [&vec![0; padding], &forged[..100]].concat().into();
-            let file = file_of(&[(OWNER, Entry { number: 1, opening: 0, commit, is_packed: false })]);
+            let file = file_of(&[(OWNER, Entry { number: 1, opening: 0, commit, form: Form::default() })]);
             assert_eq!(decode(&file[..SECTOR]).0, []);
         }
     }

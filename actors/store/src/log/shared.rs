@@ -17,15 +17,17 @@ use super::{
     sectors::{self, HEADER, SECTOR},
 };
 
-/// The file never grows, so that a sync only writes its content.
+/// The file begins with so many, and grows by as many. Between these steps a sync only writes its content.
 const SECTORS: usize = 256;
-const LOG_BYTES: u64 = (SECTORS * SECTOR) as u64;
+const STEP_BYTES: u64 = (SECTORS * SECTOR) as u64;
+/// A longer log makes durable commits rarer. But its entries are also in memory, and a start applies them.
+const STEPS_MAX: u64 = 8;
+/// The file only grows while the disk has so many times its length free.
+const SPACE_TIMES: u64 = 512;
 /// So many sectors stay free for revoking commits.
 const FREE_MIN: usize = 12;
-/// An owner makes its file durable when so many sectors were written since its oldest entry.
-const AGE_MAX: u64 = (SECTORS - 2 * FREE_MIN) as u64;
-/// From this age on, it gains from sealing its events before that.
-const AGE_AGING: u64 = AGE_MAX * 5 / 8;
+/// So long before an owner has to make its file durable, it gains from sealing its events.
+const AGING_SECTORS: u64 = 87;
 
 /// The log of a node's journal, for its replicas to share. It does not keep the file open.
 #[derive(Clone, Debug, Default)]
@@ -57,8 +59,10 @@ pub(super) struct Room {
 #[derive(Debug, Default)]
 struct State {
     file: LogFile,
-    /// No earlier program will read it.
+    /// No earlier program will read it. So entries may be packed or have segments, and the file may grow.
     packs: bool,
+    /// The disk had no space to spare for a longer file.
+    is_grown: bool,
     /// The sectors of all that have [`Room`].
     reserved: usize,
     /// By sector, how many owners need it.
@@ -143,8 +147,9 @@ impl SharedLog {
     /// The device can be empty. Nothing is written to it before the first durable commit.
     pub fn open(device: Box<dyn BlockDevice>) -> io::Result<Arc<SharedLog>> {
         let mut state = State { users: vec![0; SECTORS], last_sector: SECTORS - 1, ..State::default() };
-        if device.len()? >= LOG_BYTES {
-            let mut bytes = vec![0; LOG_BYTES as usize];
+        let steps = (device.len()? / STEP_BYTES).min(STEPS_MAX);
+        if steps > 0 {
+            let mut bytes = vec![0; (steps * STEP_BYTES) as usize];
             device.read(0, &mut bytes)?;
             if earlier::is_format_of(&bytes) {
                 state.earlier = Some(bytes);
@@ -198,14 +203,19 @@ impl SharedLog {
     }
 
     pub(super) fn is_aging(&self, owner: Owner) -> bool {
-        self.state.lock().age_of(owner) >= AGE_AGING
+        let state = self.state.lock();
+        state.age_of(owner) + AGING_SECTORS >= state.age_max()
     }
 
     /// Returns when the entry is durable. The first owner that gets the device writes all entries that wait.
     pub(super) fn write(&self, owner: Owner, entry: &Entry) -> io::Result<()> {
         let outcome = self.state.lock().next.add(owner, entry);
         let device = self.device.lock();
-        match outcome.get_or_init(|| self.write_frame(device.as_ref())) {
+        let write = || {
+            self.grow(device.as_ref());
+            self.write_frame(device.as_ref())
+        };
+        match outcome.get_or_init(write) {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
         }
@@ -222,6 +232,20 @@ impl SharedLog {
             drop(state);
             let device = self.device.lock();
             self.state.lock().prepare(device.as_ref());
+        }
+    }
+
+    /// Adds a step before an owner has to make its file durable. A failure only leaves the log as short as it is.
+    fn grow(&self, device: &dyn BlockDevice) {
+        let Some(len) = self.state.lock().wanted_len() else { return };
+        let has_space = device.space().is_ok_and(|space| space.free >= SPACE_TIMES * len);
+        let has_grown = has_space && extend(device, len).is_ok();
+        let mut state = self.state.lock();
+        if has_grown {
+            state.users.resize(len as usize / SECTOR, 0);
+            state.wear.bytes += STEP_BYTES;
+        } else {
+            state.is_grown = true;
         }
     }
 
@@ -268,6 +292,7 @@ impl State {
     fn load(&mut self, file: &[u8]) {
         let (frames, last_frame) = sectors::decode(file);
         self.last_frame = last_frame;
+        self.users.resize(file.len() / SECTOR, 0);
         for frame in frames {
             for (owner, entry) in frame.entries {
                 self.hold(owner, &frame.sectors);
@@ -284,7 +309,8 @@ impl State {
 
     /// In turn, so that all are worn alike.
     fn free(&self) -> impl Iterator<Item = usize> {
-        (1..=SECTORS).map(|step| (self.last_sector + step) % SECTORS).filter(|sector| self.users[*sector] == 0)
+        let count = self.users.len();
+        (1..=count).map(move |step| (self.last_sector + step) % count).filter(|sector| self.users[*sector] == 0)
     }
 
     fn hold(&mut self, owner: Owner, sectors: &[usize]) {
@@ -301,7 +327,19 @@ impl State {
     }
 
     fn is_overdue(&self, owner: Owner) -> bool {
-        self.age_of(owner) >= AGE_MAX
+        self.age_of(owner) >= self.age_max()
+    }
+
+    /// An owner makes its file durable when so many sectors were written since its oldest entry.
+    fn age_max(&self) -> u64 {
+        (self.users.len() - 2 * FREE_MIN) as u64
+    }
+
+    /// The next length of the file, once an owner needs half of it.
+    fn wanted_len(&self) -> Option<u64> {
+        let len = (self.users.len() * SECTOR) as u64 + STEP_BYTES;
+        let may_grow = self.packs && !self.is_grown && len <= STEPS_MAX * STEP_BYTES;
+        (may_grow && self.claims.keys().any(|owner| self.age_of(*owner) >= self.age_max() / 2)).then_some(len)
     }
 
     fn age_of(&self, owner: Owner) -> u64 {
@@ -311,18 +349,19 @@ impl State {
     /// Creates the file anew, once nothing in it is needed.
     fn prepare(&mut self, device: &dyn BlockDevice) {
         if self.file == LogFile::Found && self.claims.is_empty() && self.earlier.is_none() {
-            self.file = if create(device).is_ok() { LogFile::Ready } else { LogFile::Unusable };
+            let created = device.set_len(0).and_then(|()| extend(device, STEP_BYTES));
+            self.file = if created.is_ok() { LogFile::Ready } else { LogFile::Unusable };
+            self.users.truncate(SECTORS);
         }
     }
 }
 
-/// Writes the whole file once. The first write to a hole would also change the tables of the file system. Linux keeps a
+/// Writes the last step of a file of `len` bytes once. The first write to a hole would also change the tables of the file system. Linux keeps a
 /// file in memory in pieces as large as the writes that created it, and counts whole pieces as written: so these writes
 /// are as small as later ones.
-fn create(device: &dyn BlockDevice) -> io::Result<()> {
-    device.set_len(0)?;
-    device.allocate(LOG_BYTES)?;
-    (0..LOG_BYTES).step_by(SECTOR).try_for_each(|at| device.write(at, &[0; SECTOR]))?;
+fn extend(device: &dyn BlockDevice, len: u64) -> io::Result<()> {
+    device.allocate(len)?;
+    (len - STEP_BYTES..len).step_by(SECTOR).try_for_each(|at| device.write(at, &[0; SECTOR]))?;
     device.sync()
 }
 
@@ -337,7 +376,7 @@ mod tests {
     const REPLICA: Owner = Owner { is_replica: true, ..JOURNAL };
 
     fn entry(number: u64, commit: &'static str) -> Entry {
-        Entry { number, opening: 1, commit: Bytes::from_static(commit.as_bytes()), is_packed: false }
+        Entry { number, opening: 1, commit: Bytes::from_static(commit.as_bytes()), form: Default::default() }
     }
 
     fn open(disk: &Disk) -> Arc<SharedLog> {

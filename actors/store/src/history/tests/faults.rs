@@ -65,6 +65,59 @@ fn commits_in_the_log_survive_a_power_loss_after_sealing() {
 }
 
 #[test]
+fn segments_in_the_log_survive_a_power_loss_at_any_moment() {
+    for seed in 0..12 {
+        let disk = Disk::default();
+        let log = disk.beside();
+        let open = || Store::open_with_log(disk.opener(), log.opener(), small_options(), ORIGIN).unwrap().0;
+        let mut store = open();
+        crate::testing::confirm_upgrade(&mut store);
+        let written = disk.written();
+        store.commit(&commit(0)).unwrap();
+        let mut sealer = Sealer::new(store.reader(), policy());
+        assert!(store.seal(&sealer.prepare(ALL).unwrap().unwrap()).unwrap());
+        assert_eq!(disk.written(), written);
+
+        disk.crash_in(seed * 3);
+        let mut stored = 1;
+        while store.commit(&commit(stored)).is_ok() {
+            stored += 1;
+            while sealer.prepare(ALL).ok().flatten().is_some_and(|change| store.seal(&change).is_ok()) {}
+        }
+        drop((sealer, store));
+        [&disk, &log].into_iter().for_each(|disk| disk.restart(&mut Dice(seed)));
+        let store = open();
+        let count = records(&store.reader()).len() as u64 / 10;
+        assert!([stored, stored + 1].contains(&count) && store.reader().sealed().unwrap().segments > 0);
+        assert_same(&store.reader(), &plain(count).1.reader());
+    }
+}
+
+#[test]
+fn events_that_are_sealed_in_time_never_reach_the_file() {
+    let written = |seals: bool| {
+        let disk = Disk::default();
+        let log = disk.beside();
+        log.limit(Some(100 << 20));
+        let mut store = Store::open_with_log(disk.opener(), log.opener(), Default::default(), ORIGIN).unwrap().0;
+        crate::testing::confirm_upgrade(&mut store);
+        let before = disk.written();
+        let mut sealer = Sealer::new(store.reader(), Policy { retention: Default::default(), ..policy() });
+        for number in 0..300 {
+            store.commit(&commit(number)).unwrap();
+            if let Some(change) = sealer.prepare(Urge::Busy).unwrap().filter(|_| seals) {
+                assert!(store.seal(&change).unwrap());
+            }
+            if disk.written() > before {
+                return (disk.written() - before) / number;
+            }
+        }
+        panic!("the file was never made durable");
+    };
+    assert!(written(true) < written(false) / 3, "{} and {}", written(true), written(false));
+}
+
+#[test]
 fn a_change_that_retention_has_overtaken_is_not_committed() {
     let (_, mut store) = plain(3);
     let change = Sealer::new(store.reader(), policy()).prepare(ALL).unwrap().unwrap();
