@@ -147,9 +147,11 @@ impl Log {
         if C::IS_SEGMENT && !self.shared.packs() {
             return None;
         }
-        // A segment is dense already.
-        let packs = !C::IS_SEGMENT && size >= PACKED_FROM && self.shared.packs() && self.thrift.tries(size);
-        if size > ENTRY_BYTES_MAX && !packs {
+        let bytes_max = if C::IS_SEGMENT { self.shared.segment_bytes_max() } else { ENTRY_BYTES_MAX };
+        // A dense segment says nothing about the next commits.
+        let thrift = if C::IS_SEGMENT { &mut Thrift::default() } else { &mut self.thrift };
+        let packs = size >= PACKED_FROM && self.shared.packs() && thrift.tries(size);
+        if size > bytes_max && !packs {
             return None;
         }
         let mut bytes = Vec::with_capacity(size);
@@ -157,9 +159,9 @@ impl Log {
         let packed = if packs { packing::pack_alone(&bytes) } else { None };
         let form = Form { is_packed: packed.is_some(), is_segment: C::IS_SEGMENT };
         let commit = packed.as_deref().unwrap_or(&bytes);
-        let fits = commit.len() <= ENTRY_BYTES_MAX;
+        let fits = commit.len() <= bytes_max;
         if packs {
-            self.thrift.tried(size, if fits { commit.len() } else { size });
+            thrift.tried(size, if fits { commit.len() } else { size });
         }
         let room = if fits { self.shared.reserve(self.owner, commit.len()) } else { None }?;
         Some(Encoded { commit: Bytes::copy_from_slice(commit), form, _room: room })

@@ -190,6 +190,11 @@ impl SharedLog {
         self.state.lock().packs
     }
 
+    /// A segment spares the file much more than its own size. So it may take an eighth of the log.
+    pub(super) fn segment_bytes_max(&self) -> usize {
+        self.state.lock().users.len() * SECTOR / 8
+    }
+
     /// `None` when the log takes no commit of this size from the owner now.
     pub(super) fn reserve(self: &Arc<Self>, owner: Owner, bytes: usize) -> Option<Room> {
         let sectors = sectors::needed_for(bytes);
@@ -335,11 +340,11 @@ impl State {
         (self.users.len() - 2 * FREE_MIN) as u64
     }
 
-    /// The next length of the file, once an owner needs half of it.
+    /// The next length of the file, once half of it was written.
     fn wanted_len(&self) -> Option<u64> {
         let len = (self.users.len() * SECTOR) as u64 + STEP_BYTES;
         let may_grow = self.packs && !self.is_grown && len <= STEPS_MAX * STEP_BYTES;
-        (may_grow && self.claims.keys().any(|owner| self.age_of(*owner) >= self.age_max() / 2)).then_some(len)
+        (may_grow && self.sectors_written >= self.age_max() / 2).then_some(len)
     }
 
     fn age_of(&self, owner: Owner) -> u64 {
