@@ -15,6 +15,7 @@ use crate::{
         tally::{Findings, Tally},
     },
     evidence::{JournalId, NodeEvidence, PublishedResults},
+    excuse::Excuse,
 };
 
 type Name<'a> = (&'a str, JournalId);
@@ -57,7 +58,9 @@ pub fn check(cloud: &NodeEvidence, said: &mut Findings) -> u64 {
                 let of_name = (name.0, *of);
                 let told = ever.get(&of_name).copied().unwrap_or_default();
                 if *of != given.journal_id && stored.last(of_name, *through) > told {
-                    tallies.early.add(|| format!("{}, of {} through {through}", words(given, record.seq), short(*of)));
+                    let excused = stored.has_told_branch(of_name, *through, &ever);
+                    let example = || format!("{}, of {} through {through}", words(given, record.seq), short(*of));
+                    tallies.early.add_unless(excused.then(|| Excuse::NumberOnTwoPaths.by("wipe")), example);
                 }
             }
             now.insert(name, record.seq);
@@ -113,6 +116,22 @@ impl<'a> StoredResults<'a> {
     fn last(&self, name: Name<'_>, through: u64) -> u64 {
         let results = self.of(name);
         results[..results.partition_point(|seq| *seq <= through)].last().copied().unwrap_or_default()
+    }
+
+    /// Whether a branch of the journal has results around a number, and those up to it were published.
+    fn has_told_branch(
+        &self,
+        (site, (origin, incarnation)): Name<'_>,
+        through: u64,
+        told: &BTreeMap<Name<'_>, u64>,
+    ) -> bool {
+        self.0.iter().any(|(name, results)| {
+            let (other_site, (other, branch)) = *name;
+            let is_branch = branch.is_branch() && branch.founding() == incarnation.founding();
+            let has_number = results.first().is_some_and(|first| *first <= through) && results.last() >= Some(&through);
+            let is_told = told.get(name).is_some_and(|told| *told >= self.last(*name, through));
+            (other_site, other) == (site, origin) && is_branch && has_number && is_told
+        })
     }
 
     /// Counts results that were skipped between two consecutively published ones.
