@@ -541,7 +541,15 @@ impl File {
         let shared = Shared::new(db, watch);
         let (health, log) = (Health::Good, Some(log));
         let mut file = File { shared, open, options, identity, state, reopened: 0, ballast, health, log };
-        file.replay()
+        file.replay()?;
+        file.close_log()
+    }
+
+    /// Makes the file durable, and notes that it needs its log no more.
+    fn close_log(&mut self) -> Result<(), Fault> {
+        self.run_once(0, None, |txn, _, _| set_has_log(txn, false))?;
+        self.log = None;
+        Ok(())
     }
 
     /// Writes a small commit through the log. `None` when it must be written to the database directly.
@@ -686,7 +694,7 @@ impl Drop for File {
         let has_all = |log: &Log| log.entries().iter().all(|entry| entry.number <= self.state.logged);
         if self.log.as_ref().is_some_and(has_all) && matches!(self.health, Health::Good) {
             // If this fails, the log still has its commits.
-            let _ = self.run_once(0, None, |txn, _, _| set_has_log(txn, false));
+            let _ = self.close_log();
         }
         self.shared.db.write().take();
     }

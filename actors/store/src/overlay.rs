@@ -36,9 +36,15 @@ impl Overlay {
 
     fn base_page(&self, base_len: u64, page: u64) -> io::Result<Box<[u8]>> {
         let mut bytes = vec![0; PAGE as usize].into_boxed_slice();
-        let there = base_len.saturating_sub(page * PAGE).min(PAGE) as usize;
-        self.base.read(page * PAGE, &mut bytes[..there])?;
+        self.read_base(base_len, page * PAGE, &mut bytes)?;
         Ok(bytes)
+    }
+
+    /// Zeros follow its end. A device may refuse even an empty read there.
+    fn read_base(&self, base_len: u64, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let there = base_len.saturating_sub(offset).min(out.len() as u64) as usize;
+        out[there..].fill(0);
+        if there == 0 { Ok(()) } else { self.base.read(offset, &mut out[..there]) }
     }
 }
 
@@ -52,9 +58,7 @@ impl BlockDevice for Overlay {
         if offset + out.len() as u64 > state.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let there = state.base_len.saturating_sub(offset).min(out.len() as u64) as usize;
-        self.base.read(offset, &mut out[..there])?;
-        out[there..].fill(0);
+        self.read_base(state.base_len, offset, out)?;
         let end = offset + out.len() as u64;
         for (page, bytes) in state.pages.range(offset / PAGE..end.div_ceil(PAGE)) {
             let start = (page * PAGE).max(offset);
@@ -99,5 +103,22 @@ impl BlockDevice for Overlay {
 
     fn sync(&self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Disk;
+
+    #[test]
+    fn it_grows_beyond_a_base_that_refuses_reads_after_its_end() {
+        let file = Disk::with_bytes(vec![1; 10]).opener()().unwrap();
+        let base = Overlay::new(Arc::from(file)).unwrap();
+        let overlay = Overlay::new(Arc::new(base)).unwrap();
+        overlay.write(3 * PAGE, &[7]).unwrap();
+        let mut found = [1; 2];
+        overlay.read(3 * PAGE - 1, &mut found).unwrap();
+        assert_eq!(found, [0, 7]);
     }
 }
