@@ -134,6 +134,8 @@ pub struct Outcome {
     units: Vec<Unit>,
     gave_way: bool,
     result: Result<Committed, CommitError>,
+    /// The last record of the store, which may be the receipt of a deletion.
+    head: Seq,
     took: Span,
     at: Timestamp,
     /// The clock state that was written with it.
@@ -378,7 +380,10 @@ impl State {
         self.worker.run(Box::new(move || {
             let started = clock.now();
             let shared = site.rows.stage(&mut commit.puts);
-            let result = store.lock().commit(&commit);
+            let mut store = store.lock();
+            let result = store.commit(&commit);
+            let head = Seq(store.usage().next_seq.0 - 1);
+            drop(store);
             let took = clock.now().since(started);
             if result.is_err() {
                 give_back(&mut units, commit);
@@ -389,6 +394,7 @@ impl State {
                 units,
                 gave_way: give_way,
                 result,
+                head,
                 took,
                 at,
                 clock_saved,
@@ -413,7 +419,7 @@ impl State {
         match outcome.result {
             Ok(committed) => {
                 self.health.beat(now);
-                self.committed = Seq((committed.first.0 + committed.records).saturating_sub(1)).max(self.committed);
+                self.committed = outcome.head.max(self.committed);
                 self.metrics.committed(&committed);
                 outcome.clock_saved.into_iter().for_each(|saved| self.ages.saved(saved));
                 self.env.losses.lock().saved(outcome.losses_saved);
@@ -446,6 +452,11 @@ impl State {
                 self.barrier_if_due();
             }
             Err(CommitError::Full { shed, .. }) => {
+                // The deletions are a transaction of their own, so their receipts are stored.
+                if outcome.head > self.committed {
+                    self.committed = outcome.head;
+                    self.progress.committed(self.committed);
+                }
                 self.metrics.dropped(&shed);
                 tracing::warn!(outcome.gave_way, "the disk is full (MP0401)");
                 self.metrics.full.inc();

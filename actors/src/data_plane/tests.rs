@@ -34,7 +34,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     DataPlane, OpenJournal, Settings, StartError,
-    journal::{read::search, search::Journal},
+    journal::{JournalMsg, read::search, search::Journal},
     panes::site_windows,
     settings::{CheckpointSettings, RetentionSettings, StoreSettings},
 };
@@ -215,6 +215,32 @@ async fn polled_readings_do_not_wait_for_copies() {
     assert!(of_sent.try_recv().is_err());
     node.acks.confirm(node.progress.head());
     assert_eq!(of_sent.await, Ok(stored(1, 0)));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_receipt_of_a_deletion_is_offered_without_a_further_commit() {
+    let mut settings = Settings { windows: Vec::new(), ..settings(1) };
+    settings.checkpoint = CheckpointSettings { every: Span::from_secs(3600), after_bytes: u64::MAX };
+    settings.retention.raw.max_bytes = 4096;
+    let env = testing::env(&Memory::default());
+    let opened = OpenJournal::open(env, settings, None, Registry::new()).await.expect("the journal opens");
+    let journal = opened.journal.clone();
+    let node = opened.start(Arc::new(NoSubscribers)).await.expect("the other actors start");
+    for first in (0..2000).step_by(100) {
+        assert_eq!(publish(&node, &["a"], first..first + 100).await, stored(100, 0));
+        let mut last = None;
+        let scan = node.reader.scan(Class::State, Seq(0), |row| {
+            last = Some(row.seq);
+            std::ops::ControlFlow::Continue(())
+        });
+        scan.expect("a journal");
+        let (drain, drained) = oneshot::channel();
+        journal.cast(JournalMsg::Drain(drain)).expect("the journal runs");
+        drained.await.expect("no commit is under way");
+        assert!(last <= Some(node.progress.head()), "{last:?} is stored, and not offered");
+    }
+    assert!(count(&node, "a").await < 2000, "events were deleted");
     node.stop().await;
 }
 
