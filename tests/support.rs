@@ -101,15 +101,17 @@ impl Node {
         post(self.http, path, content_type, body)
     }
 
-    /// Polls until `f` returns a value.
+    /// Polls until `f` returns a value. A costly question, such as a report, is asked less often, so that the node has
+    /// time for the work that is awaited.
     pub fn wait_for<T>(&self, what: &str, mut f: impl FnMut(&Node) -> Option<T>) -> T {
         let started = Instant::now();
         loop {
+            let asked = Instant::now();
             if let Some(found) = f(self) {
                 return found;
             }
             assert!(started.elapsed() < Duration::from_secs(60), "waited a minute for {what}");
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep((4 * asked.elapsed()).clamp(Duration::from_millis(20), Duration::from_secs(1)));
         }
     }
 }
