@@ -185,12 +185,10 @@ fn a_renamed_device_has_its_past_once_with_its_units() {
     assert_eq!(["prss", "press"].map(|devices| load(&node, day, devices)), [CORRECTED, 0.0]);
 }
 
-#[test]
-fn aggregates_of_deleted_events_are_corrected_or_doubted() {
-    let folder = folder();
-    let node = lone_node(folder.path(), "[retention.raw]\nmax_bytes = 1_100_000\nfloor_bytes = 65_536\n");
-    let day = midnight() - 200 * DAY;
-    send_day(&node, "press", day, |at| at);
+pub const LITTLE_SPACE: &str = "[retention.raw]\nmax_bytes = 1_100_000\nfloor_bytes = 65_536\n";
+
+/// Sends later events to a node with [`LITTLE_SPACE`], until it has deleted the readings of the press on that day.
+pub fn crowd_out(node: &Node, day: i64, metric: &str) {
     for part in 0..40 {
         assert_eq!(node.post("/v1/journal/seal", "application/json", "{}"), Some(200));
         let line =
@@ -198,8 +196,17 @@ fn aggregates_of_deleted_events_are_corrected_or_doubted() {
         let lines = Vec::from_iter((part * 1000..part * 1000 + 1000).map(line)).join("\n");
         assert_eq!(node.post("/v1/telemetry", "application/x-ndjson", &lines), Some(200));
     }
-    let is_deleted = |node: &Node| query(node, day, "device_id=press&metric=load")["points"] == json!([]);
+    let is_deleted = |node: &Node| query(node, day, &format!("device_id=press&metric={metric}"))["points"] == json!([]);
     node.wait_for("retention", |node| is_deleted(node).then_some(()));
+}
+
+#[test]
+fn aggregates_of_deleted_events_are_corrected_or_doubted() {
+    let folder = folder();
+    let node = lone_node(folder.path(), LITTLE_SPACE);
+    let day = midnight() - 200 * DAY;
+    send_day(&node, "press", day, |at| at);
+    crowd_out(&node, day, "load");
     correct(&node, &format!("scale press load --factor 3 {}", range(day, HOUR, 3 * HOUR)));
     let sum = "device_id=press&metric=load&aggregate=sum&step=1d";
     let whole = query(&node, day, sum);

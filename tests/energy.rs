@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::{
     cloud::{cloud, connect},
-    corrections::{DAY, HOUR, MINUTE, PRESS, correct, lone_node, midnight},
+    corrections::{DAY, HOUR, LITTLE_SPACE, MINUTE, PRESS, correct, crowd_out, lone_node, midnight},
     shifts::{apply, post, report, stored},
     support::{Node, folder, site::Place, write},
 };
@@ -136,6 +136,20 @@ fn late_readings_of_a_meter_revise_its_shifts_at_each_node() {
     }
     north.terminate();
     assert_energy(row(&stored(&south, day), "line"), OF_LINE);
+}
+
+#[test]
+fn the_energy_of_a_day_outlives_its_readings() {
+    let folder = folder();
+    let day = midnight() - 200 * DAY;
+    let node = lone_node(folder.path(), LITTLE_SPACE);
+    apply(&node, folder.path(), LINE);
+    send(&node, day, -10..2000);
+    stored(&node, day);
+    crowd_out(&node, day, "wh");
+    for by in ["", "&by=day"] {
+        assert_energy(row(&report(&node, day, by), "line"), OF_LINE);
+    }
 }
 
 #[test]

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use crate::{
     cloud::{cloud, connect, trust},
-    corrections::{DAY, HOUR, MINUTE, PRESS, correct, lone_node, midnight, noise, send_day, succeeds},
+    corrections::{
+        DAY, HOUR, LITTLE_SPACE, MINUTE, PRESS, correct, crowd_out, lone_node, midnight, send_day, succeeds,
+    },
     support::{
         MILLPOND, Node, arguments_as, folder,
         site::{Place, has_members, three},
@@ -96,17 +98,11 @@ fn late_events_and_corrections_revise_a_shift_at_all_nodes() {
 fn a_shift_outlives_its_events_and_follows_a_rename() {
     let folder = folder();
     let day = midnight() - 200 * DAY;
-    let node = lone_node(folder.path(), "[retention.raw]\nmax_bytes = 1_100_000\nfloor_bytes = 65_536\n");
+    let node = lone_node(folder.path(), LITTLE_SPACE);
     apply(&node, folder.path(), PRESS);
     send(&node, day, 0..2000, 610..615);
     let first = stored(&node, day);
-    for part in 0..40 {
-        post(&node, "/v1/journal/seal", &json!({}));
-        let event = |at: i64| json!({ "device": "logger", "ts": day + 9 * DAY + at * MINUTE, "note": noise(at) });
-        post(&node, "/v1/telemetry", &(part * 1000..part * 1000 + 1000).map(event).collect());
-    }
-    let values = format!("/v1/query?device_id=press&metric=parts&start={day}&end={}", day + DAY);
-    node.wait_for("retention", |node| (node.get(&values)["points"] == json!([])).then_some(()));
+    crowd_out(&node, day, "parts");
     assert_eq!(report(&node, day, ""), first);
 
     succeeds(&node, "device rename press stamper");
