@@ -2,7 +2,7 @@
 
 import { type Params, path } from '../api';
 import { Applied } from '../corrections/list';
-import { count, decimalMark, duration, fullTime, SECOND } from '../format';
+import { count, DAY, decimalMark, duration, fullTime, SECOND } from '../format';
 import { useLoaded } from '../loaded';
 import { canOperate } from '../operate/places';
 import { Choice, Field } from '../parts/action';
@@ -28,6 +28,8 @@ import { t } from '../texts';
 import { fieldTime, minuteField, zone } from '../zone';
 
 const ORDERS_SHOWN = 10;
+/** Longer ranges are divided into days. The shifts of a month of 200 machines exceed the memory of a query. */
+const BY_SHIFT_MAX = 15 * DAY;
 
 /** What the address asks for. A cloud without machines of its own compares its sites. */
 function viewOf() {
@@ -35,9 +37,10 @@ function viewOf() {
   const hasOwnPlant = !isCloud() || plant.value?.machines.length !== 0;
   const { site = hasOwnPlant ? '' : ALL_SITES, product = '', order = '', from = '', to = '' } = params;
   const month = isMonth(params.month ?? '') ? (params.month ?? '') : '';
-  const by = params.by ?? (month ? 'day' : 'shift');
   const place = site ? '' : (params.place ?? '');
   const last = params.last ?? (site && !from && !month ? '7d' : '');
+  const isLong = month !== '' || last === '30d' || (from !== '' && Number(to) - Number(from) > BY_SHIFT_MAX);
+  const by = params.by ?? (isLong ? 'day' : 'shift');
   const figure = (params.figure ?? 'oee') as Figure;
   const stops: StopOrder = (params.stops ?? (month && 'longest')) === 'longest' ? 'longest' : 'newest';
   const hasAllStops = params.all === 'stops';

@@ -26,6 +26,9 @@ export function Energy({ rows, ...links }: TableProps) {
     const doubt = energyDoubt(row, 'energy_idle_kwh');
     if (doubt) doubted.set(doubt, [...(doubted.get(doubt) ?? []), row.label]);
   }
+  const lacksStops = metered.some(
+    (row) => typeof row.energy_total_kwh === 'number' && typeof row.energy_idle_kwh !== 'number',
+  );
   return (
     <Card title={t.plant.energy.title}>
       <Table rows={metered} columns={columns} {...links} />
@@ -34,6 +37,7 @@ export function Energy({ rows, ...links }: TableProps) {
           ≈ {labels.join(', ')}: {doubt}.
         </p>
       ))}
+      {lacksStops && <p class="type">{t.plant.energy.withoutStops}</p>}
       {all.without_meter && <p class="type">{t.plant.energy.withoutMeter(all.without_meter)}</p>}
     </Card>
   );

@@ -107,6 +107,7 @@ export const plant: typeof english.plant = {
     unread: (percent: string) => `für ${percent} % der Zeit fehlen die Werte eines Zählers`,
     doubted: 'Werte des Zählers sind zweifelhaft',
     estimated: 'die Werte zeigen nicht immer, ob die Maschine stand oder lief',
+    withoutStops: 'kWh im Stillstand braucht die Stillstände der Maschine mit dem Zähler, auch beim Hauptzähler.',
     withoutMeter: (machines: number) => `Maschinen ohne Zähler: ${machines}`,
   },
   print: 'Drucken',

@@ -106,6 +106,7 @@ export const plant: typeof english.plant = {
     unread: (percent: string) => `el ${percent} % del tiempo no tiene lecturas de un medidor`,
     doubted: 'hay lecturas dudosas del medidor',
     estimated: 'las lecturas no siempre indican si la máquina estaba parada o en marcha',
+    withoutStops: 'kWh en paro requiere los paros de la máquina que tiene el medidor, también del medidor principal.',
     withoutMeter: (machines: number) => `Máquinas sin medidor: ${machines}`,
   },
   print: 'Imprimir',

@@ -105,6 +105,7 @@ export const plant = {
     unread: (percent: string) => `${percent} % of the time has no readings of a meter`,
     doubted: 'readings of the meter are in doubt',
     estimated: 'the readings do not always tell whether the machine stood or ran',
+    withoutStops: 'kWh while standing needs the stops of the machine that has the meter, also of a main meter.',
     withoutMeter: (machines: number) => `Machines without a meter: ${machines}`,
   },
   print: 'Print',
