@@ -6,9 +6,15 @@ use millpond_api::{
     alerts::{Alert, AlertAction, AlertApi, AlertQuery, Alerts, Match, OF_SITE},
     notifications::NewAlert,
 };
-use millpond_core::{alert::AlertState, limits::LIST_LINES_MAX};
+use millpond_core::{
+    alert::{AlertState, Status},
+    limits::LIST_LINES_MAX,
+};
 use millpond_macros::boxed_async;
-use millpond_query::ApiError;
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning},
+};
 
 use crate::{Context, presence::SILENT_RULE};
 
@@ -23,6 +29,7 @@ impl AllAlerts {
         let book = self.cloud.plane.site.rows.wishes();
         let is_wanted = asked.filter();
         let mut found = Vec::new();
+        let mut may_be_shelved = false;
         for (site, known) in table.sites.iter().filter(|(site, _)| self.cloud.is_of(asked.tenant.as_deref(), site)) {
             let is_named =
                 |id: &str| asked.id.as_ref().is_none_or(|asked| asked.split_once(OF_SITE) == Some((site, id)));
@@ -30,14 +37,22 @@ impl AllAlerts {
             for alert in known.alerts.values().filter(|alert| is_named(&alert.id)) {
                 let end = ends.and_then(|ends| ends.get(&alert.id));
                 let alert = end.map_or(Cow::Borrowed(alert), |end| Cow::Owned(end.of(alert)));
-                if is_wanted(site, &alert) && asked.has_status(alert.status(false)) {
+                if !is_wanted(site, &alert) {
+                    continue;
+                }
+                may_be_shelved |= alert.status(true) == Status::Shelved;
+                if asked.has_status(alert.status(false)) {
                     found.push((site.as_str(), alert));
                 }
             }
         }
-        // The cloud does not know the mutes of its sites.
         let found = found.iter().map(|(site, alert)| Match { site: Some(site), alert, status: alert.status(false) });
-        Alerts::first_of(found.collect(), asked, Alert::listed)
+        let mut alerts = Alerts::first_of(found.collect(), asked, Alert::listed);
+        if may_be_shelved && asked.statuses.contains(&Status::Shelved) {
+            let message = "the cloud does not know which alarms a site has shelved, and lists them as active";
+            alerts.warnings.add([Warning::new(String::new(), Missing::Alerts, message.to_owned())]);
+        }
+        alerts
     }
 
     /// These belong to the tenant of the silent site.
@@ -61,6 +76,7 @@ impl AlertApi for AllAlerts {
         if !asked.is_own {
             for more in [self.of_silence(&asked).await?, self.of_sites(&asked)] {
                 all.alerts.extend(more.alerts);
+                all.warnings.add(more.warnings);
                 *all.total.get_or_insert(0) += more.total.unwrap_or(0);
                 *all.unacknowledged.get_or_insert(0) += more.unacknowledged.unwrap_or(0);
             }
