@@ -12,17 +12,18 @@ enqueue() {
   if [[ $minutes == '~'* && -n $seconds ]]; then seconds=$((seconds * 3 / 2)); else seconds=$((60 * ${minutes#\~})); fi
   # Without a cache no step has waited longer than another. Then each commit draws another order.
   lot=$(git rev-parse HEAD | cat - <(echo "$name") | md5sum | cut -c1-8)
-  queue+=("$passed|$lot|$seconds|$name|$*")
+  queue+=("$passed|$lot|$seconds|$name|${*@Q}")
 }
 
 run_queue() {
-  local entry seconds name command
+  local entry seconds name command words
   mkdir -p "$turns"
   mapfile -t queue < <(printf '%s\n' "${queue[@]}" | sort -t '|' -k1,1n -k2,2)
   for entry in "${queue[@]}"; do
     IFS='|' read -r _ _ seconds name command <<<"$entry"
     if [ $((SECONDS + seconds)) -lt "$deadline" ]; then
-      step "$name" take_turn "$name" $command
+      eval "words=($command)"
+      step "$name" take_turn "$name" "${words[@]}"
     else
       omit "$name"
     fi
