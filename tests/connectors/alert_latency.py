@@ -46,12 +46,14 @@ def alerts(device: Client, wait: Callable[[str], None]) -> list[float]:
 
 
 def at_peer(subscriber: Client, since_change: list[float]) -> Callable[[str], None]:
+    subscribed_ms = time.time() * 1000
+
     def wait(state: str) -> None:
-        # A loaded node raises alerts about itself too.
-        while (alert := subscriber.message()[1])["rule"] != "open":
+        # A loaded node raises alerts about itself too. The cloud can have an earlier change before the peer does.
+        while (alert := subscriber.message()[1])["rule"] != "open" or alert["changed"] <= subscribed_ms:
             pass
         since_change.append(time.time() - alert["changed"] / 1000)
-        assert alert["state"] == state
+        assert alert["state"] == state, alert
 
     return wait
 
