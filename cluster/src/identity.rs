@@ -19,7 +19,7 @@ use millpond_core::{
 use millpond_proto::shared::sealing::Secret;
 pub use millpond_proto::{
     identity::*,
-    sites::{
+    sharing::{
         mask::{How, Mask, Masks},
         policy::SharingPolicy,
     },

@@ -31,12 +31,12 @@ use millpond_api::calls::Handlers;
 use millpond_core::{
     ids::{Origin, Seq},
     packing::Reach,
+    ranges::RangeSet,
     record::{Class, Track},
     time::Span,
 };
 use millpond_env::{Env, Mono};
 use millpond_proto::{
-    RangeSet,
     replication::JournalId,
     uplink::{Brought, beat},
 };

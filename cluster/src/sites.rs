@@ -10,7 +10,7 @@
 //! folder per site, and are read only for queries that name the site.
 //!
 //! Invariants
-//! 1. Records that leave have passed [`Filter`](millpond_proto::sites::policy::Filter) with the policy for their receiver.
+//! 1. Records that leave have passed [`Filter`](millpond_proto::sharing::policy::Filter) with the policy for their receiver.
 //!    A change of the policy ends the deliveries under the earlier one.
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
@@ -38,12 +38,19 @@ use millpond_api::{
     members::LedgerRow,
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
-use millpond_core::{caution::Cautions, ids::Origin, ids::Seq, record::Track, time::Span, window::WindowSpec};
+use millpond_core::{
+    caution::Cautions,
+    ids::{Origin, Seq},
+    ranges::RangeSet,
+    record::Track,
+    time::Span,
+    window::WindowSpec,
+};
 use millpond_env::{Env, catalog::Register};
 use millpond_proto::{
-    RangeSet,
     replication::JournalId,
-    sites::{WINDOWS_MAX, contact::Contact, policy::SharingPolicy},
+    sharing::policy::SharingPolicy,
+    sites::{WINDOWS_MAX, contact::Contact},
     uplink::{cloud_definitions::Outcome, progress::Progress},
 };
 use millpond_query::ApiError;

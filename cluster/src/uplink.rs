@@ -19,13 +19,13 @@ use millpond_core::{
     backoff::Backoff,
     clock::judge::Witness,
     ids::Seq,
+    ranges::RangeSet,
     record::{Class, Track},
     time::Span,
 };
 use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_proto::{
-    RangeSet,
     sites::Answer,
     uplink::{
         Brought,

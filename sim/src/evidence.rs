@@ -6,12 +6,12 @@ use millpond_cluster::rehearsal::Dialect;
 use millpond_core::{
     epoch::EpochId,
     ids::{Incarnation, Origin},
+    ranges::RangeSet,
     record::Class,
     time::{Span, Timestamp},
 };
 use millpond_lake::{Lakes, Source};
 use millpond_node::config::Config;
-use millpond_proto::RangeSet;
 use millpond_store::{Reader, ReplicaStore, Store};
 
 use crate::{

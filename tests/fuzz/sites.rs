@@ -6,21 +6,22 @@
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
 use libfuzzer_sys::fuzz_target;
-use millpond_core::correction::{Book, Scope};
 use millpond_core::{
+    correction::{Book, Scope},
     ids::Seq,
     record::{Class, Hlc, RecordKind},
     time::Timestamp,
     window::WindowSpec,
 };
 use millpond_proto::{
+    sharing::policy::{ByDevice, Filter, SharingPolicy},
     sites::{
         Answer, Question,
-        policy::{ByDevice, Filter, SharingPolicy},
         rows::{Compare, Comparison, Days, Differing, Row, Settled},
     },
     timelines::{Teller, Timelines, Told, steps},
-    wire::{self, Record},
+    wire,
+    wire::Record,
 };
 use serde::{Serialize, de::DeserializeOwned};
 

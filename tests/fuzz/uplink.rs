@@ -6,11 +6,9 @@
 use libfuzzer_sys::fuzz_target;
 use millpond_core::record::Track;
 use millpond_proto::{
+    definitions::order::Order,
     sites::{Answer, Question},
-    uplink::{
-        Brought, Delivery, Receipt, Sent,
-        cloud_definitions::{Order, Outcome},
-    },
+    uplink::{Brought, Delivery, Receipt, Sent, cloud_definitions::Outcome},
     wire,
 };
 

@@ -10,7 +10,7 @@ use millpond_cluster::identity::{Predecessor, Terms};
 use millpond_core::{alert::AlertState, record::Class, time::Span};
 use millpond_macros::boxed_async;
 use millpond_proto::{
-    sites::policy::PublicPolicy,
+    sharing::policy::PublicPolicy,
     uplink::wishes::{End, Row},
 };
 use millpond_query::{

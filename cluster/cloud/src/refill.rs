@@ -9,16 +9,17 @@ use millpond_core::{
     batch::Batch,
     block,
     ids::Seq,
+    ranges::RangeSet,
     record::{self, Class, Hlc, RecordKind, Track},
     time::{Span, Timestamp},
     window::Pane,
 };
 use millpond_lake::records::{self, Archived, Content, Wanted};
 use millpond_proto::{
-    RangeSet,
     replication::RunKey,
     sites::Answer,
-    wire::{self, RUN_BYTES_MAX, Record, Run},
+    wire,
+    wire::{RUN_BYTES_MAX, Record, Run},
 };
 use millpond_store::Reader;
 

@@ -27,11 +27,9 @@ use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_macros::boxed_async;
 use millpond_proto::{
+    definitions::order::{Knowledge, Order, Text},
     shared::sealing::Keyring,
-    uplink::{
-        cloud_definitions::{Knowledge, Order, Text},
-        rollout::{Effect, Rollouts},
-    },
+    uplink::rollout::{Effect, Rollouts},
 };
 use millpond_query::ApiError;
 use tokio::sync::Notify;

@@ -20,10 +20,11 @@ use millpond_core::{
     content,
     exclusions::Exclusions,
     ids::Seq,
+    ranges::RangeSet,
     record::{self, Class, Hlc, LeftOut, RecordKind},
     time::{Span, Timestamp},
 };
-use millpond_proto::{RangeSet, lineage::Stamp};
+use millpond_proto::lineage::Stamp;
 use millpond_store::{Put, ReadError, Reader, RecordRef, RowKind};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

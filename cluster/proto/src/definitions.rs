@@ -20,6 +20,7 @@
 //! 3. The data plane applies one set at a time.
 
 pub mod cloud;
+pub mod order;
 
 use std::collections::BTreeMap;
 

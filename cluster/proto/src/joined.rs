@@ -28,7 +28,7 @@ mod values;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use millpond_core::{ids::Origin, record};
+use millpond_core::{ids::Origin, ranges::RangeSet, record};
 
 use self::exchange::{Arriving, Peer};
 pub use self::{
@@ -36,7 +36,6 @@ pub use self::{
     exchange::{BUCKETS, BUCKETS_AT_ONCE, Batch, LinkId, total},
     row::{Key, Kind, Row},
 };
-use crate::RangeSet;
 
 /// A value that nodes change independently. `join` must be commutative, associative and idempotent.
 pub trait Join {

@@ -21,11 +21,11 @@ pub mod outlook;
 pub mod paths;
 pub mod placement;
 pub mod promises;
-pub mod ranges;
 pub mod replication;
 pub mod room;
 pub mod roster;
 pub mod shared;
+pub mod sharing;
 pub mod sites;
 #[cfg(test)]
 mod testing;
@@ -34,5 +34,3 @@ pub mod troubles;
 pub mod twins;
 pub mod uplink;
 pub mod wire;
-
-pub use ranges::RangeSet;

@@ -2,7 +2,7 @@
 //!
 //! Each site has its own authority, and trusts the nodes of another site only if an operator has entered that site's
 //! authority. Such a connection uses the protocol [`ALPN`] and carries only the messages of this module. It is not part
-//! of the mesh. A *sender* gives a *receiver* what its sharing [`policy`] permits. The receiver is a cloud, or a site that has
+//! of the mesh. A *sender* gives a *receiver* what its sharing [policy](crate::sharing::policy) permits. The receiver is a cloud, or a site that has
 //! sent an [`invitation`]. The connection carries three things:
 //!
 //! - [journals](crate::uplink). A record keeps its identity, so it is stored once, however often it arrives and from
@@ -14,8 +14,6 @@
 
 pub mod contact;
 pub mod invitation;
-pub mod mask;
-pub mod policy;
 pub mod rows;
 #[cfg(test)]
 mod tests;
@@ -87,7 +85,7 @@ pub enum Question {
         windows: Vec<WindowSpec>,
     },
     /// Requests the definitions for the requesting site. The cloud sends frames of
-    /// [`Order`](crate::uplink::cloud_definitions::Order) as long as the stream is open, and the node sends frames of
+    /// [`Order`](crate::definitions::order::Order) as long as the stream is open, and the node sends frames of
     /// [`Outcome`](crate::uplink::cloud_definitions::Outcome).
     Obey { version: u16, node: String },
     /// For each number, requests the newest record up to it that the cloud has of a journal. See

@@ -49,6 +49,7 @@ use millpond_core::{
     epoch::EpochId,
     ids::{Incarnation, Origin, Seq},
     packing::Reach,
+    ranges::RangeSet,
     record::{Track, Undecodable},
     summary::Summary,
     trace::TraceContext,
@@ -56,9 +57,9 @@ use millpond_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    RangeSet,
     replication::JournalId,
-    wire::{self, FRAME_BYTES_MAX, Run, Stored},
+    wire,
+    wire::{FRAME_BYTES_MAX, Run, Stored},
 };
 
 /// Maximum number of ranges of one track in a [`Brought`]. If there are more, the lowest are omitted, and delivered

@@ -11,7 +11,7 @@ use millpond_core::{
 use millpond_env::{Disk, Env, StdRng};
 use millpond_proto::{
     identity::{Known, Trusted, hash_for_site, hashes_for_nodes},
-    sites::policy::SharingPolicy,
+    sharing::policy::SharingPolicy,
 };
 use rand::Rng;
 use rustls::{

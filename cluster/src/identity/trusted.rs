@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use millpond_env::Disk;
 use millpond_proto::{
     identity::pem,
-    shared::mirror::{self, Sides, Steps, Text},
-    sites::policy::SharingPolicy,
+    shared::{
+        mirror,
+        mirror::{Sides, Steps, Text},
+    },
+    sharing::policy::SharingPolicy,
 };
 
 use super::{

@@ -6,12 +6,12 @@ use millpond_actors::journal::feed::Forgotten;
 use millpond_core::{
     epoch::Timeline,
     ids::{Origin, Seq},
+    ranges::RangeSet,
     record::Class,
     time::Span,
 };
 use millpond_macros::boxed_async;
 use millpond_proto::{
-    RangeSet,
     lineage::Stamp,
     replication::JournalId,
     uplink::account::{Account, Balance},

@@ -10,13 +10,13 @@ use millpond_core::{
     epoch::Timeline,
     ids::{Origin, Seq},
     planted::{self, Bug},
+    ranges::RangeSet,
     record::{self, Class, Track},
     time::Span,
     window::WindowSpec,
 };
 use millpond_env::Mono;
 use millpond_proto::{
-    RangeSet,
     replication::JournalId,
     timelines::{Extent, Told},
     uplink::{

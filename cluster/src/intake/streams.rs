@@ -11,7 +11,8 @@ use millpond_core::{
 use millpond_proto::{
     lineage::PROBES_MAX,
     replication::JournalId,
-    sites::{Answer, Question, policy::class_of},
+    sharing::policy::class_of,
+    sites::{Answer, Question},
     uplink::{Delivery, Lane, Receipt, Sent},
     wire,
 };

@@ -5,17 +5,15 @@ use std::sync::Arc;
 use millpond_core::{
     ids::Seq,
     packing::Reach,
+    ranges::RangeSet,
     record::{Class, Track},
     time::Span,
 };
 use millpond_env::Mono;
 use millpond_proto::{
-    RangeSet,
     replication::JournalId,
-    sites::{
-        Question,
-        policy::{ByDevice, Filter},
-    },
+    sharing::policy::{ByDevice, Filter},
+    sites::Question,
     timelines::Part,
     uplink::{Delivery, Head, Lane, Receipt, beat::Beat, feed::Feed, holdback::Holdback, pace::Pace, reports::Reports},
     wire,

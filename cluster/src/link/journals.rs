@@ -11,17 +11,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{ids::Seq, packing::Reach, record::Track, time::Span};
+use millpond_core::{ids::Seq, packing::Reach, ranges::RangeSet, record::Track, time::Span};
 use millpond_env::Env;
 use millpond_proto::{
-    RangeSet,
     replication::JournalId,
     sites::{Answer, Question, VERSION},
     uplink::{
         Brought, Lane,
         beat::Beat,
         feed::Feed,
-        takeover::{self, Finished, TAKEN_OVER_MAX},
+        takeover,
+        takeover::{Finished, TAKEN_OVER_MAX},
     },
 };
 use parking_lot::Mutex;

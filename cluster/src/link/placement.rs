@@ -4,11 +4,11 @@ use millpond_core::{
     epoch::Timeline,
     ids::{Incarnation, Seq},
     planted::{self, Bug},
+    ranges::RangeSet,
     record::{Class, Track},
     time::{Mono, Span},
 };
 use millpond_proto::{
-    RangeSet,
     lineage::Fork,
     mesh::InCloud,
     replication::JournalId,

@@ -4,12 +4,15 @@ use std::ops::ControlFlow;
 
 use millpond_core::{
     ids::Seq,
+    ranges::RangeSet,
     record::{Class, Track},
     summary::Head,
 };
 use millpond_proto::{
-    RangeSet, replication::JournalId, replication::RunKey, sites::policy::Filter, uplink::Sent, wire::FRAME_BYTES_MAX,
-    wire::Run,
+    replication::{JournalId, RunKey},
+    sharing::policy::Filter,
+    uplink::Sent,
+    wire::{FRAME_BYTES_MAX, Run},
 };
 use millpond_store::{ReadError, Reader};
 

@@ -15,14 +15,12 @@ use millpond_core::{
 };
 use millpond_proto::{
     devices::check_name,
-    sites::{
-        policy::{ByDevice, Filter, SharingPolicy},
-        rows::{
-            BYTES_MAX, Compare, Corrections, Days, Descriptions, Differing, FETCHED_MAX, Key, Kind, Row, Shelf,
-            ShelfId, WishesOf,
-        },
+    sharing::policy::{ByDevice, Filter, SharingPolicy},
+    sites::rows::{
+        BYTES_MAX, Compare, Corrections, Days, Descriptions, Differing, FETCHED_MAX, Key, Kind, Row, Shelf, ShelfId,
+        WishesOf,
     },
-    uplink::wishes::{self, Wishes},
+    uplink::{wishes, wishes::Wishes},
 };
 use millpond_query::{ApiError, budget::Meter};
 

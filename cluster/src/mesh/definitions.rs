@@ -6,11 +6,12 @@ use millpond_api::definitions::{self as api, texts_of};
 use millpond_core::definitions::DefinitionSet;
 use millpond_macros::boxed_async;
 use millpond_proto::{
-    definitions::{self, Heads, kind_of},
+    definitions,
+    definitions::{Heads, kind_of, order::Order},
     documents::Kind,
     mesh::{CloudEdit, Input},
     shared,
-    uplink::cloud_definitions::{CloudStatus, Order},
+    uplink::cloud_definitions::CloudStatus,
 };
 use millpond_query::ApiError;
 

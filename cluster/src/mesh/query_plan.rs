@@ -11,10 +11,9 @@ use millpond_actors::journal::{
     units::metric_units,
 };
 use millpond_api::calls::{Call, CallError, Codec, Handlers};
-use millpond_core::{ids::Origin, time::Span};
+use millpond_core::{ids::Origin, ranges::RangeSet, time::Span};
 use millpond_env::{Boxed, Env};
 use millpond_proto::{
-    RangeSet,
     mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
     replication::JournalId,
 };

@@ -21,15 +21,17 @@ use millpond_core::{
     epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,
+    ranges::RangeSet,
     record::{Class, DropReason, Track},
     time::{Mono, Span},
 };
 use millpond_env::{Disk, Env, Worker};
 use millpond_proto::{
-    RangeSet,
     mesh::{Input, StateRecord},
-    replication::{self, Copied, JournalId, RunKey, history::JournalInfo},
-    wire::{self, Checkpoint, Run},
+    replication,
+    replication::{Copied, JournalId, RunKey, history::JournalInfo},
+    wire,
+    wire::{Checkpoint, Run},
 };
 use millpond_store::{
     Append, CommitError, NodeLog, OpenDevice, OpenError, Options, Put, ReadError, Reader, ReplicaCommit,

@@ -2,8 +2,7 @@
 
 use millpond_actors::journal::{resends, search::Journal};
 use millpond_api::calls::{Call, Handlers};
-use millpond_core::{admission::Doubts, time::Span};
-use millpond_proto::RangeSet;
+use millpond_core::{admission::Doubts, ranges::RangeSet, time::Span};
 
 use super::{actor::Mesh, api::MeshApi, calls, peer_requests::concurrently};
 

@@ -86,8 +86,9 @@ async fn store(api: &MeshApi, from: Origin, rows: Vec<(Key, Bytes)>) -> Result<(
     api.malformed.inc_by(node.merge_rows(sender, &rows).await?);
     // After the other rows, which may tell how an alert has ended.
     let ended = rows.iter().filter(|(key, _)| key.kind == Kind::Ended);
-    let (ended, malformed): (Vec<_>, Vec<_>) = ended
-        .partition(|(key, value)| key.bytes.len() == 8 && record::decode::<millpond_proto::RangeSet>(value).is_ok());
+    let (ended, malformed): (Vec<_>, Vec<_>) = ended.partition(|(key, value)| {
+        key.bytes.len() == 8 && record::decode::<millpond_core::ranges::RangeSet>(value).is_ok()
+    });
     api.malformed.inc_by(malformed.len() as u64);
     node.write_rows(
         ended.into_iter().map(|(key, value)| put_of(&Change::Row(key.clone(), Some(value.clone())))).collect(),

@@ -16,15 +16,16 @@ use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{
     caution::Cautions,
     ids::{Origin, Seq},
+    ranges::RangeSet,
     record::{Class, Track},
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
 use millpond_proto::{
-    RangeSet,
     mesh::query_plan::{Cause, Gap, Holdings, Read, StoreId, Survey},
     replication::{Coverage, JournalId},
-    wire::{self, HELD_RANGES_MAX},
+    wire,
+    wire::HELD_RANGES_MAX,
 };
 use millpond_query::{
     ApiError, Query,

@@ -7,9 +7,10 @@ use millpond_api::{Services, other_sites::CloudDefinitions};
 use millpond_core::{record::Class, time::Span};
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_proto::{
+    definitions::order::{Knowledge, Order},
     sites::{Question, VERSION},
     uplink::cloud_definitions::{
-        Action, Applying, CloudStatus, Knowledge, OWN_MAX, Order, Outcome, PROBLEMS_MAX, Shadow, State, name_hash,
+        Action, Applying, CloudStatus, OWN_MAX, Outcome, PROBLEMS_MAX, Shadow, State, name_hash,
     },
     wire,
 };

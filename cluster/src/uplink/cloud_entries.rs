@@ -16,9 +16,9 @@ use millpond_core::{
     schema::Pattern,
 };
 use millpond_proto::{
+    definitions::order::{ENTRY_KINDS, Order, Text, head_of},
     shared::{Entries, QUARANTINE, TRUST, USERS, withdrawn},
-    sites::policy::{ALL_DEVICES, SharingPolicy},
-    uplink::cloud_definitions::{ENTRY_KINDS, Order, Text, head_of},
+    sharing::policy::{ALL_DEVICES, SharingPolicy},
 };
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};

@@ -5,17 +5,18 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{
+    ranges::RangeSet,
     record::{Class, Track},
     time::Span,
 };
 use millpond_env::Env;
 use millpond_proto::{
-    RangeSet,
     mesh::{InCloud, Refill, Refilled},
     replication::{JournalId, RunKey},
     sites::{Answer, Question},
     uplink::{Brought, budget::Lane},
-    wire::{self, Run},
+    wire,
+    wire::Run,
 };
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;

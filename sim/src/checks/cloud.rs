@@ -24,16 +24,17 @@ use std::{
     rc::Rc,
 };
 
-use millpond_core::record::{Class, Track};
-use millpond_proto::RangeSet;
+use millpond_core::{
+    ranges::RangeSet,
+    record::{Class, Track},
+};
 use millpond_store::Held;
 
 use self::lake::Archived;
 use super::{
     JournalCounts,
     names::Names,
-    site::JournalIndex,
-    site::{Reading, Replica, Site, short},
+    site::{JournalIndex, Reading, Replica, Site, short},
     tally::{Findings, true_time},
 };
 use crate::{

@@ -13,7 +13,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_node::config::Config;
-use millpond_proto::sites::policy::SharingPolicy;
+use millpond_proto::sharing::policy::SharingPolicy;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

@@ -24,14 +24,16 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_proto::{
+    definitions::order::Order,
     sites::{Answer, Question, VERSION},
     twins::{Reported, Stamp},
     uplink::{
         Brought, Delivery, Head, Lane, Receipt, Sent,
         beat::Beat,
-        cloud_definitions::{Order, Outcome, State},
+        cloud_definitions::{Outcome, State},
     },
-    wire::{self, Record, Run},
+    wire,
+    wire::{Record, Run},
 };
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;

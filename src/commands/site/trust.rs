@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use millpond_cluster::identity::{self, Mask, Masks, NodeIdentity, SharingPolicy, Trusted, fingerprint, is_address};
 use millpond_core::record::Class;
-use millpond_proto::{identity::all_permits, sites::mask::MASK_EXAMPLES};
+use millpond_proto::{identity::all_permits, sharing::mask::MASK_EXAMPLES};
 use serde_json::{Value, json};
 
 use crate::{

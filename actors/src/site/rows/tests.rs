@@ -5,12 +5,12 @@ use std::fmt::Debug;
 use millpond_core::{
     alert::{Acknowledged, Alert, AlertState, Raiser},
     ids::Origin,
+    ranges::RangeSet,
     record::Hlc,
     rule::Severity,
     time::Timestamp,
 };
 use millpond_proto::{
-    RangeSet,
     commands::{Command, CommandId, Entry, Status},
     joined::Birth,
     twins::{Reported, Stamp},

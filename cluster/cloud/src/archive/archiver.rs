@@ -10,12 +10,13 @@ use millpond_cluster::intake::{Archivable, Resent};
 use millpond_core::{
     ids::{RecordId, Seq},
     planted::{self, Bug},
+    ranges::RangeSet,
     record::{Class, LeftOut},
     time::{Mono, Span},
 };
 use millpond_lake::{Lake, Lifecycle, Remains, Source, Staged, Taken, results::noun};
 use millpond_macros::boxed_async;
-use millpond_proto::{RangeSet, replication::JournalId};
+use millpond_proto::replication::JournalId;
 use millpond_store::ReadError;
 
 use super::{

@@ -8,6 +8,7 @@ use millpond_core::{
     block::Decoder,
     exclusions::Exclusions,
     ids::{RecordId, Seq},
+    ranges::RangeSet,
     record::{self, Class, RecordKind},
     time::Timestamp,
     window::decode_panes,
@@ -16,7 +17,7 @@ use millpond_lake::{
     Piece, Source, Taken,
     results::{self, Report},
 };
-use millpond_proto::{RangeSet, twins::Reported};
+use millpond_proto::twins::Reported;
 use millpond_store::{ReadError, Reader};
 
 /// Maximum number of events, and of bytes of blocks, that are in memory at once.

@@ -7,12 +7,12 @@ use std::{
 
 use millpond_core::{
     planted::{self, Bug},
+    ranges::RangeSet,
     record::Class,
     time::{Span, Timestamp},
 };
 use millpond_env::Mono;
 use millpond_lake::{Commit, LakeError, Loss, Source, results::noun};
-use millpond_proto::RangeSet;
 use millpond_query::ApiError;
 use millpond_store::ReadError;
 

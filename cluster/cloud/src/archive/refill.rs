@@ -7,9 +7,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_cluster::intake::Resent;
-use millpond_core::{record::Class, time::Timestamp};
+use millpond_core::{ranges::RangeSet, record::Class, time::Timestamp};
 use millpond_lake::{Loss, Source, Taken};
-use millpond_proto::RangeSet;
 use millpond_store::ReadError;
 
 use super::{

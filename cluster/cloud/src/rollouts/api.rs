@@ -14,9 +14,12 @@ use millpond_api::{
 };
 use millpond_core::time::Span;
 use millpond_macros::boxed_async;
-use millpond_proto::uplink::{
-    cloud_definitions::{Shadow, Text, definition_set, head_of},
-    rollout::{Begun, Canary, Plan, ROLLOUTS_MAX, Rollout, StateAtSite, Step, UndoError},
+use millpond_proto::{
+    definitions::order::{Text, head_of},
+    uplink::{
+        cloud_definitions::{Shadow, definition_set},
+        rollout::{Begun, Canary, Plan, ROLLOUTS_MAX, Rollout, StateAtSite, Step, UndoError},
+    },
 };
 use millpond_query::{ApiError, DEFAULT_TENANT};
 

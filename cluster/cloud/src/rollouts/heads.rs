@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_proto::{
-    shared::sealing::{self, Keyring},
-    uplink::cloud_definitions::Text,
+    definitions::order::Text,
+    shared::{sealing, sealing::Keyring},
 };
 
 const FOLDER: &str = "control";

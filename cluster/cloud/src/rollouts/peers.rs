@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::ids::device_hash;
-use millpond_proto::uplink::{
-    buckets::Buckets,
-    cloud_definitions::Text,
-    rollout::{Effect, Rollout, Seen},
+use millpond_proto::{
+    definitions::order::Text,
+    uplink::{
+        buckets::Buckets,
+        rollout::{Effect, Rollout, Seen},
+    },
 };
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};

@@ -3,10 +3,8 @@
 use millpond_cluster::transport::{Replies, ReplyFrames};
 use millpond_core::{ids::Origin, time::Span};
 use millpond_proto::{
-    uplink::{
-        cloud_definitions::{Order, Outcome},
-        rollout::Effect,
-    },
+    definitions::order::Order,
+    uplink::{cloud_definitions::Outcome, rollout::Effect},
     wire,
 };
 

@@ -7,11 +7,12 @@ use millpond_cluster::{lineage, mesh::replicas::Open};
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
+    ranges::RangeSet,
     record::{Class, RecordKind},
     time::{Mono, Span, Timestamp},
 };
 use millpond_macros::boxed_async;
-use millpond_proto::{RangeSet, replication::JournalId};
+use millpond_proto::replication::JournalId;
 use millpond_store::{CommitError, ReadError, Reader, ReplicaCommit, Retention};
 
 use super::{Saved, prune};

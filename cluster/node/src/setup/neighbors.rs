@@ -2,7 +2,7 @@
 
 use millpond_api::setup::{Neighbor, Policy};
 use millpond_cluster::identity::{self, Trusted};
-use millpond_proto::sites::{
+use millpond_proto::sharing::{
     mask::{MASK_EXAMPLES, Mask, Masks},
     policy::SharingPolicy,
 };

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Texts;
 use crate::{
+    definitions::order::{Order, Text},
     documents::Documents,
     shared::Entries,
-    uplink::cloud_definitions::{Order, Text},
 };
 
 /// The kind of the entries, whose names are `KIND/NAME` of a definition.

@@ -5,9 +5,9 @@ use super::{
     *,
 };
 use crate::{
+    definitions::order::{Order, Text},
     documents::{Effect, Input},
     shared::Entries,
-    uplink::cloud_definitions::{Order, Text},
 };
 
 const RULE: &str = r#"when = { type = "threshold", metric = "temperature", op = ">", value = 90.0 }"#;

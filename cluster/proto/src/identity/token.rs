@@ -16,7 +16,7 @@ use millpond_core::{record, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::certificate::fingerprint;
-use crate::sites::policy::PublicPolicy;
+use crate::sharing::policy::PublicPolicy;
 
 const PREFIX: &str = "mpj1-";
 const CHECK_BYTES: usize = 4;

@@ -25,7 +25,7 @@
 //! device = true                       # also replaces the names of these devices; default: false
 //! ```
 //!
-//! [`mask`](crate::sites::mask) explains the masks. The nodes of a site [share](crate::shared) these files.
+//! [`mask`](crate::sharing::mask) explains the masks. The nodes of a site [share](crate::shared) these files.
 
 use millpond_core::{budget::BudgetSpec, record::Class};
 use rand::Rng;
@@ -33,7 +33,7 @@ use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use super::{certificate::site_of, enrollment::is_name, pem, token::Predecessor};
-use crate::sites::{
+use crate::sharing::{
     mask::{Mask, Masks},
     policy::{ALL_DEVICES, PublicPolicy, SharingPolicy},
 };
@@ -43,7 +43,7 @@ const USUAL_PERMITS: [&str; 3] = ["rollouts", "alerts", "registry"];
 
 /// What a site can let its cloud do.
 pub fn all_permits() -> Vec<&'static str> {
-    [&USUAL_PERMITS, &["desired", "commands", "diagnostics"], crate::uplink::cloud_definitions::ENTRY_KINDS].concat()
+    [&USUAL_PERMITS, &["desired", "commands", "diagnostics"], crate::definitions::order::ENTRY_KINDS].concat()
 }
 
 /// Stands for a missing secret.
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
     use crate::{
         identity::{Authority, Key},
-        sites::mask::How,
+        sharing::mask::How,
     };
 
     fn bakery() -> Trusted {

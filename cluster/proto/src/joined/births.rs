@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use millpond_core::ranges::RangeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{Join, Key};
-use crate::RangeSet;
 
 /// A row has at most one birth for each node that stored it before a peer sent it.
 const BIRTHS_MAX: usize = 64;

@@ -1,11 +1,10 @@
 //! The kinds of rows, and a row as it is sent.
 
 use bytes::Bytes;
-use millpond_core::{limits::STATE_KEY_BYTES_MAX, record};
+use millpond_core::{limits::STATE_KEY_BYTES_MAX, ranges::RangeSet, record};
 use serde::{Deserialize, Serialize};
 
 use super::{BUCKETS, Births};
-use crate::RangeSet;
 
 /// In the order in which they are sent. The numbers are those on the wire and on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::VariantArray)]

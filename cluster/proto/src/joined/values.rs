@@ -1,9 +1,9 @@
 //! The joins of the values that this crate and `core` define.
 
-use millpond_core::{alert::Alert, correction, plant::ledger};
+use millpond_core::{alert::Alert, correction, plant::ledger, ranges::RangeSet};
 
 use super::Join;
-use crate::{RangeSet, commands::Entry, twins::Reported};
+use crate::{commands::Entry, twins::Reported};
 
 impl Join for Alert {
     fn join(&self, other: &Alert) -> Alert {

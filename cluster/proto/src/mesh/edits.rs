@@ -8,11 +8,12 @@ use serde_json::{Value as Json, json};
 
 use super::{DOCUMENTS_TICK_MAX, DefinitionEdits, Effect, MeshCore, Time};
 use crate::{
-    definitions::{self, Heads, Rejected, cloud},
+    definitions,
+    definitions::{Heads, Rejected, cloud, order::Order},
     devices::{InvalidName, check_name},
-    documents::{self, Conflict, Kind, Refused},
+    documents,
+    documents::{Conflict, Kind, Refused},
     shared,
-    uplink::cloud_definitions::Order,
     wire::Message,
 };
 

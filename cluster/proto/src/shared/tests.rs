@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 use super::{sealing::Secret, *};
 use crate::{
     identity::{Authority, Key, Trusted, pem},
-    sites::mask::{How, Mask},
+    sharing::mask::{How, Mask},
 };
 
 fn ring(own: u8, others: &[u8]) -> Keyring {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use millpond_core::{
     caution::Cautions,
     ids::Origin,
+    ranges::RangeSet,
     record::Class,
     time::{Mono, Span},
     window::WindowSpec,
@@ -19,7 +20,6 @@ use millpond_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    RangeSet,
     replication::JournalId,
     uplink::{Brought, nodes::CloudNodes, takeover::TAKE_OVER},
 };

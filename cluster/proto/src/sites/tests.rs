@@ -13,12 +13,14 @@ use millpond_core::{
 };
 use proptest::{collection::vec, prelude::*};
 
-use super::{
-    mask::Masks,
-    policy::{ByDevice, Filter, SharingPolicy},
-    *,
+use super::*;
+use crate::{
+    sharing::{
+        mask::Masks,
+        policy::{ByDevice, Filter, SharingPolicy},
+    },
+    wire::{self, Record},
 };
-use crate::wire::{self, Record};
 
 fn terms(classes: &[Class], devices: &[&str]) -> SharingPolicy {
     SharingPolicy {
@@ -190,7 +192,9 @@ fn what_leaves_events_out_goes_with_the_panes_and_names_only_allowed_devices() {
 #[test]
 fn the_filters_of_journals_show_a_policy_only_if_it_has_all_devices() {
     let shown = |policies: &[&SharingPolicy]| {
-        super::policy::PublicPolicy::of_filters(&Vec::from_iter(policies.iter().map(|policy| policy.filters())))
+        crate::sharing::policy::PublicPolicy::of_filters(&Vec::from_iter(
+            policies.iter().map(|policy| policy.filters()),
+        ))
     };
     let all = terms(&Class::ALL, &["*"]);
     let mut without_events = all.clone();

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 
 use millpond_core::{
     ids::{Origin, Seq},
+    ranges::RangeSet,
     record::{DropRange, DropReason},
 };
 use serde::{Deserialize, Serialize};
 
 use super::Head;
-use crate::RangeSet;
 
 /// What the cloud knows of a journal in addition to its records. It is stored with them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,9 @@
 //! Records that are newer than the connection belong to the live lane, older ones to the backlog lane. That changes
 //! only with a new connection.
 
-use millpond_core::{ids::Seq, record::Track};
+use millpond_core::{ids::Seq, ranges::RangeSet, record::Track};
 
 use super::{Lane, UNCONFIRMED_BYTES_MAX};
-use crate::RangeSet;
 
 /// Maximum number of sequence numbers in one delivery. Usually a run reaches its limit of bytes long before.
 const NUMBERS_MAX: u64 = 65_536;

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use millpond_core::{
     ids::{Origin, Seq},
+    ranges::RangeSet,
     record::{Class, Track},
     summary::Summary,
     time::{Mono, Span},
@@ -23,9 +24,8 @@ use super::{
     Brought, Delivery, Lane, RANGES_MAX, Receipt, Sent, account::Account, causal_order::Applied, takeover::TAKE_OVER,
 };
 use crate::{
-    RangeSet,
     replication::{JournalId, RunKey},
-    sites::policy::class_of,
+    sharing::policy::class_of,
     timelines::Told,
     wire::{Run, Stored},
 };

@@ -5,12 +5,12 @@
 //! left to deliver for as long, it stops, because another node may have the records that are still missing.
 
 use millpond_core::{
+    ranges::RangeSet,
     record::Track,
     time::{Mono, Span},
 };
 
 use super::Brought;
-use crate::RangeSet;
 
 pub const TAKE_OVER: Span = Span::from_secs(10);
 /// Maximum number of other nodes' journals that one node delivers concurrently.

@@ -3,21 +3,18 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
+    ranges::RangeSet,
     record::{Class, DropRange, DropReason, Hlc, RecordKind, Track},
     time::Timestamp,
 };
 use proptest::prelude::*;
 
-use super::{
-    Brought, Delivery, Head, Lane, Receipt, Sent,
-    account::Account,
-    cloud_definitions::{Order, Outcome},
-    feed::Feed,
-};
+use super::{Brought, Delivery, Head, Lane, Receipt, Sent, account::Account, cloud_definitions::Outcome, feed::Feed};
 use crate::{
-    RangeSet,
+    definitions::order::Order,
     sites::{Answer, Question},
-    wire::{self, Record, Run},
+    wire,
+    wire::{Record, Run},
 };
 
 fn set(ranges: &[(u64, u64)]) -> RangeSet {

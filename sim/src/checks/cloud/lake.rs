@@ -11,11 +11,11 @@ use std::{
 
 use millpond_cloud::account_of;
 use millpond_core::{
+    ranges::RangeSet,
     record::{Class, Track},
     time::Timestamp,
 };
 use millpond_lake::{Commit, Filter, Source};
-use millpond_proto::RangeSet;
 
 use super::{Delivered, tables::Tables};
 use crate::{

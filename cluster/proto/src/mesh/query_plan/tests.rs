@@ -1,10 +1,8 @@
+use millpond_core::ranges::RangeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    RangeSet,
-    replication::history::{JournalInfo, Kept, Limit},
-};
+use crate::replication::history::{JournalInfo, Kept, Limit};
 
 type Ranges<'a> = &'a [(u64, u64)];
 

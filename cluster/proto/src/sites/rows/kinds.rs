@@ -27,11 +27,11 @@ use serde::{Deserialize, Serialize};
 use super::{Difference, ERASED, Key, Mark, Shelf};
 use crate::{
     identity::is_file_name,
-    sites::{
+    sharing::{
         mask::Masking,
         policy::{Filter, SharingPolicy},
     },
-    uplink::wishes::{self, Wishes},
+    uplink::{wishes, wishes::Wishes},
 };
 
 /// So many cells may lie between a site and a cloud that has its rows.

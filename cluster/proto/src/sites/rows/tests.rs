@@ -21,11 +21,14 @@ use strum::VariantArray;
 use super::*;
 use crate::{
     joined::Join,
-    sites::{
+    sharing::{
         mask::{How, Mask, Masks},
         policy::{ByDevice, Filter, SharingPolicy},
     },
-    uplink::wishes::{self, Present, Rank, Wishes},
+    uplink::{
+        wishes,
+        wishes::{Present, Rank, Wishes},
+    },
 };
 
 /// The policies that hide a device hide the last one.

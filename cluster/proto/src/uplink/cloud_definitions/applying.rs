@@ -10,7 +10,8 @@
 
 use millpond_core::time::{Mono, Span};
 
-use super::{Order, Outcome, PROBLEMS_MAX, State};
+use super::{Outcome, PROBLEMS_MAX, State};
+use crate::definitions::order::Order;
 
 /// Delay before definitions that could not be written, or that have been changed, are written again.
 const AGAIN: Span = Span::from_secs(15);

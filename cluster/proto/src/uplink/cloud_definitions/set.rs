@@ -7,7 +7,7 @@ use millpond_core::{
 };
 use serde_json::Value as Json;
 
-use super::{KINDS, Order, TEXTS_BYTES_MAX, TEXTS_MAX, Text};
+use crate::definitions::order::{KINDS, Order, TEXTS_BYTES_MAX, TEXTS_MAX, Text};
 
 /// Returns the definitions of the set, or all problems. `base` is the current set of the same sites.
 ///
@@ -36,7 +36,7 @@ pub fn definition_set(texts: Vec<Text>, base: &[Text]) -> Result<Vec<Text>, Vec<
     if problems.is_empty() && !order.is_sound() {
         problems.push(format!(
             "at most {TEXTS_MAX} definitions with {TEXTS_BYTES_MAX} bytes in total, of the kinds {}, each name once",
-            [&KINDS[..], super::ENTRY_KINDS].concat().join(", ")
+            [&KINDS[..], crate::definitions::order::ENTRY_KINDS].concat().join(", ")
         ));
     }
     if problems.is_empty() {
@@ -68,7 +68,8 @@ fn plain(text: &Text) -> Result<Text, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::head_of, *};
+    use super::*;
+    use crate::definitions::order::head_of;
 
     fn rule(name: &str, text: &str) -> Text {
         let when = "when = { type = \"threshold\", metric = \"t\", op = \">\", value = 1.0 }\n";

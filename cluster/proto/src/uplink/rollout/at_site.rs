@@ -1,7 +1,10 @@
 //! What has become of a rollout at one site, also after it was undone or a later one has come.
 
 use super::{Rollout, Rollouts};
-use crate::uplink::cloud_definitions::{State, Text, name_hash};
+use crate::{
+    definitions::order::Text,
+    uplink::cloud_definitions::{State, name_hash},
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StateAtSite {

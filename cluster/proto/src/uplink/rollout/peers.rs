@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Effect, Node, Rollout, Rollouts, Step, report::Floor};
-use crate::uplink::cloud_definitions::Knowledge;
+use crate::definitions::order::Knowledge;
 
 /// A node of a site, as one node of the cloud sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

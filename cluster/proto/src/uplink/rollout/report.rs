@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::NODES_MAX;
-use crate::uplink::cloud_definitions::{Knowledge, OWN_MAX, Outcome, PROBLEMS_MAX, Shadow, State};
+use crate::{
+    definitions::order::Knowledge,
+    uplink::cloud_definitions::{OWN_MAX, Outcome, PROBLEMS_MAX, Shadow, State},
+};
 
 /// The state of a site.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

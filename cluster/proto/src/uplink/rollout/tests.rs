@@ -3,7 +3,10 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::uplink::cloud_definitions::{Knowledge, State, Text, head_of};
+use crate::{
+    definitions::order::{Knowledge, Text, head_of},
+    uplink::cloud_definitions::State,
+};
 
 const MINUTE: i64 = 60_000;
 

@@ -10,7 +10,7 @@ use millpond_core::{
 };
 
 use super::SharingPolicy;
-use crate::sites::mask::Masking;
+use crate::sharing::mask::Masking;
 
 impl SharingPolicy {
     /// The permitted part of a row.

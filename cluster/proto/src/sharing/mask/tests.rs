@@ -15,7 +15,7 @@ use proptest::{collection::vec, prelude::*};
 
 use super::*;
 use crate::{
-    sites::policy::{Filter, SharingPolicy},
+    sharing::policy::{Filter, SharingPolicy},
     twins::Stamp,
 };
 
