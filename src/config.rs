@@ -182,7 +182,7 @@ pub fn load_definitions(files: &[PathBuf]) -> Result<Vec<Definition>, Problems> 
         .collect();
     // Only a site can check the other entries, because they may refer to its own.
     if let tree::Kind::Table(sections) = &mut tree.root.kind {
-        sections.retain(|section| millpond_proto::definitions::order::KINDS.contains(&section.key.as_str()));
+        sections.retain(|section| millpond_mesh::definitions::order::KINDS.contains(&section.key.as_str()));
     }
     // Warnings are about a node's listeners, which definitions do not have.
     read(tree, problems, |_, _, _| {}).map(|_| written)

@@ -15,11 +15,12 @@ const FEATURES: &str = "millpond-features";
 
 /// The crates from the lowest to the highest, each with those that it may depend on besides `macros` and `core`. `*`
 /// stands for all before it.
-const ARROWS: [(&str, &str); 22] = [
+const ARROWS: [(&str, &str); 23] = [
     ("macros", ""),
     ("core", ""),
     ("store", ""),
-    ("proto", ""),
+    ("mesh", ""),
+    ("link", "mesh"),
     ("broker", ""),
     ("env", ""),
     ("payload", ""),
@@ -29,13 +30,13 @@ const ARROWS: [(&str, &str); 22] = [
     ("api", "payload query"),
     ("gateway", "broker env payload query client api"),
     ("http", "env payload query client api gateway"),
-    ("actors", "env payload query client api store proto"),
+    ("actors", "env payload query client api store mesh link"),
     // Sinks read the journal of the data plane, whose supervisor restarts them.
     ("connectors", "env payload query client api store gateway lake actors"),
-    ("cluster", "env store query client api actors proto"),
-    ("firmware", "env store query api actors proto cluster"),
+    ("cluster", "env store query client api actors mesh link"),
+    ("firmware", "env store query api actors mesh link cluster"),
     ("sql", "query lake actors"),
-    ("cloud", "env store query api actors proto cluster lake sql"),
+    ("cloud", "env store query api actors mesh link cluster lake sql"),
     ("node", "*"),
     ("sim", "*"),
     ("millpond", "*"),
@@ -47,8 +48,8 @@ const OWNERS: [(&str, &str); 18] = [
     ("rmp-serde", "core"),
     ("cel", "core"),
     ("redb", "store sim"),
-    ("foca", "proto"),
-    ("automerge", "proto"),
+    ("foca", "mesh"),
+    ("automerge", "mesh"),
     ("ractor", "actors cluster"),
     ("parquet", "lake"),
     ("datafusion", "sql"),
@@ -82,7 +83,7 @@ const IMPURE: [&str; 16] = [
     "getrandom",
     "uuid",
 ];
-const PURE: [&str; 4] = ["millpond-core", "millpond-store", "millpond-proto", "millpond-broker"];
+const PURE: [&str; 5] = ["millpond-core", "millpond-store", "millpond-mesh", "millpond-link", "millpond-broker"];
 
 fn cargo(args: &[&str]) -> String {
     run(Command::new(env!("CARGO")).args(args).arg("--offline").current_dir(env!("CARGO_MANIFEST_DIR")))
@@ -187,11 +188,11 @@ fn pure_crates_can_name_no_runtime_network_or_clock() {
     for name in PURE {
         for dependency in &dependencies[name] {
             // foca gets its randomness from outside, by `rand`'s traits. Without features, that crate has no source.
-            let lent = name == "millpond-proto" && dependency == "rand";
+            let lent = name == "millpond-mesh" && dependency == "rand";
             assert!(lent || !IMPURE.contains(&dependency.as_str()), "{name} must not name {dependency}");
         }
     }
-    for root in ["actors/core/src", "actors/store/src", "actors/broker/src", "cluster/proto/src"] {
+    for root in ["actors/core/src", "actors/store/src", "actors/broker/src", "cluster/mesh/src", "cluster/link/src"] {
         sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(root), &mut |path, text| {
             if path.ends_with("tests.rs") || path.ends_with("testing.rs") {
                 return;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millpond_actors::monitoring::traces::{OpenSpan, Step, Tracer, WAITING_MAX};
 use millpond_core::{ids::Seq, trace::TraceContext};
-use millpond_proto::uplink::{Lane, Receipt, Sent};
+use millpond_link::uplink::{Lane, Receipt, Sent};
 use parking_lot::Mutex;
 
 /// Spans end with the acknowledgement of their delivery, or as interrupted with the stream.

@@ -1,6 +1,6 @@
 //! The identity of this node: its files, the enrollment protocol, and certificates for listeners.
 //!
-//! [`millpond_proto::identity`] defines certificates and decides who gets one.
+//! [`millpond_mesh::identity`] defines certificates and decides who gets one.
 
 mod enrollment_server;
 pub mod files;
@@ -16,8 +16,8 @@ use millpond_core::{
     ids::{Incarnation, Origin},
     time::{Span, Timestamp},
 };
-use millpond_proto::shared::sealing::Secret;
-pub use millpond_proto::{
+use millpond_mesh::shared::sealing::Secret;
+pub use millpond_mesh::{
     identity::*,
     sharing::{
         mask::{How, Mask, Masks},

@@ -36,10 +36,8 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Mono};
-use millpond_proto::{
-    replication::JournalId,
-    uplink::{Brought, beat},
-};
+use millpond_link::uplink::{Brought, beat};
+use millpond_mesh::replication::JournalId;
 use parking_lot::{Mutex, MutexGuard};
 use ractor::{Actor, ActorRef};
 use tokio::sync::{mpsc, oneshot};

@@ -1,24 +1,21 @@
-//! Compares this node's journal with the replicas that other nodes have of it. See [`millpond_proto::lineage`].
+//! Compares this node's journal with the replicas that other nodes have of it. See [`millpond_mesh::lineage`].
 
 use std::ops::ControlFlow;
 
-use crate::mesh::MeshMsg;
 use millpond_actors::DataPlaneHandle;
 use millpond_core::{
     epoch::EpochId,
-    ids::Seq,
-    ids::device_hash,
+    ids::{Seq, device_hash},
     ranges::RangeSet,
     record::{Class, Hlc},
 };
 use millpond_env::Env;
-use millpond_proto::{
-    lineage::Fork,
-    lineage::{PROBES_MAX, Relation, Search, Stamp},
-};
+use millpond_mesh::lineage::{Fork, PROBES_MAX, Relation, Search, Stamp};
 use millpond_store::{ReadError, Reader, TIMELINE};
 use ractor::ActorRef;
 use rand::RngExt;
+
+use crate::mesh::MeshMsg;
 
 /// For each number, the newest record up to it. Blocks.
 ///

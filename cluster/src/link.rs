@@ -32,11 +32,11 @@ use millpond_api::{
 };
 use millpond_core::time::Span;
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_link::{
     sites::{Answer, QUESTION_BYTES_MAX, Question},
     uplink::budget::Lane,
-    wire,
 };
+use millpond_mesh::wire;
 use millpond_query::ApiError;
 
 pub(crate) use self::receiving::Receiving;

@@ -1,6 +1,6 @@
 //! The mesh connects this node with the other nodes of its site.
 //!
-//! [`MeshCore`](millpond_proto::mesh::MeshCore) makes all decisions. One actor owns it, passes it what happens and
+//! [`MeshCore`](millpond_mesh::mesh::MeshCore) makes all decisions. One actor owns it, passes it what happens and
 //! carries out its effects. Each peer has an actor that pushes, fetches and serves records, and
 //! each replica has a worker that writes. None of them blocks the data plane, except for
 //! acknowledgements that must wait for the site (`ack = "site"`).
@@ -75,7 +75,7 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::{Publisher, audit::AuditApi, broker::SiteBroker, peers::PeerApi};
 use millpond_core::{definitions::DefinitionSet, time::Span};
 use millpond_env::{Boxed, Env, catalog::Register};
-use millpond_proto::{documents::Kind, identity::Known};
+use millpond_mesh::{documents::Kind, identity::Known};
 use millpond_query::budget::Budgets;
 use ractor::{Actor, ActorRef, ActorStatus};
 use rustls::crypto::CryptoProvider;

@@ -1,10 +1,10 @@
-//! Carries out the [steps](millpond_proto::timelines::steps) that move records between the replicas of a journal and of its
+//! Carries out the [steps](millpond_mesh::timelines::steps) that move records between the replicas of a journal and of its
 //! branches.
 
 use std::{collections::BTreeMap, io};
 
 use millpond_core::epoch::Timeline;
-use millpond_proto::{
+use millpond_mesh::{
     replication::JournalId,
     timelines::{Step, displaced, steps},
 };

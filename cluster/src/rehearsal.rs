@@ -2,11 +2,10 @@
 //! after years.
 
 use millpond_core::time::Span;
-use millpond_proto::documents::OPS_MAX;
-
-pub use crate::transport::Dialect;
+use millpond_mesh::documents::OPS_MAX;
 
 use crate::identity::VALID;
+pub use crate::transport::Dialect;
 
 /// The default is what every node in production uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@
 //! folder per site, and are read only for queries that name the site.
 //!
 //! Invariants
-//! 1. Records that leave have passed [`Filter`](millpond_proto::sharing::policy::Filter) with the policy for their receiver.
+//! 1. Records that leave have passed [`Filter`](millpond_mesh::sharing::policy::Filter) with the policy for their receiver.
 //!    A change of the policy ends the deliveries under the earlier one.
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
@@ -47,12 +47,11 @@ use millpond_core::{
     window::WindowSpec,
 };
 use millpond_env::{Env, catalog::Register};
-use millpond_proto::{
-    replication::JournalId,
-    sharing::policy::SharingPolicy,
+use millpond_link::{
     sites::{WINDOWS_MAX, contact::Contact},
     uplink::{cloud_definitions::Outcome, progress::Progress},
 };
+use millpond_mesh::{replication::JournalId, sharing::policy::SharingPolicy};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
 use ractor::ActorRef;

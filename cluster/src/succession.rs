@@ -14,7 +14,7 @@ use std::{io, sync::Arc};
 use millpond_actors::{STORE_FILE, log_device};
 use millpond_core::ids::{Incarnation, Origin, Seq};
 use millpond_env::Disk;
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_store::{OpenDevice, RepairError, SuccessionError, Table, merge_log, retire, succeed};
 use serde::{Deserialize, Serialize};
 

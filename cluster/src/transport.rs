@@ -36,8 +36,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     sync::{
         Arc,
-        atomic::AtomicBool,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -49,8 +48,8 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, Marks};
-pub use millpond_proto::wire::Dialect;
-use millpond_proto::{
+pub use millpond_mesh::wire::Dialect;
+use millpond_mesh::{
     identity::Subject,
     links::clones::{Cloned, Clones, Refusal},
     wire,
@@ -476,7 +475,7 @@ async fn handshake(shared: Arc<Shared>, incoming: Incoming) {
         shared.state.lock().strangers -= 1;
         return;
     }
-    if protocol_of(&connection).as_deref() == Some(millpond_proto::sites::ALPN) {
+    if protocol_of(&connection).as_deref() == Some(millpond_link::sites::ALPN) {
         let admitted = site_link::welcome(&shared, &connection);
         shared.state.lock().strangers -= 1;
         return match admitted {

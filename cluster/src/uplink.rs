@@ -24,8 +24,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_link::{
     sites::Answer,
     uplink::{
         Brought,
@@ -33,6 +32,7 @@ use millpond_proto::{
         offline_time::{Endurance, Stock},
     },
 };
+use millpond_macros::boxed_async;
 use tokio_util::sync::CancellationToken;
 
 use self::refill::Refiller;

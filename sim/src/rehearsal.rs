@@ -21,8 +21,8 @@ use millpond_cluster::{identity::Trusted, mesh};
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Env;
 use millpond_lake::{Lakes, Options as LakeOptions};
+use millpond_mesh::sharing::policy::SharingPolicy;
 use millpond_node::config::Config;
-use millpond_proto::sharing::policy::SharingPolicy;
 use millpond_store::{OpenDevice, Options as StoreOptions, ReplicaStore, Store, with_log};
 
 use self::agenda::{Agenda, Todo};

@@ -3,7 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "`fuzz_target!` writes a file")]
 
 use millpond_core::time::Mono;
-use millpond_proto::address::{Keeper, PACKET_BYTES, Standing, Station, TICK};
+use millpond_mesh::address::{Keeper, PACKET_BYTES, Standing, Station, TICK};
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let own = Station { hardware: [2, 0, 0, 0, 0, 1], ip: [10, 0, 0, 1].into() };

@@ -14,7 +14,7 @@ use std::{
 
 use libfuzzer_sys::fuzz_target;
 use millpond_core::{ids::Origin, time::Mono};
-use millpond_proto::documents::{Documents, Effect, Input, Kind};
+use millpond_mesh::documents::{Documents, Effect, Input, Kind};
 use sha2::{Digest, Sha256};
 
 const ME: Origin = Origin([1; 16]);

@@ -4,7 +4,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use millpond_core::{ids::Origin, time::Mono};
-use millpond_proto::membership::{Config, Input, Member, Membership};
+use millpond_mesh::membership::{Config, Input, Member, Membership};
 use rand::{SeedableRng, rngs::StdRng};
 
 fuzz_target!(|data: &[u8]| {
@@ -16,5 +16,5 @@ fuzz_target!(|data: &[u8]| {
         membership.handle(now, Input::Datagram { from: Origin([2; 16]), bytes }, &mut effects);
         membership.handle(now, Input::Tick, &mut effects);
     }
-    assert!(membership.members().count() <= millpond_proto::membership::MEMBERS_MAX);
+    assert!(membership.members().count() <= millpond_mesh::membership::MEMBERS_MAX);
 });

@@ -22,7 +22,7 @@ use millpond_core::{
     value::Value,
     window::{LateEvent, Pane, Panes, Slicer, WindowSpec, decode_panes, encode_panes, merge_shares},
 };
-use millpond_proto::{
+use millpond_mesh::{
     commands,
     twins::{Reported, Stamp, delta},
 };

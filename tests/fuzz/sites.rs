@@ -13,12 +13,12 @@ use millpond_core::{
     time::Timestamp,
     window::WindowSpec,
 };
-use millpond_proto::{
+use millpond_link::sites::{
+    Answer, Question,
+    rows::{Compare, Comparison, Days, Differing, Row, Settled},
+};
+use millpond_mesh::{
     sharing::policy::{ByDevice, Filter, SharingPolicy},
-    sites::{
-        Answer, Question,
-        rows::{Compare, Comparison, Days, Differing, Row, Settled},
-    },
     timelines::{Teller, Timelines, Told, steps},
     wire,
     wire::Record,
@@ -50,7 +50,7 @@ fuzz_target!(|data: &[u8]| {
         }
         Some(Answer::Nodes(nodes)) => {
             let kept = nodes.replacing(&Default::default());
-            assert!(kept.further("mill", &[]).iter().all(|address| millpond_proto::identity::is_address(address)));
+            assert!(kept.further("mill", &[]).iter().all(|address| millpond_mesh::identity::is_address(address)));
         }
         Some(Answer::Timelines(kept)) => learn(kept.into_iter().flatten().map(|kept| kept.timeline).collect()),
         Some(

@@ -5,12 +5,11 @@
 
 use libfuzzer_sys::fuzz_target;
 use millpond_core::record::Track;
-use millpond_proto::{
-    definitions::order::Order,
+use millpond_link::{
     sites::{Answer, Question},
     uplink::{Brought, Delivery, Receipt, Sent, cloud_definitions::Outcome},
-    wire,
 };
+use millpond_mesh::{definitions::order::Order, wire};
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((kind, bytes)) = bytes.split_first() else { return };

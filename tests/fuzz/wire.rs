@@ -10,7 +10,7 @@ use millpond_core::{
     record::Track,
     time::Mono,
 };
-use millpond_proto::{
+use millpond_mesh::{
     membership::Member,
     replication::{Effect, FetchEnd, Input, JournalId, Replication, RunKey, Settings},
     wire::{self, Message, Reply, Request},

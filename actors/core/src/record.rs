@@ -27,7 +27,7 @@ pub enum RecordKind {
     DropRange = 5,
     /// Devices whose home node this becomes: MessagePack of `Vec<Home>`.
     Homes = 6,
-    /// Reported states of devices: MessagePack of `Vec<(device, millpond_proto::twins::Reported)>`.
+    /// Reported states of devices: MessagePack of `Vec<(device, millpond_mesh::twins::Reported)>`.
     Twin = 7,
     /// Events of this journal that count in another one: MessagePack of `Vec<LeftOut>`.
     LeftOut = 8,

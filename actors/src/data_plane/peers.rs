@@ -10,7 +10,7 @@ use millpond_core::{
     time::Timestamp,
     window,
 };
-use millpond_proto::joined::{Key, Kind};
+use millpond_mesh::joined::{Key, Kind};
 use millpond_query::ApiError;
 use millpond_store::Put;
 

@@ -8,7 +8,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     window::encode_panes,
 };
-use millpond_proto::twins::REPORTS;
+use millpond_mesh::twins::REPORTS;
 use millpond_store::{Reader, RecordRef, history::Eraser};
 
 /// Records may still arrive, from a device or from a node that was away. So passes repeat.

@@ -8,7 +8,7 @@ use millpond_core::{
     alert::{Alert, AlertState},
     time::{Span, Timestamp},
 };
-use millpond_proto::joined::Join;
+use millpond_mesh::joined::Join;
 use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 

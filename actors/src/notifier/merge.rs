@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use millpond_core::{alert::Notification, ids::Origin, record, time::Timestamp};
-use millpond_proto::joined::{Key, Kind};
+use millpond_mesh::joined::{Key, Kind};
 use millpond_store::{Put, ReadError, Reader};
 use serde::de::DeserializeOwned;
 
@@ -14,9 +14,9 @@ use super::{
     outbox::OUTBOX,
     status::RECEIVERS,
 };
-use crate::site::names;
 use crate::site::{
     logbook::NOTES,
+    names,
     positions::POSITIONS,
     rows::{CORRECTIONS, PLANT, news, put_plant, stored_key},
     wishes::WISHES,
@@ -94,7 +94,7 @@ impl<'a> Merge<'a> {
                 self.puts.extend(crate::site::descriptions::put_if_new(self.reader, theirs)?);
             }
             Kind::Wish => {
-                let Some(theirs) = self.decode::<millpond_proto::uplink::wishes::Row>(value) else { return Ok(()) };
+                let Some(theirs) = self.decode::<millpond_link::uplink::wishes::Row>(value) else { return Ok(()) };
                 if theirs.key() != key {
                     self.malformed += 1;
                     return Ok(());

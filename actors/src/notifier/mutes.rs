@@ -2,7 +2,7 @@
 //! and the API read.
 
 use millpond_core::{alert::Alert, plant::Plant, schema::Pattern, time::Timestamp};
-use millpond_proto::joined::Join;
+use millpond_mesh::joined::Join;
 use millpond_store::{Put, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! What a receiver said last. It is a row of the store, so that it survives a restart.
 
 use millpond_core::time::Timestamp;
-use millpond_proto::joined::Join;
+use millpond_mesh::joined::Join;
 use millpond_store::{Put, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use millpond_core::plant::ledger;
-use millpond_proto::joined::Join;
+use millpond_mesh::joined::Join;
 use millpond_query::ApiError;
 use millpond_store::{RowKind, Rows};
 use serde::{Deserialize, Serialize};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::time::Span;
+use millpond_mesh::joined::Join;
 pub use millpond_payload::names::Reservation;
 use millpond_payload::names::{Stage, Stored, Undecided};
-use millpond_proto::joined::Join;
 use millpond_query::ApiError;
 use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use serde::{Deserialize, Serialize};

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millpond_core::{dead_letter::DeadLetter, ids::Origin, time::Timestamp};
-use millpond_proto::joined::Join;
+use millpond_mesh::joined::Join;
 use millpond_store::{RowKind, Rows};
 use serde::{Deserialize, Serialize};
 

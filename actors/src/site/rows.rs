@@ -1,4 +1,4 @@
-//! Connects the [joined table](millpond_proto::joined) with the store: the journal passes every commit through it, and
+//! Connects the [joined table](millpond_mesh::joined) with the store: the journal passes every commit through it, and
 //! the mesh sends what it decides.
 
 #[cfg(test)]
@@ -15,12 +15,9 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
+use millpond_link::{sites, uplink::wishes};
+use millpond_mesh::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
 use millpond_payload::{guesses::Guesses, names::Names};
-use millpond_proto::{
-    joined::{Births, Change, Join, Key, Kind, LinkId, Table},
-    sites,
-    uplink::wishes,
-};
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use rand::RngExt;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_api::tenants::SiteOfCloud;
 use millpond_core::ids::device_hash;
-use millpond_proto::shared::{CLOUD_SITES, Entries};
+use millpond_mesh::shared::{CLOUD_SITES, Entries};
 use millpond_query::DEFAULT_TENANT;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};

@@ -1,12 +1,10 @@
-//! Stores [wishes](millpond_proto::uplink::wishes) as shared rows.
+//! Stores [wishes](millpond_link::uplink::wishes) as shared rows.
 
 use std::collections::BTreeMap;
 
 use millpond_core::record;
-use millpond_proto::{
-    joined::Join,
-    uplink::wishes::{Book, Row},
-};
+use millpond_link::uplink::wishes::{Book, Row};
+use millpond_mesh::joined::Join;
 use millpond_query::ApiError;
 use millpond_store::{Put, RowKind, Rows};
 use parking_lot::RwLock;

@@ -9,8 +9,8 @@ use millpond_api::cloud::{
 use millpond_cluster::intake::JournalBalance;
 use millpond_core::record::Class;
 use millpond_lake::{Commit, File, Lake, Tier, results::noun};
+use millpond_link::uplink::account::Balance;
 use millpond_macros::boxed_async;
-use millpond_proto::uplink::account::Balance;
 use millpond_query::{ApiError, budget::Meter, scope::Scope, sql::SqlAnswer, tables::Purpose, warnings::Warnings};
 
 use crate::{Cloud, archive::Archive, fleet, peers::LEDGERS};

@@ -24,7 +24,7 @@ use millpond_cluster::intake::Resent;
 use millpond_core::{content, record::Class, time::Span};
 use millpond_env::{Env, Mono, catalog::Register};
 use millpond_lake::{Lake, LakeError, Lakes, Misplaced, Remains, Source, Tombstone, results::noun};
-use millpond_proto::{replication::JournalId, wire::Record};
+use millpond_mesh::{replication::JournalId, wire::Record};
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntGauge};
 

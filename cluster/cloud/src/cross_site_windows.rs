@@ -30,7 +30,7 @@ use millpond_core::{
     time::{Mono, Span, Timestamp},
 };
 use millpond_env::{Encoding, StateFile};
-use millpond_proto::{replication::JournalId, wire::Record};
+use millpond_mesh::{replication::JournalId, wire::Record};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
 

@@ -18,7 +18,7 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_macros::boxed_async;
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_store::history::{Eraser, Erasing};
 
 use crate::{Context, archive::source_of};

@@ -13,7 +13,7 @@ use millpond_core::{
     record::RecordKind,
     time::Timestamp,
 };
-use millpond_proto::twins::{REPORTS, Reported};
+use millpond_mesh::twins::{REPORTS, Reported};
 use millpond_store::ReadError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;

@@ -8,11 +8,9 @@ use millpond_api::{
 };
 use millpond_cluster::identity::{Predecessor, Terms};
 use millpond_core::{alert::AlertState, record::Class, time::Span};
+use millpond_link::uplink::wishes::{End, Row};
 use millpond_macros::boxed_async;
-use millpond_proto::{
-    sharing::policy::PublicPolicy,
-    uplink::wishes::{End, Row},
-};
+use millpond_mesh::sharing::policy::PublicPolicy;
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning},

@@ -13,8 +13,9 @@ use millpond_core::{
     record,
     time::Span,
 };
+use millpond_link::uplink::wishes::Row;
 use millpond_macros::boxed_async;
-use millpond_proto::{commands::OPEN_MAX, twins::delta, uplink::wishes::Row};
+use millpond_mesh::{commands::OPEN_MAX, twins::delta};
 use millpond_query::{ApiError, Json};
 use serde_json::json;
 use tokio::sync::Notify;

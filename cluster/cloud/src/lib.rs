@@ -53,7 +53,6 @@ mod wishes;
 
 use std::sync::Arc;
 
-pub use self::peers::REPORTS_FILE;
 use millpond_actors::{DataPlaneHandle, site::tenants::Tenants, supervision::Inbox};
 use millpond_api::{alerts::AlertApi, tenants::SiteOfCloud};
 pub use millpond_cluster::intake::{ACCOUNT, account_of};
@@ -68,11 +67,12 @@ use millpond_env::{Boxed, StateFileError, catalog::Register};
 pub use millpond_lake::Owner;
 use millpond_lake::{LakeError, Lakes, ObjectStore, Options};
 use millpond_macros::boxed_async;
-use millpond_proto::{replication::JournalId, shared::sealing::Keyring, wire::Record};
+use millpond_mesh::{replication::JournalId, shared::sealing::Keyring, wire::Record};
 use millpond_query::ApiError;
 use millpond_store::ReadError;
 use tokio_util::sync::CancellationToken;
 
+pub use self::peers::REPORTS_FILE;
 use crate::{
     archive::{Archive, Archiver, Keeper},
     context::{Actors, Context},

@@ -16,8 +16,8 @@ use millpond_api::{
 use millpond_cluster::intake::SinksOfPeer;
 use millpond_core::{ids::Origin, time::Span};
 use millpond_env::{Encoding, Env, StateFile};
+use millpond_link::uplink::buckets::Buckets;
 use millpond_macros::boxed_async;
-use millpond_proto::uplink::buckets::Buckets;
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 

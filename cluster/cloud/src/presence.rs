@@ -7,7 +7,7 @@ use millpond_core::{
     ids::Origin,
     time::{Mono, Span, Timestamp},
 };
-use millpond_proto::uplink::buckets::Buckets;
+use millpond_link::uplink::buckets::Buckets;
 use millpond_query::warnings::{Missing, Warning};
 use serde::{Deserialize, Serialize};
 

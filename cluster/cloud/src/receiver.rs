@@ -15,12 +15,11 @@ use millpond_core::{
     ids::{Origin, Seq},
     record::Class,
 };
+use millpond_link::{sites::Question, uplink::wishes::Wishes};
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     lineage::Stamp,
     replication::{JournalId, RunKey},
-    sites::Question,
-    uplink::wishes::Wishes,
     wire::Record,
 };
 use millpond_query::{ApiError, Json, Query, warnings::Listed};

@@ -15,9 +15,9 @@ use millpond_core::{
     window::Pane,
 };
 use millpond_lake::records::{self, Archived, Content, Wanted};
-use millpond_proto::{
+use millpond_link::sites::Answer;
+use millpond_mesh::{
     replication::RunKey,
-    sites::Answer,
     wire,
     wire::{RUN_BYTES_MAX, Record, Run},
 };

@@ -25,11 +25,11 @@ use millpond_actors::supervision::{Inbox, Mailbox, Published, Subject, View};
 use millpond_api::cloud::AppliedDefinitions;
 use millpond_core::time::Span;
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
+use millpond_link::uplink::rollout::{Effect, Rollouts};
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     definitions::order::{Knowledge, Order, Text},
     shared::sealing::Keyring,
-    uplink::rollout::{Effect, Rollouts},
 };
 use millpond_query::ApiError;
 use tokio::sync::Notify;

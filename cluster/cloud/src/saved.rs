@@ -24,7 +24,7 @@ use millpond_core::{
     record::{self, Class, Hlc, LeftOut, RecordKind},
     time::{Span, Timestamp},
 };
-use millpond_proto::lineage::Stamp;
+use millpond_mesh::lineage::Stamp;
 use millpond_store::{Put, ReadError, Reader, RecordRef, RowKind};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

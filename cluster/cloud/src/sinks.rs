@@ -10,7 +10,7 @@ use millpond_cluster::intake::{Row, SinkKey, SinkProgress, SinksOfPeer};
 use millpond_core::{ids::Seq, record::Class};
 use millpond_env::{Encoding, Env, StateFile};
 use millpond_macros::boxed_async;
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 
 use crate::Cloud;
 

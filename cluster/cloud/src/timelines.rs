@@ -9,7 +9,7 @@ use millpond_core::{
     record::Class,
 };
 use millpond_lake::{LakeError, Source};
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 
 use crate::Context;
 

@@ -1,4 +1,4 @@
-//! The cloud's side of the [wishes](millpond_proto::uplink::wishes) for the devices of its sites. They are shared rows of the
+//! The cloud's side of the [wishes](millpond_link::uplink::wishes) for the devices of its sites. They are shared rows of the
 //! cloud's own site, so all its nodes have them.
 
 use std::sync::Arc;
@@ -10,12 +10,9 @@ use millpond_api::{
 };
 use millpond_core::time::Span;
 use millpond_env::{Encoding, StateFile};
+use millpond_link::uplink::wishes::{Rank, Row, Wishes};
 use millpond_macros::boxed_async;
-use millpond_proto::{
-    devices::check_name,
-    joined::Join,
-    uplink::wishes::{Rank, Row, Wishes},
-};
+use millpond_mesh::{devices::check_name, joined::Join};
 use millpond_query::{ApiError, Json};
 
 use crate::{Context, instructions};

@@ -8,7 +8,7 @@ use millpond_actors::DataPlaneHandle;
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::{duty::Duty, time::Span};
 use millpond_env::Interface;
-use millpond_proto::address::{self, Effect, Keeper, PACKET_BYTES, Standing, Station};
+use millpond_mesh::address::{self, Effect, Keeper, PACKET_BYTES, Standing, Station};
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 

@@ -51,7 +51,7 @@ use millpond_core::{
 };
 use millpond_gateway::{auth::Auth, broker::Broker};
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     mesh::DefinitionEdits,
     shared::{self, QUARANTINE},
 };

@@ -62,7 +62,7 @@ use millpond_gateway::{
     mqtt,
 };
 use millpond_http as http;
-use millpond_proto::{definitions, shared::sealing::Keyring};
+use millpond_mesh::{definitions, shared::sealing::Keyring};
 use millpond_query::{ApiError, budget::Budgets, tables::Tables};
 use prometheus::Registry;
 use rustls::crypto::CryptoProvider;

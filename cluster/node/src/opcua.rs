@@ -13,7 +13,7 @@ use millpond_connectors::sources::opcua::{
     folder::{self, Changes, Site},
 };
 use millpond_core::time::Span;
-use millpond_proto::{
+use millpond_mesh::{
     mesh::DefinitionEdits,
     shared::{Entries, TRUSTED_SERVERS},
 };

@@ -20,7 +20,7 @@ use millpond_api::{
 use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::time::Span;
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_query::{ApiError, DEFAULT_TENANT, scope::Scope};
 
 use crate::configuration::Configuration;

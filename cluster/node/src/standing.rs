@@ -1,5 +1,7 @@
 //! What a starting node finds on its disk about its site: who it is, and what the site has configured.
 
+use std::sync::Arc;
+
 use millpond_actors::{
     LOG_FILE, OpenJournal, STORE_FILE, StartError, device,
     migrate::{self, EARLIER_LOG_FILE},
@@ -12,9 +14,8 @@ use millpond_cluster::{
 };
 use millpond_core::{ids::Incarnation, level, level::Start};
 use millpond_env::{Disk, Env};
-use millpond_proto::{definitions::Texts, replication::JournalId};
+use millpond_mesh::{definitions::Texts, replication::JournalId};
 use millpond_store::is_blank;
-use std::sync::Arc;
 
 use crate::{
     OpenError,

@@ -9,7 +9,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Disk, Env, StdRng};
-use millpond_proto::{
+use millpond_mesh::{
     identity::{Known, Trusted, hash_for_site, hashes_for_nodes},
     sharing::policy::SharingPolicy,
 };

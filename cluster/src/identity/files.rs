@@ -45,7 +45,7 @@ use millpond_core::{
     time::Timestamp,
 };
 use millpond_env::Disk;
-use millpond_proto::{identity::Known, shared::sealing::Secret};
+use millpond_mesh::{identity::Known, shared::sealing::Secret};
 use rustls::pki_types::CertificateDer;
 
 use super::{

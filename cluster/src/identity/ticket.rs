@@ -3,7 +3,7 @@
 use millpond_actors::site::tenants::{Assignment, Tenants};
 use millpond_core::problem::is_name;
 use millpond_env::Disk;
-use millpond_proto::sharing::policy::SharingPolicy;
+use millpond_mesh::sharing::policy::SharingPolicy;
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_env::Disk;
-use millpond_proto::{
+use millpond_mesh::{
     identity::pem,
     shared::{
         mirror,

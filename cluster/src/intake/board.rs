@@ -6,7 +6,8 @@ use millpond_core::{
     ids::{Incarnation, Seq},
     record::Track,
 };
-use millpond_proto::{replication::JournalId, uplink::intake::Holding};
+use millpond_link::uplink::intake::Holding;
+use millpond_mesh::replication::JournalId;
 use millpond_store::Reader;
 
 /// A journal with its site.

@@ -1,4 +1,4 @@
-//! Reads the results of a site, and passes them to the receiver in [causal order](millpond_proto::uplink::causal_order).
+//! Reads the results of a site, and passes them to the receiver in [causal order](millpond_link::uplink::causal_order).
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
@@ -9,11 +9,8 @@ use millpond_core::{
     record::Class,
     time::Span,
 };
-use millpond_proto::{
-    replication::JournalId,
-    uplink::causal_order::{Applied, Progress, select},
-    wire::Record,
-};
+use millpond_link::uplink::causal_order::{Applied, Progress, select};
+use millpond_mesh::{replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader, RecordRef};
 use ractor::ActorRef;
 use tokio::sync::{Notify, oneshot};

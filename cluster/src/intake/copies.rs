@@ -17,11 +17,11 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Mono;
+use millpond_link::uplink::{Sent, intake::Holding};
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     identity::is_file_name,
     timelines::{Extent, Told},
-    uplink::{Sent, intake::Holding},
 };
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};

@@ -10,13 +10,9 @@ use millpond_core::{
     record::Class,
     time::Span,
 };
+use millpond_link::uplink::account::{Account, Balance};
 use millpond_macros::boxed_async;
-use millpond_proto::{
-    lineage::Stamp,
-    replication::JournalId,
-    uplink::account::{Account, Balance},
-    wire::Record,
-};
+use millpond_mesh::{lineage::Stamp, replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader, Retention};
 use tokio::sync::OwnedSemaphorePermit;
 

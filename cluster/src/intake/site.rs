@@ -16,15 +16,15 @@ use millpond_core::{
     window::WindowSpec,
 };
 use millpond_env::Mono;
-use millpond_proto::{
+use millpond_link::uplink::{
+    Brought, Delivery, JOURNALS_MAX, Lane, RANGES_MAX, Receipt, Sent,
+    account::Account,
+    causal_order::Applied,
+    intake::{Holding, Intake, Next, Waiting},
+};
+use millpond_mesh::{
     replication::JournalId,
     timelines::{Extent, Told},
-    uplink::{
-        Brought, Delivery, JOURNALS_MAX, Lane, RANGES_MAX, Receipt, Sent,
-        account::Account,
-        causal_order::Applied,
-        intake::{Holding, Intake, Next, Waiting},
-    },
     wire::Record,
 };
 use millpond_store::{

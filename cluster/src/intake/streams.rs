@@ -8,14 +8,11 @@ use millpond_core::{
     ids::{Origin, Seq},
     time::Span,
 };
-use millpond_proto::{
-    lineage::PROBES_MAX,
-    replication::JournalId,
-    sharing::policy::class_of,
+use millpond_link::{
     sites::{Answer, Question},
     uplink::{Delivery, Lane, Receipt, Sent},
-    wire,
 };
+use millpond_mesh::{lineage::PROBES_MAX, replication::JournalId, sharing::policy::class_of, wire};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::{

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use millpond_env::{Env, Worker};
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use tokio::sync::{Semaphore, oneshot};
 
 pub struct Threads {

@@ -10,7 +10,8 @@ use millpond_actors::{
 use millpond_api::calls::{Call, Handlers};
 use millpond_core::{ids::Origin, window::WindowSpec};
 use millpond_env::Env;
-use millpond_proto::{identity::is_file_name, sites::WINDOWS_MAX};
+use millpond_link::sites::WINDOWS_MAX;
+use millpond_mesh::identity::is_file_name;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 

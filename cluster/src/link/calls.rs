@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millpond_api::calls::{self, CallError};
 use millpond_core::record;
-use millpond_proto::sites::{Answer, Question};
+use millpond_link::sites::{Answer, Question};
 use millpond_query::ApiError;
 
 use crate::link::BUSY;

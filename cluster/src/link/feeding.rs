@@ -10,12 +10,14 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Mono;
-use millpond_proto::{
+use millpond_link::{
+    sites::Question,
+    uplink::{Delivery, Head, Lane, Receipt, beat::Beat, feed::Feed, holdback::Holdback, pace::Pace, reports::Reports},
+};
+use millpond_mesh::{
     replication::JournalId,
     sharing::policy::{ByDevice, Filter},
-    sites::Question,
     timelines::Part,
-    uplink::{Delivery, Head, Lane, Receipt, beat::Beat, feed::Feed, holdback::Holdback, pace::Pace, reports::Reports},
     wire,
 };
 use millpond_store::Reader;

@@ -1,4 +1,4 @@
-//! Delivers to a node of another site that has [invited](millpond_proto::sites::invitation) this one.
+//! Delivers to a node of another site that has [invited](millpond_link::sites::invitation) this one.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
@@ -11,15 +11,15 @@ use millpond_core::{
     window::WindowSpec,
 };
 use millpond_env::Env;
-use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_link::{
     sites::{
         Answer,
         invitation::{CatchUp, Invitation, Offered, Report, Standing},
     },
     uplink::{Brought, nodes::CloudNodes},
-    wire,
 };
+use millpond_macros::boxed_async;
+use millpond_mesh::wire;
 use tokio_util::sync::CancellationToken;
 
 use super::{

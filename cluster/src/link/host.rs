@@ -13,16 +13,16 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_link::{
     sites::{
         Answer, Question,
         contact::Contact,
         invitation::{Invitation, Report},
     },
     uplink::nodes::CloudNodes,
-    wire,
 };
+use millpond_macros::boxed_async;
+use millpond_mesh::wire;
 use tokio_util::sync::DropGuard;
 
 use super::journals::TIMEOUT;

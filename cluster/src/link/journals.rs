@@ -13,8 +13,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{ids::Seq, packing::Reach, ranges::RangeSet, record::Track, time::Span};
 use millpond_env::Env;
-use millpond_proto::{
-    replication::JournalId,
+use millpond_link::{
     sites::{Answer, Question, VERSION},
     uplink::{
         Brought, Lane,
@@ -24,6 +23,7 @@ use millpond_proto::{
         takeover::{Finished, TAKEN_OVER_MAX},
     },
 };
+use millpond_mesh::replication::JournalId;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 

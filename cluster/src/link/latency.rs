@@ -8,7 +8,7 @@ use millpond_core::{
     record::{RecordKind, Track},
     time::Timestamp,
 };
-use millpond_proto::wire::{Run, Stored};
+use millpond_mesh::wire::{Run, Stored};
 use parking_lot::Mutex;
 
 pub(super) struct UplinkLatency {

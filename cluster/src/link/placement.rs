@@ -1,4 +1,4 @@
-//! Agrees with a receiver on the [journal in which it keeps each record](millpond_proto::timelines::cloud).
+//! Agrees with a receiver on the [journal in which it keeps each record](millpond_mesh::timelines::cloud).
 
 use millpond_core::{
     epoch::Timeline,
@@ -8,13 +8,15 @@ use millpond_core::{
     record::{Class, Track},
     time::{Mono, Span},
 };
-use millpond_proto::{
+use millpond_link::{
+    sites::{Answer, Question},
+    uplink::Brought,
+};
+use millpond_mesh::{
     lineage::Fork,
     mesh::InCloud,
     replication::JournalId,
-    sites::{Answer, Question},
     timelines::{Extent, Part, Told, cloud::Offer, parts},
-    uplink::Brought,
     wire,
 };
 

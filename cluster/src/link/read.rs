@@ -8,10 +8,10 @@ use millpond_core::{
     record::{Class, Track},
     summary::Head,
 };
-use millpond_proto::{
+use millpond_link::uplink::Sent;
+use millpond_mesh::{
     replication::{JournalId, RunKey},
     sharing::policy::Filter,
-    uplink::Sent,
     wire::{FRAME_BYTES_MAX, Run},
 };
 use millpond_store::{ReadError, Reader};

@@ -10,12 +10,12 @@ use millpond_api::{
     other_sites,
 };
 use millpond_core::{ids::Origin, record::Class};
-use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_link::{
     sites::{Answer, Question},
     uplink::wishes::Wishes,
-    wire,
 };
+use millpond_macros::boxed_async;
+use millpond_mesh::wire;
 use millpond_query::{ApiError, Json};
 use prometheus::IntCounter;
 

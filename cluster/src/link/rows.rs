@@ -1,4 +1,4 @@
-//! The sender's side of the [joined rows](millpond_proto::sites::rows): it keeps the receiver's shelves up with its own, and
+//! The sender's side of the [joined rows](millpond_link::sites::rows): it keeps the receiver's shelves up with its own, and
 //! gets back what it has lost.
 
 use std::{
@@ -12,7 +12,7 @@ use std::{
 use millpond_api::calls::CallError;
 use millpond_core::{correction, plant::ledger, record::Class, time::Span};
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_link::{
     sites::rows::{Comparison, Corrections, Difference, FETCHED_MAX, Key, Kind, Row, Settled, ShelfId},
     uplink::{budget::Lane, wishes::Wishes},
 };

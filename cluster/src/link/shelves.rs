@@ -1,4 +1,4 @@
-//! A node's [shelves of rows](millpond_proto::sites::rows): it reads those that it sends, and stores those that it receives.
+//! A node's [shelves of rows](millpond_link::sites::rows): it reads those that it sends, and stores those that it receives.
 //! They are shared rows of its own site, so all its peers have them.
 
 use std::collections::VecDeque;
@@ -13,14 +13,16 @@ use millpond_core::{
     plant::{clock::Date, ledger::Packed},
     record::Class,
 };
-use millpond_proto::{
-    devices::check_name,
-    sharing::policy::{ByDevice, Filter, SharingPolicy},
+use millpond_link::{
     sites::rows::{
         BYTES_MAX, Compare, Corrections, Days, Descriptions, Differing, FETCHED_MAX, Key, Kind, Row, Shelf, ShelfId,
         WishesOf,
     },
     uplink::{wishes, wishes::Wishes},
+};
+use millpond_mesh::{
+    devices::check_name,
+    sharing::policy::{ByDevice, Filter, SharingPolicy},
 };
 use millpond_query::{ApiError, budget::Meter};
 

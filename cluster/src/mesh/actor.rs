@@ -14,7 +14,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::{Env, StdRng};
-use millpond_proto::{
+use millpond_mesh::{
     identity::Known,
     mesh::{Effect, Input, MeshCore, StateRecord, Time},
     replication::JournalId,

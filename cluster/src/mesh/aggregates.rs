@@ -11,7 +11,7 @@ use millpond_core::{
     record::{Class, Track},
     time::{Mono, Span},
 };
-use millpond_proto::{
+use millpond_mesh::{
     replication::{JournalId, history::Kept},
     wire::Checkpoint,
 };

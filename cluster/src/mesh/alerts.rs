@@ -9,11 +9,10 @@ use millpond_core::{
     content,
     ids::Seq,
     planted::{self, Bug},
-    record::Hlc,
-    record::{Class, RecordKind, Track},
+    record::{Class, Hlc, RecordKind, Track},
     time::Span,
 };
-use millpond_proto::{
+use millpond_mesh::{
     replication::{JournalId, RunKey},
     wire::{self, Message, Run},
 };

@@ -3,11 +3,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use millpond_actors::site::names::{Polled, Reservation};
 use millpond_actors::{
     DataPlaneHandle,
     ingest::handover::{Arrived, Homes},
     journal::replica::Replica,
+    site::names::{Polled, Reservation},
 };
 use millpond_api::{SiteApi, broker::SiteBroker, peers::Peer};
 use millpond_core::{
@@ -16,7 +16,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_macros::boxed_async;
-use millpond_proto::mesh::{Arrival, Asked, Input, Time};
+use millpond_mesh::mesh::{Arrival, Asked, Input, Time};
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::IntCounter;
 use ractor::ActorRef;

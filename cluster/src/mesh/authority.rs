@@ -7,7 +7,7 @@ use millpond_api::{
 };
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Disk;
-use millpond_proto::{
+use millpond_mesh::{
     identity::{Authority, Key, Known, Member, Subject},
     shared::sealing::{Keyring, Secret},
     wire::Message,

@@ -11,7 +11,7 @@ use millpond_core::{
     record::Class,
     time::{Mono, Span},
 };
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_store::ReadError;
 
 use super::{Mesh, MeshMsg};

@@ -17,7 +17,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_macros::boxed_async;
-use millpond_proto::wire::{self, Reply, Request};
+use millpond_mesh::wire::{self, Reply, Request};
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},

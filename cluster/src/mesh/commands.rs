@@ -9,7 +9,7 @@ use millpond_api::{
 };
 use millpond_core::time::Span;
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     commands::{self, Command, CommandId, Draft, Effect, Entry, Status},
     mesh::{CommandError, Input, Placed},
 };

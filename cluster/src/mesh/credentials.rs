@@ -18,7 +18,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::{Disk, Env, Mono};
-use millpond_proto::{mesh::Input, shared::mirror::Text, wire::Message};
+use millpond_mesh::{mesh::Input, shared::mirror::Text, wire::Message};
 use rustls::crypto::CryptoProvider;
 
 use super::{

@@ -1,11 +1,15 @@
 //! Runs rounds of deduplication: queries peers, reads events from the journal, and excludes those that count at other
-//! nodes. See [`millpond_proto::dedup`] for what is decided.
+//! nodes. See [`millpond_mesh::dedup`] for what is decided.
 
 mod scan;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_actors::{DataPlaneHandle, journal::progress::JournalProgress, journal::saved::Saved, panes::skipped};
+use millpond_actors::{
+    DataPlaneHandle,
+    journal::{progress::JournalProgress, saved::Saved},
+    panes::skipped,
+};
 use millpond_core::{
     admission::Known,
     ids::{Incarnation, Origin, Seq},
@@ -15,7 +19,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_mesh::{
     dedup::{
         HomesQuery, Next, Outcome, Reported, Shared,
         events::{self, Arrivals},

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use millpond_api::definitions::{self as api, texts_of};
 use millpond_core::definitions::DefinitionSet;
+use millpond_link::uplink::cloud_definitions::CloudStatus;
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     definitions,
     definitions::{Heads, kind_of, order::Order},
     documents::Kind,
     mesh::{CloudEdit, Input},
     shared,
-    uplink::cloud_definitions::CloudStatus,
 };
 use millpond_query::ApiError;
 

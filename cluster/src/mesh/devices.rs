@@ -9,7 +9,7 @@ use millpond_api::{
 };
 use millpond_core::ids::Origin;
 use millpond_macros::boxed_async;
-use millpond_proto::{documents::Kind, joined, mesh::query_plan::Cause};
+use millpond_mesh::{documents::Kind, joined, mesh::query_plan::Cause};
 use millpond_query::{
     ApiError, Json,
     warnings::{Listed, Missing, Warning, Warnings},

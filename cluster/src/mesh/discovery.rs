@@ -10,7 +10,7 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_env::Neighbour;
-use millpond_proto::mesh::Input;
+use millpond_mesh::mesh::Input;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{Mesh, MeshMsg, links::advertised};

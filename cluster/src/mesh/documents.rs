@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millpond_api::definitions::{self, Choice, Resolved};
 use millpond_core::time::Span;
 use millpond_env::{Mono, StdRng};
-use millpond_proto::{
+use millpond_mesh::{
     documents::{Conflict, Documents, Kind, Mark, Slot, Version},
     mesh::{EditError, Effect, MeshCore, Time},
 };

@@ -12,7 +12,7 @@ use millpond_core::{
     time::{Mono, Span, Timestamp},
 };
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     forwarding::{Backlog, Cursor, Sink},
     promises::Promise,
     replication::JournalId,

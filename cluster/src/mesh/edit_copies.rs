@@ -8,7 +8,7 @@ use millpond_core::{
     ids::Origin,
     time::{Mono, Span},
 };
-use millpond_proto::documents::Mark;
+use millpond_mesh::documents::Mark;
 use millpond_query::ApiError;
 
 use super::{Mesh, MeshApi, calls, commands::COPIES_TIMEOUT};

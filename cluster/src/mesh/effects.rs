@@ -2,7 +2,7 @@
 
 use millpond_core::clock::judge::Witness;
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_mesh::{
     membership::{Health, Member},
     mesh::{Effect, Input},
     replication::RunKey,

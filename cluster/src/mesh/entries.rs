@@ -10,7 +10,7 @@ use millpond_actors::{OpenJournal, site::tenants::Assignment};
 use millpond_api::configuration::NoteApi;
 use millpond_core::{definitions::DefinitionSet, ids::Origin, record::Class, time::Span};
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     definitions::{self, Texts},
     documents::{Documents, Kind},
     identity::Known,

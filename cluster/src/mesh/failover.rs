@@ -2,10 +2,12 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use millpond_actors::{DataPlaneHandle, pipeline::failover, pipeline::recalled};
+use millpond_actors::{
+    DataPlaneHandle,
+    pipeline::{failover, recalled},
+};
 use millpond_core::{
-    ids::Seq,
-    ids::device_hash,
+    ids::{Seq, device_hash},
     plant::{
         clock::Date,
         ledger::{Change, Mark, REACH, Row},
@@ -15,7 +17,7 @@ use millpond_core::{
     time::Span,
     window::{Pane, Whose},
 };
-use millpond_proto::{
+use millpond_mesh::{
     failover::{Recovered, Recovery},
     mesh::Input,
     replication::JournalId,

@@ -1,5 +1,5 @@
 //! Measures the journal, its replicas and the disk, and gives each replica its limits. See
-//! [`millpond_proto::replication::history`] and [`millpond_proto::room`] for what is decided.
+//! [`millpond_mesh::replication::history`] and [`millpond_mesh::room`] for what is decided.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use millpond_core::{
     record::{Class, DropReason},
     time::{Mono, Span, Timestamp},
 };
-use millpond_proto::{
+use millpond_mesh::{
     mesh::Input,
     replication::{
         self, JournalId,

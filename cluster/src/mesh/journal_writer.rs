@@ -4,7 +4,7 @@ use millpond_actors::JournalWriter;
 use millpond_api::twins;
 use millpond_core::{backoff::Backoff, record::Class};
 use millpond_env::Env;
-use millpond_proto::{commands::CommandId, documents::SaveId, twins::Reported};
+use millpond_mesh::{commands::CommandId, documents::SaveId, twins::Reported};
 use millpond_query::{ApiError, budget::Charge};
 use millpond_store::{Append, Put};
 use ractor::ActorRef;

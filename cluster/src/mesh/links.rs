@@ -6,7 +6,7 @@ use bytes::Bytes;
 use millpond_actors::supervision::Branch;
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Marks, catalog::Register};
-use millpond_proto::{
+use millpond_mesh::{
     mesh::Input,
     paths::Paths,
     wire::{self, Message, Reply},

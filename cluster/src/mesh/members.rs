@@ -1,16 +1,17 @@
 //! The nodes of the site, and which records this node has, for operators.
 
+use std::collections::BTreeSet;
+
 use millpond_api::members::{
     Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress, Removal,
 };
 use millpond_core::{ids::Origin, time::Timestamp};
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     membership::Health,
     replication::{self, JournalId},
 };
 use millpond_query::{ApiError, warnings::Missing};
-use std::collections::BTreeSet;
 
 use super::{actor::Mesh, api::MeshApi};
 use crate::transport::Link;

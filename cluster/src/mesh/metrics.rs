@@ -3,7 +3,7 @@
 use millpond_actors::DataPlaneHandle;
 use millpond_core::record::Track;
 use millpond_env::catalog::Register;
-use millpond_proto::{
+use millpond_mesh::{
     membership::Health,
     mesh::Condition,
     troubles::{Kind, Level},

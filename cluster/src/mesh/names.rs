@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use millpond_api::configuration::NoteApi;
 use millpond_core::ids::Origin;
-use millpond_proto::uplink::nodes::CloudNodes;
+use millpond_link::uplink::nodes::CloudNodes;
 use millpond_query::ApiError;
 
 use super::{Mesh, MeshApi};

@@ -18,7 +18,7 @@ use millpond_core::{
     window::{Pane, WindowSpec},
 };
 use millpond_env::Boxed;
-use millpond_proto::{mesh::query_plan::Needed, replication::JournalId, wire::Run};
+use millpond_mesh::{mesh::query_plan::Needed, replication::JournalId, wire::Run};
 use millpond_query::{
     ApiError,
     warnings::{Listed, Missing, Warning, Warnings},

@@ -8,7 +8,7 @@ use millpond_actors::supervision::{Child, Run, Scope};
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::Env;
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     mesh::Input,
     replication::{FetchEnd, FetchId, JournalId, RunKey},
 };

@@ -12,7 +12,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_mesh::{
     mesh::Seen,
     replication::{JournalId, RunKey},
     wire::{self, Reply, Request},

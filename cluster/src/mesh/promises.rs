@@ -1,11 +1,12 @@
-//! Collects and gives the promises for writes to equipment. See [`millpond_proto::promises`] for what is decided.
+//! Collects and gives the promises for writes to equipment. See [`millpond_mesh::promises`] for what is decided.
+
+use std::ops::ControlFlow;
 
 use millpond_api::calls::{Call, Handlers};
 use millpond_core::record::Class;
-use millpond_proto::promises::{Promise, Promises};
+use millpond_mesh::promises::{Promise, Promises};
 use millpond_query::ApiError;
 use millpond_store::{ReadError, Reader, RowKind, Rows};
-use std::ops::ControlFlow;
 
 use super::{Mesh, MeshApi, journal_writer::Reply};
 

@@ -13,7 +13,7 @@ use millpond_actors::journal::{
 use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{ids::Origin, ranges::RangeSet, time::Span};
 use millpond_env::{Boxed, Env};
-use millpond_proto::{
+use millpond_mesh::{
     mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
     replication::JournalId,
 };

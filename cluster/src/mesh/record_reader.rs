@@ -1,6 +1,9 @@
 //! Reads records from a journal or a replica.
 
-use std::{collections::BTreeMap, collections::BTreeSet, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -9,7 +12,7 @@ use millpond_core::{
     record::{self, Class, RecordKind, Track},
     window::{decode_panes, is_packed},
 };
-use millpond_proto::{
+use millpond_mesh::{
     mesh::StateRecord,
     replication::JournalId,
     twins::REPORTS,

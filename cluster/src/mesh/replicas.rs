@@ -26,7 +26,7 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_env::{Disk, Env, Worker};
-use millpond_proto::{
+use millpond_mesh::{
     mesh::{Input, StateRecord},
     replication,
     replication::{Copied, JournalId, RunKey, history::JournalInfo},

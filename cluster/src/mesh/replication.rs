@@ -10,7 +10,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_mesh::{
     replication::{FetchEnd, JournalId, RunKey},
     wire::{self, Message, RUN_BYTES_MAX, Reply, Request, Run},
 };

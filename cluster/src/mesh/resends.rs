@@ -7,7 +7,7 @@ use millpond_core::{admission::Doubts, ranges::RangeSet, time::Span};
 use super::{actor::Mesh, api::MeshApi, calls, peer_requests::concurrently};
 
 /// Those of these events that a peer's journal or replicas have. A later response is not waited for: the events are then
-/// stored again, and [excluded afterwards](millpond_proto::dedup).
+/// stored again, and [excluded afterwards](millpond_mesh::dedup).
 pub(super) const STORED: Call<Doubts, Vec<u64>> = Call::message_pack("stored").within(Span::from_secs(2));
 
 pub(super) fn handlers() -> Handlers<MeshApi> {

@@ -17,7 +17,7 @@ use millpond_core::{
     record::Track,
     time::Span,
 };
-use millpond_proto::{
+use millpond_mesh::{
     mesh::Input,
     replication::{Coverage, JournalId},
     wire::{Reply, Request},

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use millpond_core::ids::Origin;
-use millpond_proto::roster::Listed;
+use millpond_mesh::roster::Listed;
 use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 
 use crate::identity::NodeIdentity;

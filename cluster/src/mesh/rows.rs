@@ -1,4 +1,4 @@
-//! Carries out what the [joined table](millpond_proto::joined) decides: sends rows over each link, and passes those of
+//! Carries out what the [joined table](millpond_mesh::joined) decides: sends rows over each link, and passes those of
 //! peers to their owners.
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use millpond_core::{
     record,
     time::{Mono, Span},
 };
-use millpond_proto::{
+use millpond_mesh::{
     commands::{self, CommandId},
     joined::{BUCKETS_AT_ONCE, Births, Change, Key, Kind, LinkId, Row, total},
     mesh::Input,

@@ -20,7 +20,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_mesh::{
     replication::{JournalId, RunKey},
     wire::RUN_BYTES_MAX,
 };

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use millpond_actors::settings::Ack;
 use millpond_core::{ids::Seq, schema::Pattern};
-use millpond_proto::{
+use millpond_mesh::{
     identity::Known,
     links::{self, Versions},
     mesh::{Saved, Settings},

@@ -21,7 +21,7 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_mesh::{
     mesh::query_plan::{Cause, Gap, Holdings, Read, StoreId, Survey},
     replication::{Coverage, JournalId},
     wire,

@@ -1,4 +1,4 @@
-//! Exchanges [timelines](millpond_proto::timelines) with peers, and has the replicas follow them.
+//! Exchanges [timelines](millpond_mesh::timelines) with peers, and has the replicas follow them.
 
 use millpond_api::calls::{Call, Handlers};
 use millpond_core::{
@@ -7,7 +7,7 @@ use millpond_core::{
     ids::{Incarnation, Origin},
     time::Span,
 };
-use millpond_proto::{
+use millpond_mesh::{
     mesh::{InCloud, Refill, Refilled},
     replication::JournalId,
     timelines::{Extent, Teller, Told},

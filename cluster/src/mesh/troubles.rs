@@ -1,5 +1,5 @@
 //! Shows what is wrong in the site in health and metrics, and raises and ends the alerts about it. See
-//! [`millpond_proto::troubles`] for what is decided.
+//! [`millpond_mesh::troubles`] for what is decided.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,7 +9,7 @@ use millpond_core::{
     site::SiteView,
     time::{Mono, Span},
 };
-use millpond_proto::{
+use millpond_mesh::{
     links::clones::Cloned,
     mesh::Facts,
     troubles::{Kind, Level, Trouble},

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use millpond_api::twins as api;
 use millpond_core::record::RecordKind;
 use millpond_macros::boxed_async;
-use millpond_proto::{
+use millpond_mesh::{
     devices::check_name,
     documents::Kind,
     twins::{Reported, Retain, Write, bytes_as_leaves, delta, patched},

@@ -18,17 +18,16 @@ use millpond_core::{
     caution::Cautions,
     content,
     ids::Seq,
-    record::Track,
-    record::{Class, RecordKind},
+    record::{Class, RecordKind, Track},
     time::Timestamp,
     window::WindowSpec,
 };
 use millpond_env::Mono;
-use millpond_proto::{
-    replication::JournalId,
+use millpond_link::{
     sites::contact::{Contact, UNHEARD},
     uplink::wishes::End,
 };
+use millpond_mesh::replication::JournalId;
 use millpond_query::{
     self as query, ApiError, Json, PartialResult, Query,
     warnings::{Missing, Warning, Warnings},

@@ -23,8 +23,8 @@ use millpond_core::{
     record::Class,
     time::Span,
 };
+use millpond_link::uplink::budget::Lane;
 use millpond_macros::boxed_async;
-use millpond_proto::uplink::budget::Lane;
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},

@@ -1,7 +1,7 @@
-//! Tells a site the addresses of this cloud's nodes. See [`millpond_proto::uplink::nodes`].
+//! Tells a site the addresses of this cloud's nodes. See [`millpond_link::uplink::nodes`].
 
 use millpond_core::time::{Mono, Span};
-use millpond_proto::uplink::nodes::CloudNodes;
+use millpond_link::uplink::nodes::CloudNodes;
 
 use super::Sites;
 

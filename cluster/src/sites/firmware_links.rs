@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millpond_api::calls::{Call, Codec};
 use millpond_core::{ids::Origin, time::Span};
+use millpond_link::uplink::budget::Lane;
 use millpond_macros::boxed_async;
-use millpond_proto::uplink::budget::Lane;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::Sites;

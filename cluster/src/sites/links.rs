@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{backoff::Backoff, ids::Origin, time::Span};
 use millpond_env::Env;
-use millpond_proto::sites::Question;
+use millpond_link::sites::Question;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -1,7 +1,7 @@
 //! Metrics of the exchange with other sites.
 
 use millpond_env::catalog::Register;
-use millpond_proto::uplink::Lane;
+use millpond_link::uplink::Lane;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts};
 
 use crate::identity::Trusted;

@@ -15,7 +15,7 @@ use std::{
 use millpond_actors::journal::{replica::Replica, sealing::Sealing};
 use millpond_core::{ids::Seq, record::RecordKind, window::WindowSpec};
 use millpond_env::{Disk, Encoding, Env, StateFile};
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_store::{NodeLog, OpenError, Options, Reader, ReplicaStore, Retention};
 use parking_lot::Mutex;
 use tracing::error;

@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use millpond_env::Env;
-use millpond_proto::{sites, wire};
+use millpond_link::sites;
+use millpond_mesh::wire;
 use quinn::{ClientConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 use rustls::{crypto::CryptoProvider, pki_types::CertificateDer};
 

@@ -8,7 +8,7 @@ use millpond_core::{
     packing::{Packer, Reach, Unpacker},
     record::Class,
 };
-use millpond_proto::wire::FRAME_BYTES_MAX;
+use millpond_mesh::wire::FRAME_BYTES_MAX;
 use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 
 const PACKED: u32 = 1 << 31;

@@ -14,7 +14,7 @@
 
 use std::net::SocketAddr;
 
-pub(super) use millpond_proto::links::connection::Mark;
+pub(super) use millpond_mesh::links::connection::Mark;
 use quinn::{Connection, VarInt};
 
 use super::{Link, MALFORMED, MEETING, REFUSED, Shared, frame::LinkError};

@@ -12,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::Env;
-use millpond_proto::identity::Subject;
-pub use millpond_proto::links::LinkId;
+use millpond_mesh::identity::Subject;
+pub use millpond_mesh::links::LinkId;
 use parking_lot::Mutex;
 use quinn::{Connection, VarInt};
 use rustls::pki_types::CertificateDer;

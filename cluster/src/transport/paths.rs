@@ -13,7 +13,7 @@ use std::{
 
 use millpond_core::ids::Origin;
 use millpond_env::{Datagrams, Env, Marks};
-use millpond_proto::paths::{Paths, Silences};
+use millpond_mesh::paths::{Paths, Silences};
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec};
 

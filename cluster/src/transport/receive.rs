@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use millpond_core::{packing::Unpacker, record::Class};
-use millpond_proto::wire::FRAME_BYTES_MAX;
+use millpond_mesh::wire::FRAME_BYTES_MAX;
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

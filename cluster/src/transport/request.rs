@@ -6,7 +6,7 @@ use millpond_core::{
     packing::{Packer, Reach, Unpacker},
     record::Class,
 };
-use millpond_proto::wire::FRAME_BYTES_MAX;
+use millpond_mesh::wire::FRAME_BYTES_MAX;
 use quinn::{Connection, RecvStream, SendStream, VarInt};
 use tokio::sync::OwnedSemaphorePermit;
 

@@ -15,7 +15,8 @@ use std::{
 
 use bytes::Bytes;
 use millpond_core::{ids::Origin, record::Class, time::Span};
-use millpond_proto::{sites, wire::FRAME_BYTES_MAX};
+use millpond_link::sites;
+use millpond_mesh::wire::FRAME_BYTES_MAX;
 use parking_lot::MutexGuard;
 use quinn::{ClientConfig, Connection, RecvStream, SendStream, VarInt};
 use rustls::{

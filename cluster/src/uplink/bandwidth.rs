@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use millpond_env::{Encoding, Env, StateFile};
-pub(crate) use millpond_proto::uplink::bandwidth::{Bandwidth, at_once, lane_of, unhurried};
-use millpond_proto::uplink::budget;
+pub(crate) use millpond_link::uplink::bandwidth::{Bandwidth, at_once, lane_of, unhurried};
+use millpond_link::uplink::budget;
 use parking_lot::Mutex;
 
 use crate::{identity::Trusted, sites::Inner, transport::SiteLink};

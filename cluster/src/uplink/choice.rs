@@ -4,10 +4,8 @@
 use std::pin::pin;
 
 use millpond_core::time::Span;
-use millpond_proto::{
-    mesh::DefinitionEdits,
-    uplink::nodes::{CloudNodes, KIND},
-};
+use millpond_link::uplink::nodes::{CloudNodes, KIND};
+use millpond_mesh::mesh::DefinitionEdits;
 use tokio_util::sync::CancellationToken;
 
 use super::{Inner, ask_for_ledger, bandwidth};

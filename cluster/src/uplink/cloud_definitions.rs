@@ -6,12 +6,14 @@ use std::{collections::BTreeSet, sync::Arc};
 use millpond_api::{Services, other_sites::CloudDefinitions};
 use millpond_core::{record::Class, time::Span};
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
-use millpond_proto::{
-    definitions::order::{Knowledge, Order},
+use millpond_link::{
     sites::{Question, VERSION},
     uplink::cloud_definitions::{
         Action, Applying, CloudStatus, OWN_MAX, Outcome, PROBLEMS_MAX, Shadow, State, name_hash,
     },
+};
+use millpond_mesh::{
+    definitions::order::{Knowledge, Order},
     wire,
 };
 use millpond_query::ApiError;

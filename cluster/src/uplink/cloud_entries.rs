@@ -15,7 +15,7 @@ use millpond_core::{
     ids::device_hash,
     schema::Pattern,
 };
-use millpond_proto::{
+use millpond_mesh::{
     definitions::order::{ENTRY_KINDS, Order, Text, head_of},
     shared::{Entries, QUARANTINE, TRUST, USERS, withdrawn},
     sharing::policy::{ALL_DEVICES, SharingPolicy},

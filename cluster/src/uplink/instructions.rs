@@ -19,7 +19,7 @@ use millpond_api::{
     notifications::NewMute,
 };
 use millpond_core::{ids::device_hash, record, time::Span};
-use millpond_proto::sites::QUESTION_BYTES_MAX;
+use millpond_link::sites::QUESTION_BYTES_MAX;
 use millpond_query::{ApiError, Json};
 use serde_json::json;
 

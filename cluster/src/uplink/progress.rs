@@ -1,7 +1,7 @@
 //! Shows the progress of deliveries in metrics and at `/v1/uplinks`.
 
 use millpond_core::{ids::Origin, record::Track};
-use millpond_proto::uplink::Brought;
+use millpond_link::uplink::Brought;
 
 use crate::{
     link::{journals::Left, placement::Placed},

@@ -10,11 +10,13 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
-use millpond_proto::{
-    mesh::{InCloud, Refill, Refilled},
-    replication::{JournalId, RunKey},
+use millpond_link::{
     sites::{Answer, Question},
     uplink::{Brought, budget::Lane},
+};
+use millpond_mesh::{
+    mesh::{InCloud, Refill, Refilled},
+    replication::{JournalId, RunKey},
     wire,
     wire::Run,
 };

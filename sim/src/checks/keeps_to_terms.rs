@@ -23,7 +23,7 @@ use millpond_core::{
     schema::Pattern,
     window::{GroupBy, LateEvent, decode_panes},
 };
-use millpond_proto::{sharing::policy::class_of, twins::Reported};
+use millpond_mesh::{sharing::policy::class_of, twins::Reported};
 use millpond_store::{Reader, RecordRef};
 
 use super::{

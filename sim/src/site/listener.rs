@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millpond_cloud::Consumer;
 use millpond_core::{epoch::EpochId, record::RecordKind, window::decode_panes};
 use millpond_macros::boxed_async;
-use millpond_proto::{replication::JournalId, wire::Record};
+use millpond_mesh::{replication::JournalId, wire::Record};
 use parking_lot::Mutex;
 
 use crate::evidence::{PublishedRecord, PublishedResults};

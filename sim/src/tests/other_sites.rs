@@ -12,8 +12,8 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Env;
+use millpond_mesh::sharing::policy::SharingPolicy;
 use millpond_node::config::Config;
-use millpond_proto::sharing::policy::SharingPolicy;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

@@ -12,7 +12,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_env::Disk;
-use millpond_proto::sharing::policy::SharingPolicy;
+use millpond_mesh::sharing::policy::SharingPolicy;
 
 use crate::world::{clock::EPOCH, core::seed_of};
 

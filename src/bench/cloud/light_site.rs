@@ -23,15 +23,17 @@ use millpond_core::{
     window::{Pane, PartMetric, SITE_KEY, Stats, WindowSpec},
 };
 use millpond_env::Env;
-use millpond_proto::{
-    definitions::order::Order,
+use millpond_link::{
     sites::{Answer, Question, VERSION},
-    twins::{Reported, Stamp},
     uplink::{
         Brought, Delivery, Head, Lane, Receipt, Sent,
         beat::Beat,
         cloud_definitions::{Outcome, State},
     },
+};
+use millpond_mesh::{
+    definitions::order::Order,
+    twins::{Reported, Stamp},
     wire,
     wire::{Record, Run},
 };

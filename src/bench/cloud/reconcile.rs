@@ -15,10 +15,13 @@ use millpond_core::{
     time::{Span, Timestamp},
 };
 use millpond_env::Env;
-use millpond_proto::{
+use millpond_link::{
     sites::Question,
     uplink::{Delivery, Lane, Receipt, Sent},
-    wire::{self, Record, Run},
+};
+use millpond_mesh::{
+    wire,
+    wire::{Record, Run},
 };
 
 use super::{CloudPlan, Name, cloud, drain::push, report::Reconcile};

@@ -8,7 +8,7 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_env::Env;
-use millpond_proto::documents::{Documents, Effect, Input, Kind};
+use millpond_mesh::documents::{Documents, Effect, Input, Kind};
 use serde::Serialize;
 
 use crate::world::os;

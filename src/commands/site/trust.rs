@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use millpond_cluster::identity::{self, Mask, Masks, NodeIdentity, SharingPolicy, Trusted, fingerprint, is_address};
 use millpond_core::record::Class;
-use millpond_proto::{identity::all_permits, sharing::mask::MASK_EXAMPLES};
+use millpond_mesh::{identity::all_permits, sharing::mask::MASK_EXAMPLES};
 use serde_json::{Value, json};
 
 use crate::{
@@ -125,7 +125,7 @@ pub fn trust(args: Trust) -> anyhow::Result<()> {
         trusted.permit = Some(args.permit.iter().filter(|word| *word != "none").cloned().collect());
     }
     if args.spread {
-        millpond_proto::placement::spread(&own.site, &mut trusted.uplink);
+        millpond_mesh::placement::spread(&own.site, &mut trusted.uplink);
     }
     if !args.take.is_empty() && !trusted.is_fetched() {
         return Err(UserError::new("--take needs an address to fetch from")

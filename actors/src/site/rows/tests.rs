@@ -10,7 +10,7 @@ use millpond_core::{
     rule::Severity,
     time::Timestamp,
 };
-use millpond_proto::{
+use millpond_mesh::{
     commands::{Command, CommandId, Entry, Status},
     joined::Birth,
     twins::{Reported, Stamp},

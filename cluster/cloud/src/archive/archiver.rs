@@ -16,7 +16,7 @@ use millpond_core::{
 };
 use millpond_lake::{Lake, Lifecycle, Remains, Source, Staged, Taken, results::noun};
 use millpond_macros::boxed_async;
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_store::ReadError;
 
 use super::{

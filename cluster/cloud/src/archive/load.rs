@@ -17,7 +17,7 @@ use millpond_lake::{
     Piece, Source, Taken,
     results::{self, Report},
 };
-use millpond_proto::twins::Reported;
+use millpond_mesh::twins::Reported;
 use millpond_store::{ReadError, Reader};
 
 /// Maximum number of events, and of bytes of blocks, that are in memory at once.

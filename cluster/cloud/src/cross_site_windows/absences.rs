@@ -17,7 +17,7 @@ use millpond_core::{
     time::{Mono, Span, Timestamp},
     window::WindowSpec,
 };
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_store::ReadError;
 
 use crate::{Context, saved::Head};

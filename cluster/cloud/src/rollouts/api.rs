@@ -13,14 +13,12 @@ use millpond_api::{
     },
 };
 use millpond_core::time::Span;
-use millpond_macros::boxed_async;
-use millpond_proto::{
-    definitions::order::{Text, head_of},
-    uplink::{
-        cloud_definitions::{Shadow, definition_set},
-        rollout::{Begun, Canary, Plan, ROLLOUTS_MAX, Rollout, StateAtSite, Step, UndoError},
-    },
+use millpond_link::uplink::{
+    cloud_definitions::{Shadow, definition_set},
+    rollout::{Begun, Canary, Plan, ROLLOUTS_MAX, Rollout, StateAtSite, Step, UndoError},
 };
+use millpond_macros::boxed_async;
+use millpond_mesh::definitions::order::{Text, head_of};
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
 use super::{Control, ROLLOUTS, State, heads};

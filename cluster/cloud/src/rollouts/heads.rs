@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
-use millpond_proto::{
+use millpond_mesh::{
     definitions::order::Text,
     shared::{sealing, sealing::Keyring},
 };
@@ -57,7 +57,7 @@ fn place(head: &str, text: &Text) -> String {
 #[cfg(test)]
 mod tests {
     use millpond_env::testing::blank_env;
-    use millpond_proto::shared::sealing::Secret;
+    use millpond_mesh::shared::sealing::Secret;
 
     use super::*;
 

@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::ids::device_hash;
-use millpond_proto::{
-    definitions::order::Text,
-    uplink::{
-        buckets::Buckets,
-        rollout::{Effect, Rollout, Seen},
-    },
+use millpond_link::uplink::{
+    buckets::Buckets,
+    rollout::{Effect, Rollout, Seen},
 };
+use millpond_mesh::definitions::order::Text;
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

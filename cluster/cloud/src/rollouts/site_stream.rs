@@ -2,11 +2,8 @@
 
 use millpond_cluster::transport::{Replies, ReplyFrames};
 use millpond_core::{ids::Origin, time::Span};
-use millpond_proto::{
-    definitions::order::Order,
-    uplink::{cloud_definitions::Outcome, rollout::Effect},
-    wire,
-};
+use millpond_link::uplink::{cloud_definitions::Outcome, rollout::Effect};
+use millpond_mesh::{definitions::order::Order, wire};
 
 use super::Control;
 

@@ -12,7 +12,7 @@ use millpond_core::{
     time::{Mono, Span, Timestamp},
 };
 use millpond_macros::boxed_async;
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_store::{CommitError, ReadError, Reader, ReplicaCommit, Retention};
 
 use super::{Saved, prune};

@@ -7,7 +7,7 @@ use millpond_core::{
 };
 use millpond_env::SharedFiles;
 use millpond_gateway::mqtt::TopicSettings;
-use millpond_proto::shared::{BLOCKED, QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
+use millpond_mesh::shared::{BLOCKED, QUARANTINE, ROLES, TRUST, TRUSTED_SERVERS, USERS};
 use serde_json::{Value, json};
 
 pub const FORMATS: &str = "formats";

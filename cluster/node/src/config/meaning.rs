@@ -13,7 +13,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_gateway::auth::Auth;
-use millpond_proto::identity::is_reachable_address;
+use millpond_mesh::identity::is_reachable_address;
 
 use super::Config;
 
@@ -216,7 +216,7 @@ fn site(config: &Config, found: &mut Vec<SpecProblem>) {
             found.push(SpecProblem::new(format!("site.seeds[{at}]"), message).hint(hint));
         }
     }
-    match millpond_proto::paths::Paths::parse(&site.paths) {
+    match millpond_mesh::paths::Paths::parse(&site.paths) {
         Err(why) => {
             found.push(SpecProblem::new("site.paths", why).hint("for example [\"10.1.0.5/24\", \"10.2.0.5/24\"]"))
         }
@@ -229,7 +229,7 @@ fn site(config: &Config, found: &mut Vec<SpecProblem>) {
         let message = "`ack = \"site\"` needs at least one replica";
         found.push(SpecProblem::new("site.replicas", message).hint("use 1 or more, or `ack = \"local\"`"));
     }
-    if site.uplink_linger > Span::from_millis(millpond_proto::uplink::beat::PAUSE_MS_MAX.into()) {
+    if site.uplink_linger > Span::from_millis(millpond_link::uplink::beat::PAUSE_MS_MAX.into()) {
         found.push(SpecProblem::new("site.uplink_linger", "must be at most 5s"));
     }
     if site.replica_max_bytes.is_some_and(|bytes| bytes < 16 << 10) {

@@ -4,7 +4,7 @@
 //! this version writes the entry.
 
 use millpond_api::configuration::{Change, Changes};
-use millpond_proto::shared::Entries;
+use millpond_mesh::shared::Entries;
 use serde_json::Value;
 
 use super::{change::Site, read::Key};

@@ -8,7 +8,7 @@ use std::{
 use millpond_api::configuration::{Change, Changes};
 use millpond_connectors::sources::modbus;
 use millpond_core::{definitions::DefinitionKind, level::Level, plant::Plant, problem::did_you_mean, time::Timestamp};
-use millpond_proto::{
+use millpond_mesh::{
     definitions::{self, Texts},
     devices::check_name,
     identity::Trusted,

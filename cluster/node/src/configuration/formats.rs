@@ -13,8 +13,8 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_env::Env;
+use millpond_mesh::{mesh::DefinitionEdits, shared::Entries};
 use millpond_payload::formats::{Failure, Format, Registry, Request, Schema, SchemaFiles};
-use millpond_proto::{mesh::DefinitionEdits, shared::Entries};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;

@@ -1,11 +1,11 @@
-//! Keeps [what was withdrawn](millpond_proto::shared::withdrawn) from the logins of the node.
+//! Keeps [what was withdrawn](millpond_mesh::shared::withdrawn) from the logins of the node.
 
 use std::collections::BTreeSet;
 
 use millpond_api::configuration::{Changes, NoteApi, SECRET};
 use millpond_core::problem::SpecProblem;
 use millpond_gateway::auth::{AuthSettings, UserSettings};
-use millpond_proto::shared::{
+use millpond_mesh::shared::{
     Entries, ROLES, TRUST, TRUSTED_SERVERS, USERS,
     withdrawn::{self, Edit, WITHDRAWN},
 };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use millpond_core::{definitions::DefinitionKind, problem::SpecProblem, schema::TypeIndex};
-use millpond_proto::shared::{QUARANTINE, TRUST};
+use millpond_mesh::shared::{QUARANTINE, TRUST};
 use serde_json::json;
 
 use super::{

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use millpond_cluster::mesh::Stored;
-use millpond_proto::{definitions::Texts, shared::Entries};
+use millpond_mesh::{definitions::Texts, shared::Entries};
 
 use super::{change::Site, read::Read};
 

@@ -1,7 +1,7 @@
 //! Tries the stored entries of a site as a start of this program would, without one.
 
 use millpond_cluster::mesh::Stored;
-use millpond_proto::definitions;
+use millpond_mesh::definitions;
 
 use super::{Merged, Parsed, logins};
 use crate::config::{

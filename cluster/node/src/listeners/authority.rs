@@ -17,7 +17,7 @@ use millpond_cluster::{
 };
 use millpond_core::{ids::Origin, time::Span};
 use millpond_env::{Disk, Env};
-use millpond_proto::{mesh::DefinitionEdits, shared::Entries};
+use millpond_mesh::{mesh::DefinitionEdits, shared::Entries};
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

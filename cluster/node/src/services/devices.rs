@@ -3,7 +3,7 @@
 use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
 use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
 use millpond_macros::boxed_async;
-use millpond_proto::shared::QUARANTINE;
+use millpond_mesh::shared::QUARANTINE;
 use millpond_query::{
     ApiError, DEFAULT_TENANT, Json,
     scope::{Directory, Scope},

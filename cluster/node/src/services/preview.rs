@@ -15,7 +15,7 @@ use millpond_core::{
     rule::{Condition, RuleSpec, Trial},
     time::Timestamp,
 };
-use millpond_proto::replication::JournalId;
+use millpond_mesh::replication::JournalId;
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},

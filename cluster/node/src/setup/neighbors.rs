@@ -2,7 +2,7 @@
 
 use millpond_api::setup::{Neighbor, Policy};
 use millpond_cluster::identity::{self, Trusted};
-use millpond_proto::sharing::{
+use millpond_mesh::sharing::{
     mask::{MASK_EXAMPLES, Mask, Masks},
     policy::SharingPolicy,
 };

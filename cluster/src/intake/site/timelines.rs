@@ -1,16 +1,16 @@
-//! Gives the records of each [timeline of a site](millpond_proto::timelines::cloud) a journal, and keeps others out of it.
+//! Gives the records of each [timeline of a site](millpond_mesh::timelines::cloud) a journal, and keeps others out of it.
 
 use millpond_core::{
     epoch::Timeline,
     ids::{Origin, Seq},
 };
-use millpond_proto::{
+use millpond_link::uplink::{JOURNALS_MAX, Sent};
+use millpond_mesh::{
     replication::JournalId,
     timelines::{
         Told,
         cloud::{Kept, Offer, admit, follow},
     },
-    uplink::{JOURNALS_MAX, Sent},
     wire::Run,
 };
 use tokio::sync::oneshot;

@@ -14,7 +14,7 @@ use millpond_core::{
     record::{Class, RecordKind},
     time::{Span, Timestamp},
 };
-use millpond_proto::{
+use millpond_mesh::{
     dedup::{
         events::{self, Arrivals, OwnEvent, moves_at},
         finality::Finality,

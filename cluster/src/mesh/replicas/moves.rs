@@ -9,7 +9,7 @@ use millpond_core::{
     time::{Mono, Span},
 };
 use millpond_env::Disk;
-use millpond_proto::{replication::JournalId, wire::Run};
+use millpond_mesh::{replication::JournalId, wire::Run};
 use millpond_store::{NodeLog, TIMELINE};
 
 use super::{Done, FOLDER, Open, Replica, Replicas, journal_of, open_shared, path_of};

@@ -1,4 +1,4 @@
-//! Applies the [wishes](millpond_proto::uplink::wishes) of a cloud, compares them with the cloud's, and amends those that
+//! Applies the [wishes](millpond_link::uplink::wishes) of a cloud, compares them with the cloud's, and amends those that
 //! people at the site have overruled.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use millpond_api::{
     instructions::{Action, ledger},
 };
 use millpond_core::time::{Mono, Span};
-use millpond_proto::{
+use millpond_link::{
     sites::QUESTION_BYTES_MAX,
     uplink::wishes::{Present, Rank, Row, Wishes},
 };

@@ -1,6 +1,6 @@
 //! A site ends up with what its cloud shows for it, and the cloud forgets nothing that is in force.
 
-use millpond_proto::twins::delta;
+use millpond_mesh::twins::delta;
 use serde_json::json;
 
 use crate::{

@@ -9,7 +9,7 @@ use millpond_core::{
     window::{Pane, decode_panes},
 };
 use millpond_lake::{Filter, Lakes, Row, results::noun};
-use millpond_proto::twins::REPORTS;
+use millpond_mesh::twins::REPORTS;
 use millpond_store::RecordRef;
 
 use super::Delivered;

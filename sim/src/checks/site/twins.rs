@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use millpond_core::record;
-use millpond_proto::{
+use millpond_mesh::{
     documents::{Documents, Kind},
     twins::Reported,
 };

@@ -11,7 +11,7 @@ use millpond_core::{
     window::Pane,
 };
 use millpond_lake::{Lakes, Options as LakeOptions, Piece, Taken};
-use millpond_proto::uplink::{Head, account::Account};
+use millpond_link::uplink::{Head, account::Account};
 use millpond_store::{Append, ReplicaCommit, ReplicaStore};
 
 use super::{

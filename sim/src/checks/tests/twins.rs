@@ -1,7 +1,7 @@
 //! Two nodes of a site with documents on their disks, and the acknowledgements that operators got.
 
 use millpond_core::{ids::Origin, record, time::Mono};
-use millpond_proto::{
+use millpond_mesh::{
     documents::{Documents, Effect, Input, Kind},
     twins::{Reported, Stamp},
 };
