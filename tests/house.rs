@@ -13,11 +13,12 @@ use crate::support::{files, run, sources};
 /// The crate that gives the program and all tests one set of features. It uses no package, so it may name every package.
 const FEATURES: &str = "millpond-features";
 
-/// The crates from the lowest to the highest, each with those that it may depend on besides `macros` and `core`. `*`
+/// The crates from the lowest to the highest, each with those that it may depend on besides `macros`, `core` and `plant`. `*`
 /// stands for all before it.
-const ARROWS: [(&str, &str); 23] = [
+const ARROWS: [(&str, &str); 24] = [
     ("macros", ""),
     ("core", ""),
+    ("plant", ""),
     ("store", ""),
     ("mesh", ""),
     ("link", "mesh"),
@@ -45,7 +46,7 @@ const ARROWS: [(&str, &str); 23] = [
 /// The only crates that may name a package.
 const OWNERS: [(&str, &str); 18] = [
     ("async-trait", "actors lake sql cluster sim"),
-    ("rmp-serde", "core"),
+    ("rmp-serde", "core plant"),
     ("cel", "core"),
     ("redb", "store sim"),
     ("foca", "mesh"),
@@ -83,7 +84,8 @@ const IMPURE: [&str; 16] = [
     "getrandom",
     "uuid",
 ];
-const PURE: [&str; 5] = ["millpond-core", "millpond-store", "millpond-mesh", "millpond-link", "millpond-broker"];
+const PURE: [&str; 6] =
+    ["millpond-core", "millpond-plant", "millpond-store", "millpond-mesh", "millpond-link", "millpond-broker"];
 
 fn cargo(args: &[&str]) -> String {
     run(Command::new(env!("CARGO")).args(args).arg("--offline").current_dir(env!("CARGO_MANIFEST_DIR")))
@@ -122,8 +124,9 @@ fn crates_depend_only_along_the_arrows() {
         for dependency in
             dependencies.iter().filter(|dependency| dependency.starts_with("millpond") && *dependency != FEATURES)
         {
-            let is_named =
-                ARROWS[at].1 == "*" || is_listed("macros core", dependency) || is_listed(ARROWS[at].1, dependency);
+            let is_named = ARROWS[at].1 == "*"
+                || is_listed("macros core plant", dependency)
+                || is_listed(ARROWS[at].1, dependency);
             assert!(
                 is_named && place(dependency).is_some_and(|below| below < at),
                 "{name} must not depend on {dependency}"
@@ -192,7 +195,14 @@ fn pure_crates_can_name_no_runtime_network_or_clock() {
             assert!(lent || !IMPURE.contains(&dependency.as_str()), "{name} must not name {dependency}");
         }
     }
-    for root in ["actors/core/src", "actors/store/src", "actors/broker/src", "cluster/mesh/src", "cluster/link/src"] {
+    for root in [
+        "actors/core/src",
+        "actors/plant/src",
+        "actors/store/src",
+        "actors/broker/src",
+        "cluster/mesh/src",
+        "cluster/link/src",
+    ] {
         sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(root), &mut |path, text| {
             if path.ends_with("tests.rs") || path.ends_with("testing.rs") {
                 return;

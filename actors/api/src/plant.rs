@@ -5,19 +5,23 @@ pub mod production;
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{
-    plant::{
-        ComputedSpec, Every, Plant, StateKind,
-        energy::EnergyFigures,
-        orders::Progress,
-        plausible::Question,
-        totals::{Losses, Ratios, Totals},
-    },
+    plant::{ComputedSpec, Every, Plant, StateKind},
     signal::Doubts,
     time::{Span, Timestamp},
 };
 use millpond_macros::boxed_async;
-use millpond_query::corrected::{Mark, View};
-use millpond_query::{ApiError, Json, Query, budget::Meter, warnings::Warnings};
+use millpond_plant::{
+    energy::EnergyFigures,
+    orders::Progress,
+    plausible::Question,
+    totals::{Losses, Ratios, Totals},
+};
+use millpond_query::{
+    ApiError, Json, Query,
+    budget::Meter,
+    corrected::{Mark, View},
+    warnings::Warnings,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

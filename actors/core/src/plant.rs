@@ -1,32 +1,17 @@
 //! The model of a plant: its places and machines, computed metrics, shifts, dashboards and reports.
+//!
+//! The data plane reads it for windows, rules and computed metrics. `millpond-plant` computes the figures of shifts.
 
-pub mod calendar;
 mod check;
 pub mod clock;
 pub mod computed;
-pub mod course;
-pub mod day;
-pub mod energy;
-mod erasing;
-pub mod figures;
-pub mod history;
-pub mod ledger;
-pub mod orders;
-pub mod plausible;
-pub mod schedule;
 pub mod screen;
-mod shifts;
-mod spans;
+pub mod shifts;
 mod spec;
 pub mod states;
-pub mod stops;
-pub mod strokes;
 #[cfg(test)]
 mod tests;
-pub mod totals;
 mod value_range;
-pub mod week;
-pub mod worked;
 
 use std::{
     collections::BTreeMap,
@@ -44,7 +29,7 @@ use crate::{
 };
 
 /// Also ends a walk through places that are within each other.
-const DEPTH_MAX: usize = 8;
+pub const DEPTH_MAX: usize = 8;
 
 /// A [`PlantSpec`] with the device types, for looking things up. Entries with problems are ignored.
 #[derive(Debug, Default)]

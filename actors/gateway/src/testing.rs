@@ -45,10 +45,11 @@ use millpond_api::{
 use millpond_core::{
     description::Description,
     ids::Origin,
-    plant::{ComputedSpec, Plant, plausible},
+    plant::{ComputedSpec, Plant},
     time::{Span, Timestamp},
 };
 use millpond_macros::boxed_async;
+use millpond_plant::plausible;
 use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     budget::Meter,

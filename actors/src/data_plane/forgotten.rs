@@ -1,13 +1,12 @@
 //! Erases what a node has of [forgotten](millpond_core::forgotten) devices outside its journals.
 
 use millpond_core::{
-    correction::{self, Entry},
+    correction,
+    correction::Entry,
     forgotten::{Forgotten, Position, Tombstone},
-    plant::{
-        clock::Date,
-        ledger::{Packed, Row, Stamp, Stamps},
-    },
+    plant::clock::Date,
 };
+use millpond_plant::ledger::{Packed, Row, Stamp, Stamps};
 use millpond_query::{ApiError, budget::Meter};
 
 use super::dead_letters::each_dead_letter;
@@ -86,5 +85,5 @@ impl DataPlaneHandle {
 /// The dates whose rows may have something that a tombstone covers.
 fn dates(stamps: &Stamps, stone: &Tombstone) -> Vec<Date> {
     let stored = stamps.get(&stone.device).into_iter().flatten().filter(|(_, stamp)| **stamp != Stamp::ERASED);
-    stored.map(|(date, _)| *date).filter(|date| date.may_begin_by(stone.until)).collect()
+    stored.map(|(date, _)| *date).filter(|date| millpond_plant::erasing::may_begin_by(*date, stone.until)).collect()
 }

@@ -70,7 +70,7 @@ impl<'a> Merge<'a> {
                 self.puts.extend(news(&CORRECTIONS, self.reader, key, theirs)?.map(|row| CORRECTIONS.put(key, &row)));
             }
             Kind::Plant => {
-                let Some(theirs) = self.decode::<millpond_core::plant::ledger::Row>(value) else { return Ok(()) };
+                let Some(theirs) = self.decode::<millpond_plant::ledger::Row>(value) else { return Ok(()) };
                 if theirs.key() != key {
                     self.malformed += 1;
                     return Ok(());

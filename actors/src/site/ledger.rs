@@ -1,11 +1,9 @@
-//! Stores and reads the [rows of the plant](millpond_core::plant::ledger).
+//! Stores and reads the [rows of the plant](millpond_plant::ledger).
 
 use std::ops::{ControlFlow, RangeInclusive};
 
-use millpond_core::plant::{
-    clock::Date,
-    ledger::{Packed, Row, day_key, stops_key, week_key},
-};
+use millpond_core::plant::clock::Date;
+use millpond_plant::ledger::{Packed, Row, day_key, stops_key, week_key};
 use millpond_query::{ApiError, budget::Meter};
 
 use super::rows::{PLANT, news, put_plant};

@@ -3,8 +3,8 @@
 
 use std::ops::ControlFlow;
 
-use millpond_core::plant::ledger;
 use millpond_mesh::joined::Join;
+use millpond_plant::ledger;
 use millpond_query::ApiError;
 use millpond_store::{RowKind, Rows};
 use serde::{Deserialize, Serialize};

@@ -8,9 +8,9 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{
-    correction::{self, Books},
-    description::rows::{self as descriptions, Catalog},
-    plant::ledger::{self, Ledger},
+    correction,
+    correction::Books,
+    description::{rows as descriptions, rows::Catalog},
     record,
     time::Span,
 };
@@ -18,6 +18,7 @@ use millpond_env::Env;
 use millpond_link::{sites, uplink::wishes};
 use millpond_mesh::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
 use millpond_payload::{guesses::Guesses, names::Names};
+use millpond_plant::{ledger, ledger::Ledger};
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use rand::RngExt;

@@ -42,10 +42,11 @@ use millpond_api::{
 };
 use millpond_cloud::Cloud;
 use millpond_core::{
-    plant::{ComputedSpec, Plant, history::History, plausible::Question},
+    plant::{ComputedSpec, Plant},
     time::Timestamp,
 };
 use millpond_macros::boxed_async;
+use millpond_plant::{history::History, plausible::Question};
 use millpond_query::{ApiError, Query, budget::Meter};
 use parking_lot::Mutex;
 

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use millpond_actors::DataPlaneHandle;
-use millpond_core::{
-    forgotten::Forgotten,
-    plant::ledger::{Packed, Row, Stamp},
-};
+use millpond_core::forgotten::Forgotten;
+use millpond_plant::ledger::{Packed, Row, Stamp};
 use millpond_query::{ApiError, budget::Meter};
 
 /// Days of machines, from one site and from all. Each takes about 200 bytes of memory.

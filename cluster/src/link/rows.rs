@@ -10,12 +10,13 @@ use std::{
 };
 
 use millpond_api::calls::CallError;
-use millpond_core::{correction, plant::ledger, record::Class, time::Span};
+use millpond_core::{correction, record::Class, time::Span};
 use millpond_env::Env;
 use millpond_link::{
     sites::rows::{Comparison, Corrections, Difference, FETCHED_MAX, Key, Kind, Row, Settled, ShelfId},
     uplink::{budget::Lane, wishes::Wishes},
 };
+use millpond_plant::ledger;
 use millpond_query::ApiError;
 use tokio_util::sync::CancellationToken;
 

@@ -6,11 +6,15 @@ use std::collections::VecDeque;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::calls::{Call, Handlers};
 use millpond_core::{
-    correction::{self, Entry},
-    description::rows::{self as descriptions, Described, OF_SITE_MAX},
+    correction,
+    correction::Entry,
+    description::{
+        rows as descriptions,
+        rows::{Described, OF_SITE_MAX},
+    },
     forgotten::{Forgotten, Tombstone},
     level::Level,
-    plant::{clock::Date, ledger::Packed},
+    plant::clock::Date,
     record::Class,
 };
 use millpond_link::{
@@ -24,6 +28,7 @@ use millpond_mesh::{
     devices::check_name,
     sharing::policy::{ByDevice, Filter, SharingPolicy},
 };
+use millpond_plant::ledger::Packed;
 use millpond_query::{ApiError, budget::Meter};
 
 use super::{
@@ -235,7 +240,7 @@ impl Receiving {
         // The site must keep its own version of a day from which only this cloud has erased shifts.
         let forgotten = self.intake.receiver().forgotten(&caller.site);
         let is_touched =
-            |day: &Packed| forgotten.get(&day.machine).is_some_and(|stone| day.date.may_begin_by(stone.until));
+            |day: &Packed| forgotten.get(&day.machine).is_some_and(|stone| millpond_plant::erasing::may_begin_by(day.date, stone.until));
         rows.retain(|row| !matches!(row, Row::Day(day) if is_touched(day)));
         Ok((rows, asked - batches.keys.len()))
     }

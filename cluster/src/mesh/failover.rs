@@ -8,10 +8,7 @@ use millpond_actors::{
 };
 use millpond_core::{
     ids::{Seq, device_hash},
-    plant::{
-        clock::Date,
-        ledger::{Change, Mark, REACH, Row},
-    },
+    plant::clock::Date,
     record::Class,
     rule::Signal,
     time::Span,
@@ -22,6 +19,7 @@ use millpond_mesh::{
     mesh::Input,
     replication::JournalId,
 };
+use millpond_plant::ledger::{Change, Mark, REACH, Row};
 use millpond_store::Reader;
 
 use super::{MeshMsg, actor::Mesh};

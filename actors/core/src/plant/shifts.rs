@@ -6,12 +6,12 @@ use jiff::civil::Time;
 
 use super::{HolidaySpec, Plant, ShiftSpec, check::Check, clock::Date};
 
-pub(super) const DAY: i64 = 86_400;
+pub const DAY: i64 = 86_400;
 const WEEK: i64 = 7 * DAY;
 
 /// Times are seconds on the clock since the midnight before the start.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub struct Plan {
     pub label: String,
     pub hours: (i64, i64),
     pub breaks: Vec<(i64, i64)>,
@@ -22,7 +22,7 @@ pub(super) struct Plan {
 }
 
 #[derive(Debug)]
-pub(super) struct Holiday {
+pub struct Holiday {
     pub days: RangeInclusive<Date>,
     pub places: Vec<String>,
 }

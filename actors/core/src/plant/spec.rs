@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::energy::EnergyUnit;
 use crate::{
     description::{Location, Quoted, Scalar, Since},
     schema::template::Template,
@@ -491,4 +490,24 @@ pub struct ReportSpec {
     /// Writes numbers with a decimal comma, and separates the columns of its table by semicolons. Default: false.
     #[serde(default)]
     pub decimal_comma: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum EnergyUnit {
+    #[serde(rename = "Wh")]
+    WattHours,
+    #[serde(rename = "kWh")]
+    KilowattHours,
+    #[serde(rename = "MWh")]
+    MegawattHours,
+}
+
+impl EnergyUnit {
+    pub fn in_kwh(self) -> f64 {
+        match self {
+            EnergyUnit::WattHours => 0.001,
+            EnergyUnit::KilowattHours => 1.0,
+            EnergyUnit::MegawattHours => 1000.0,
+        }
+    }
 }

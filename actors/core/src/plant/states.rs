@@ -1,13 +1,13 @@
 //! What the metrics of a machine and the values of its state mean.
 
-use super::{MachineSpec, StateKind, StateSpec, schedule::Setting, value_range::ValueRange};
+use super::{MachineSpec, StateKind, StateSpec, value_range::ValueRange};
 use crate::{
     signal::{Kind, Meaning, RateLimit},
     time::Span,
 };
 
 /// The value of the state while a machine with `silence` sends nothing.
-pub(super) const SILENT: &str = "(silent)";
+pub const SILENT: &str = "(silent)";
 /// See [`MachineSpec::stopped_after`].
 const OVERDUE_CYCLES: i64 = 2;
 const OVERDUE_MIN: Span = Span::from_secs(60);
@@ -27,6 +27,35 @@ pub fn kind_of_word(value: &str) -> Option<StateKind> {
     WORDS.iter().find(|(_, words)| words.split(' ').any(|word| word.eq_ignore_ascii_case(value))).map(|(kind, _)| *kind)
 }
 
+/// What a machine can send about its work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    Product,
+    Order,
+    Quantity,
+}
+
+impl Setting {
+    pub const ALL: [Setting; 3] = [Setting::Product, Setting::Order, Setting::Quantity];
+
+    pub fn metric(self, machine: &MachineSpec) -> Option<&str> {
+        match self {
+            Setting::Product => machine.product.as_deref(),
+            Setting::Order => machine.order.as_deref(),
+            Setting::Quantity => machine.order_quantity.as_deref(),
+        }
+    }
+
+    /// What a reading stands for. A controller without an order sends blanks or 0.
+    pub fn meaning(self, reading: &str) -> &str {
+        match (self, reading.trim()) {
+            (Setting::Product, _) => reading,
+            (_, "0") => "",
+            (_, trimmed) => trimmed,
+        }
+    }
+}
+
 impl MachineSpec {
     /// The metrics from which its figures are computed.
     pub fn inputs(&self) -> impl Iterator<Item = &str> {
@@ -35,7 +64,7 @@ impl MachineSpec {
     }
 
     /// Those of its metrics that say what it works on. A reading holds until the next one, whenever that comes.
-    pub(super) fn settings(&self) -> impl Iterator<Item = &str> {
+    pub fn settings(&self) -> impl Iterator<Item = &str> {
         Setting::ALL.into_iter().filter_map(|setting| setting.metric(self))
     }
 
@@ -88,7 +117,7 @@ impl MachineSpec {
     }
 
     /// The value of the state that stands for a number, unless that is one itself. A code in a range without a label is.
-    pub(super) fn name_of_number(&self, number: f64) -> Option<&str> {
+    pub fn name_of_number(&self, number: f64) -> Option<&str> {
         let name = match self.range_of(number) {
             Some((_, range, state)) if !range.is_open() && state.label.is_none() && number.fract() == 0.0 => None,
             Some((key, ..)) => Some(key),

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use super::DeviceTypeSpec;
 use crate::{
     description::Scalar,
-    plant::{DashboardSpec, MachineSpec, MetricLook, StateKind, StateSpec, TileSpec, energy::EnergyUnit},
+    plant::{DashboardSpec, EnergyUnit, MachineSpec, MetricLook, StateKind, StateSpec, TileSpec},
     time::Span,
 };
 

@@ -3,10 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use millpond_core::{
-    ids::device_hash,
-    plant::ledger::{Change, Row, late_days},
-};
+use millpond_core::ids::device_hash;
+use millpond_plant::ledger::{Change, Row, late_days};
 use millpond_store::Put;
 
 use super::{Arguments, gather::Piece};

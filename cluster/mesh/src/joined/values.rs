@@ -1,6 +1,7 @@
 //! The joins of the values that this crate and `core` define.
 
-use millpond_core::{alert::Alert, correction, plant::ledger, ranges::RangeSet};
+use millpond_core::{alert::Alert, correction, ranges::RangeSet};
+use millpond_plant::ledger;
 
 use super::Join;
 use crate::{commands::Entry, twins::Reported};

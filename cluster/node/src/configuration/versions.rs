@@ -1,11 +1,9 @@
-//! Writes the [versions](millpond_core::plant::history) of the plant's model.
+//! Writes the [versions](millpond_plant::history) of the plant's model.
 
-use millpond_core::{
-    plant::{
-        history::{List, Version, Writer},
-        ledger::Row,
-    },
-    time::Span,
+use millpond_core::time::Span;
+use millpond_plant::{
+    history::{List, Version, Writer},
+    ledger::Row,
 };
 use millpond_query::ApiError;
 

@@ -3,15 +3,15 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use millpond_core::{
-    plant::{
-        calendar::Shift,
-        clock::Date,
-        day::{Changes, Day, GRACE, settled},
-        ledger::{Packed, Row},
-        week::Week,
-        worked::{Cause, Stop},
-    },
+    plant::clock::Date,
     time::{Span, Timestamp},
+};
+use millpond_plant::{
+    calendar::Shift,
+    day::{Changes, Day, GRACE, settled},
+    ledger::{Packed, Row},
+    week::Week,
+    worked::{Cause, Stop},
 };
 use millpond_query::{
     ApiError,
@@ -202,7 +202,7 @@ impl<'a> Days<'a> {
         let former = self.changes.sources().filter(|name| *name != machine.name);
         for name in Vec::from_iter(former.chain([machine.name])) {
             for packed in floor.plane.days("", name, first..=last, meter.clone()).await? {
-                if packed.stamp == millpond_core::plant::ledger::Stamp::ERASED {
+                if packed.stamp == millpond_plant::ledger::Stamp::ERASED {
                     continue;
                 }
                 let unreadable = || ApiError::Failed(format!("the shifts of {name} on {} are unreadable", packed.date));

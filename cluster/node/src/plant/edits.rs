@@ -9,8 +9,9 @@ use millpond_api::plant::{
 };
 use millpond_core::{
     ids::device_hash,
-    plant::{MachineSpec, day::GRACE, ledger::REACH, schedule::Setting, stops::REASON_LASTS},
+    plant::{MachineSpec, states::Setting},
 };
+use millpond_plant::{day::GRACE, ledger::REACH, stops::REASON_LASTS};
 use millpond_query::{ApiError, Query};
 
 use super::{

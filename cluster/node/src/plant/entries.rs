@@ -7,13 +7,10 @@ use millpond_api::plant::{
     PlantApi,
     production::{Entry, EntryKind, EntryList},
 };
-use millpond_core::{
-    correction::Added,
-    plant::{
-        schedule::Begun,
-        stops::{Entries, Given, REASON_LASTS, Scrapped},
-    },
-    time::Timestamp,
+use millpond_core::{correction::Added, time::Timestamp};
+use millpond_plant::{
+    schedule::Begun,
+    stops::{Entries, Given, REASON_LASTS, Scrapped},
 };
 use millpond_query::{ApiError, budget::Meter};
 

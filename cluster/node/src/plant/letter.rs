@@ -5,9 +5,10 @@ use millpond_api::plant::{Figures, Report, Revised};
 use millpond_client::{http::escape, mail::Mail};
 use millpond_core::{
     language::Language,
-    plant::{Plant, ReportSpec, energy::EnergyFigures},
+    plant::{Plant, ReportSpec},
     time::Timestamp,
 };
+use millpond_plant::energy::EnergyFigures;
 
 use super::sums::REVISIONS_MAX;
 

@@ -15,9 +15,10 @@ use millpond_client::mail::Mail;
 use millpond_core::{
     duty::Duty,
     ids::device_hash,
-    plant::{ReportSpec, calendar::Period},
+    plant::ReportSpec,
     time::{Mono, Span, Timestamp},
 };
+use millpond_plant::calendar::Period;
 use millpond_query::{ApiError, budget::Meter, corrected::View};
 
 use super::{

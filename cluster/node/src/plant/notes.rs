@@ -13,15 +13,8 @@
 //! The product of an order is the one with the same time.
 
 use millpond_actors::{DataPlaneHandle, site::logbook::Note};
-use millpond_core::{
-    forgotten::Forgotten,
-    ids::device_hash,
-    plant::{
-        clock::Date,
-        ledger::{Change, REACH, Row},
-    },
-    time::Timestamp,
-};
+use millpond_core::{forgotten::Forgotten, ids::device_hash, plant::clock::Date, time::Timestamp};
+use millpond_plant::ledger::{Change, REACH, Row};
 use millpond_query::ApiError;
 
 use super::Floor;

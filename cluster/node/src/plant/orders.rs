@@ -8,10 +8,11 @@ use millpond_api::plant::{
 };
 use millpond_core::{
     ids::device_hash,
-    plant::{clock::Date, day::Changes, ledger::REACH, orders::Progress, worked::OTHERS},
+    plant::clock::Date,
     signal::Reason,
     time::{Span, Timestamp},
 };
+use millpond_plant::{day::Changes, ledger::REACH, orders::Progress, worked::OTHERS};
 use millpond_query::{
     ApiError, Query,
     budget::Meter,

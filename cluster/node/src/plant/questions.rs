@@ -1,12 +1,11 @@
-//! Gathers the figures by which an entry is [judged](millpond_core::plant::plausible).
+//! Gathers the figures by which an entry is [judged](millpond_plant::plausible).
 
 use millpond_api::plant::{By, ReportQuery, Start};
-use millpond_core::{
-    plant::{
-        plausible::{self, Made, Question, QuestionKind, REPEAT_WITHIN},
-        totals::Totals,
-    },
-    time::Timestamp,
+use millpond_core::time::Timestamp;
+use millpond_plant::{
+    plausible,
+    plausible::{Made, Question, QuestionKind, REPEAT_WITHIN},
+    totals::Totals,
 };
 use millpond_query::{ApiError, budget::Meter, corrected::View};
 

@@ -6,18 +6,19 @@ use millpond_api::queries::QueryApi;
 use millpond_core::{
     correction::Adjustments,
     limits::QUERY_POINTS_MAX,
-    plant::{
-        MachineSpec,
-        course::{Course, Period, Stay, without},
-        day::Watch,
-        figures::{Count, Counted, Sheet},
-        schedule::{Setting, Values},
-        stops::Entries,
-        strokes::Strokes,
-    },
+    plant::{MachineSpec, states::Setting},
     readings::Tail,
-    signal::{self, Counter, Kind, LastReading, Meaning, Purpose, Sample, Stays, Step},
+    signal,
+    signal::{Counter, Kind, LastReading, Meaning, Purpose, Sample, Stays, Step},
     time::{Span, Timestamp},
+};
+use millpond_plant::{
+    course::{Course, Period, Stay, without},
+    day::Watch,
+    figures::{Count, Counted, Sheet},
+    schedule::Values,
+    stops::Entries,
+    strokes::Strokes,
 };
 use millpond_query::{
     ApiError, Query, QueryAggregate, WHOLE_EVENTS,
@@ -239,7 +240,7 @@ impl<'a> Readings<'a> {
 
     /// The readings of a setting that have another value, or that end a choice of an operator.
     pub async fn setting(&mut self, query: &Query, setting: Setting, entries: &Entries) -> Result<Values, ApiError> {
-        let choices = setting.choices(entries);
+        let choices = entries.choices(setting);
         if let Some((_, running)) = &mut self.resumed {
             running.choose(setting, &choices);
         }

@@ -3,16 +3,13 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use millpond_api::plant::{By, PlantApi, Report, ReportQuery, Start, StopList};
-use millpond_core::{
-    plant::{
-        calendar::{Calendar, Shift, period_name},
-        clock::Date,
-        history::{History, Machine},
-        ledger::REACH,
-        week::Week,
-        worked::{STOPS_MAX, Stop},
-    },
-    time::Timestamp,
+use millpond_core::{plant::clock::Date, time::Timestamp};
+use millpond_plant::{
+    calendar::{Calendar, Shift, period_name},
+    history::{History, Machine},
+    ledger::REACH,
+    week::Week,
+    worked::{STOPS_MAX, Stop},
 };
 use millpond_query::{
     ApiError, Query, corrected,

@@ -7,14 +7,15 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::queries::QueryApi;
 use millpond_core::{
-    plant::{
-        calendar::Shift,
-        figures::Sheet,
-        history::{History, Machine},
-        schedule::{Setting, Values},
-    },
+    plant::states::Setting,
     readings::Tail,
     time::{Span, Timestamp},
+};
+use millpond_plant::{
+    calendar::Shift,
+    figures::Sheet,
+    history::{History, Machine},
+    schedule::Values,
 };
 use millpond_query::{ApiError, Query, budget::Meter, present::Wish};
 use parking_lot::Mutex;

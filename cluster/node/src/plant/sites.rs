@@ -9,13 +9,13 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::plant::{ALL_SITES, By, Report, ReportQuery, Start, StopList};
 use millpond_core::{
     correction::Book,
-    plant::{
-        clock::Date,
-        day::{Changes, Day},
-        ledger::{Packed, Stamp},
-        worked::Stop,
-    },
+    plant::clock::Date,
     time::{Span, Timestamp},
+};
+use millpond_plant::{
+    day::{Changes, Day},
+    ledger::{Packed, Stamp},
+    worked::Stop,
 };
 use millpond_query::{
     ApiError,

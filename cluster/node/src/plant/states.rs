@@ -6,13 +6,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::plant::{MachineState, MachineStates};
 use millpond_core::{
-    plant::{
-        MachineSpec, StateKind,
-        calendar::Shift,
-        course::Stay,
-        history::{History, Machine},
-    },
+    plant::{MachineSpec, StateKind},
     time::{Span, Timestamp},
+};
+use millpond_plant::{
+    calendar::Shift,
+    course::Stay,
+    history::{History, Machine},
 };
 use millpond_query::{ApiError, budget::Meter, corrected::View, warnings::Warnings};
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::VecDeque};
 
 use millpond_api::plant::{self as api, StopList};
-use millpond_core::plant::worked::{STOPS_MAX, Stop};
+use millpond_plant::worked::{STOPS_MAX, Stop};
 use millpond_query::{
     ApiError,
     budget::Meter,

@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use millpond_core::{
     duty::Duty,
-    plant::{
-        clock::Date,
-        history::History,
-        ledger::{Packed, REACH},
-    },
+    plant::clock::Date,
     time::{Mono, Span, Timestamp},
+};
+use millpond_plant::{
+    history::History,
+    ledger::{Packed, REACH},
 };
 use millpond_query::{ApiError, budget::Meter, corrected::View};
 

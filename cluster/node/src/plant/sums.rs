@@ -7,17 +7,16 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 use millpond_api::plant::{By, Figures, Period, RankedReason, Report, ReportQuery, Revised, ScrapReason};
 use millpond_core::{
-    plant::{
-        Every,
-        calendar::period_name,
-        clock::Date,
-        day::Day,
-        orders::Progress,
-        totals::{Ratios, Sum, Totals},
-        worked::{Cause, Ending, Part, Standing, Worked},
-    },
+    plant::{Every, clock::Date},
     signal::{Doubts, Reason},
     time::Timestamp,
+};
+use millpond_plant::{
+    calendar::period_name,
+    day::Day,
+    orders::Progress,
+    totals::{Ratios, Sum, Totals},
+    worked::{Cause, Ending, Part, Standing, Worked},
 };
 use millpond_query::{
     ApiError,

@@ -3,19 +3,18 @@
 use std::ops::Range;
 
 use millpond_core::{
-    plant::{
-        MachineSpec, StateKind,
-        calendar::Shift,
-        clock::Date,
-        course::{Course, Stay},
-        day::{Input, Watch, settled},
-        figures::{Counted, Finished, Sheet},
-        history::{Era, History, Machine},
-        schedule::{Schedule, Setting, Values},
-        stops::Entries,
-        worked::Standing,
-    },
+    plant::{MachineSpec, StateKind, clock::Date, states::Setting},
     time::{Span, Timestamp},
+};
+use millpond_plant::{
+    calendar::Shift,
+    course::{Course, Stay},
+    day::{Input, Watch, settled},
+    figures::{Counted, Finished, Sheet},
+    history::{Era, History, Machine},
+    schedule::{Schedule, Values},
+    stops::Entries,
+    worked::Standing,
 };
 use millpond_query::{ApiError, Query, budget::Meter, corrected::View, warnings::Warnings};
 

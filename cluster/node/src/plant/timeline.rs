@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use millpond_api::plant::{PlantApi, State, Timeline};
 use millpond_core::plant::{
     StateKind,
-    schedule::{Schedule, Setting},
-    states::kind_of_word,
+    states::{Setting, kind_of_word},
 };
+use millpond_plant::schedule::Schedule;
 use millpond_query::{ApiError, Query, historian::STATES_MAX};
 
 use super::{Floor, entries, readings::Readings};

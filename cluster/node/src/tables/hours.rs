@@ -8,12 +8,13 @@ use millpond_core::{
     description::Description,
     ids::device_hash,
     limits::QUERY_POINTS_MAX,
-    plant::{clock::Date, ledger::REACH},
+    plant::clock::Date,
     record::Class,
     signal::Kind,
     time::{Span, Timestamp},
 };
 use millpond_macros::boxed_async;
+use millpond_plant::ledger::REACH;
 use millpond_query::{
     ApiError, Query, QueryAggregate, QueryAnswer, WHOLE_EVENTS,
     budget::Meter,

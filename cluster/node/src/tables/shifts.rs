@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use millpond_core::{
-    ids::device_hash,
-    plant::{
-        clock::Date,
-        day::Day,
-        energy::Energy,
-        worked::{self, Cause, STOPS_MAX, Worked},
-    },
+use millpond_core::{ids::device_hash, plant::clock::Date};
+use millpond_plant::{
+    day::Day,
+    energy::Energy,
+    worked,
+    worked::{Cause, STOPS_MAX, Worked},
 };
 use millpond_query::{
     ApiError,

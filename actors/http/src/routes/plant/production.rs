@@ -1,10 +1,8 @@
 //! Routes: orders, and the list of what operators have entered.
 
 use millpond_api::plant::production::{EntryChange, EntryList, OrderEntry, Orders};
-use millpond_core::{
-    plant::plausible::Question,
-    time::{Span, Timestamp},
-};
+use millpond_core::time::{Span, Timestamp};
+use millpond_plant::plausible::Question;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -12,14 +12,12 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use millpond_core::{
-    correction::{self, Entry},
+    correction,
+    correction::Entry,
     description::rows::{Described, OfSite, Subject},
     forgotten::{Groups, Tombstone},
     ids::device_hash,
-    plant::{
-        clock::Date,
-        ledger::{Packed, Stamps},
-    },
+    plant::clock::Date,
     record,
 };
 use millpond_mesh::{
@@ -29,6 +27,7 @@ use millpond_mesh::{
         policy::{Filter, SharingPolicy},
     },
 };
+use millpond_plant::ledger::{Packed, Stamps};
 use serde::{Deserialize, Serialize};
 
 use super::{Difference, ERASED, Key, Mark, Shelf};

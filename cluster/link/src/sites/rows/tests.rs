@@ -1,17 +1,17 @@
 use std::sync::Arc;
 
 use millpond_core::{
-    correction::{self, Action, Correction, Entry, Signature, Target},
+    correction,
+    correction::{Action, Correction, Entry, Signature, Target},
     description::{
-        Description, MetricDescription,
-        rows::{self as descriptions, Catalog, Content, Described, Subject},
+        Description, MetricDescription, rows as descriptions,
+        rows::{Catalog, Content, Described, Subject},
     },
-    plant::{
-        clock::Date,
-        ledger::{Packed, Stamp, Stamps},
-    },
-    record::{self, Class},
-    signal::{self, Datum},
+    plant::clock::Date,
+    record,
+    record::Class,
+    signal,
+    signal::Datum,
     time::Timestamp,
 };
 use millpond_mesh::{
@@ -21,6 +21,7 @@ use millpond_mesh::{
         policy::{ByDevice, Filter, SharingPolicy},
     },
 };
+use millpond_plant::ledger::{Packed, Stamp, Stamps};
 use proptest::{collection::vec, prelude::*};
 use serde_json::json;
 use strum::VariantArray;

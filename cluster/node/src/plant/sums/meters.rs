@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millpond_api::plant::By;
-use millpond_core::plant::{
+use millpond_plant::{
     energy::{Energy, EnergyFigures},
     worked::{Standing, Worked},
 };

@@ -6,22 +6,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-
-use super::{
-    DEPTH_MAX, HolidaySpec, MachineSpec, MetricLook, PlaceKind, PlaceSpec, Plant, ReasonSpec, ShiftSpec, StateKind,
-    calendar::Calendar,
-    clock::Clock,
-    shifts::{Holiday, Plan},
-    worked::{Place, Standing},
-};
-use crate::{
+use millpond_core::{
     correction::Book,
     erased::Erased,
     ids::device_hash,
-    planted::{self, Bug},
+    plant::{
+        DEPTH_MAX, HolidaySpec, MachineSpec, MetricLook, PlaceKind, PlaceSpec, Plant, ReasonSpec, ShiftSpec, StateKind,
+        clock::Clock,
+        shifts::{Holiday, Plan},
+    },
+    planted,
+    planted::Bug,
     signal::Kind,
     time::{Span, Timestamp},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    calendar::Calendar,
+    worked::{Place, Standing},
 };
 
 /// Edits within this time belong together: the shifts of a first calendar, and corrections of a backdated edit.

@@ -3,22 +3,18 @@
 
 use std::ops::Range;
 
-use super::{MachineSpec, stops::Entries};
-use crate::time::{Span, Timestamp};
+use millpond_core::{
+    plant::{states::Setting},
+    time::{Span, Timestamp},
+};
+
+use super::stops::Entries;
 
 /// The metrics of an order and of its quantity can change so far apart.
 const SKEW_MAX: Span = Span::from_secs(60);
 
 /// Each value with the time from which it holds, in order.
 pub type Values = Vec<(Timestamp, String)>;
-
-/// What a machine can send about its work.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setting {
-    Product,
-    Order,
-    Quantity,
-}
 
 /// An order that an operator or a program has entered.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,31 +34,12 @@ pub struct Schedule {
     entered: Vec<Begun>,
 }
 
-impl Setting {
-    pub const ALL: [Setting; 3] = [Setting::Product, Setting::Order, Setting::Quantity];
-
-    pub fn metric(self, machine: &MachineSpec) -> Option<&str> {
-        match self {
-            Setting::Product => machine.product.as_deref(),
-            Setting::Order => machine.order.as_deref(),
-            Setting::Quantity => machine.order_quantity.as_deref(),
-        }
-    }
-
-    /// What a reading stands for. A controller without an order sends blanks or 0.
-    pub fn meaning(self, reading: &str) -> &str {
-        match (self, reading.trim()) {
-            (Setting::Product, _) => reading,
-            (_, "0") => "",
-            (_, trimmed) => trimmed,
-        }
-    }
-
-    /// The values that were entered.
-    pub fn choices(self, entries: &Entries) -> Values {
-        match self {
-            Setting::Product => entries.products.clone(),
-            Setting::Order => entries.orders.iter().map(|begun| (begun.at, begun.order.clone())).collect(),
+impl Entries {
+    /// The values that were entered for a setting.
+    pub fn choices(&self, setting: Setting) -> Values {
+        match setting {
+            Setting::Product => self.products.clone(),
+            Setting::Order => self.orders.iter().map(|begun| (begun.at, begun.order.clone())).collect(),
             Setting::Quantity => Vec::new(),
         }
     }
@@ -73,8 +50,8 @@ impl Schedule {
     pub fn new(entries: &Entries, sent: [Values; 3]) -> Schedule {
         let [products, orders, quantities] = sent;
         Schedule {
-            products: merged(products, Setting::Product.choices(entries)),
-            orders: merged(orders, Setting::Order.choices(entries)),
+            products: merged(products, entries.choices(Setting::Product)),
+            orders: merged(orders, entries.choices(Setting::Order)),
             quantities,
             entered: entries.orders.clone(),
         }

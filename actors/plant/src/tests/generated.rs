@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use super::*;
-use crate::{
-    plant::totals::{Sum, Totals},
-    planted::{self, Bug},
+use millpond_core::{
+    planted,
+    planted::Bug,
     signal::{Datum, generator::Dice},
 };
+
+use super::*;
+use crate::totals::{Sum, Totals};
 
 const DAY: i64 = 1440;
 const MINUTES: i64 = 6 * DAY;

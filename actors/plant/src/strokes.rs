@@ -2,11 +2,13 @@
 //!
 //! It runs from one piece to the next, unless that is overdue. It has then stood until the ideal time before that piece.
 
-use super::{MachineSpec, course::Course};
-use crate::{
+use millpond_core::{
+    plant::MachineSpec,
     signal::{LastReading, Step},
     time::{Span, Timestamp},
 };
+
+use super::course::Course;
 
 const RUNNING: &str = "running";
 const IDLE: &str = "idle";

@@ -6,13 +6,16 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use super::{
-    Every,
-    clock::Date,
-    history::{Dated, History},
-    shifts::{DAY, Plan},
+use millpond_core::{
+    plant::{
+        Every,
+        clock::Date,
+        shifts::{DAY, Plan},
+    },
+    time::{Span, Timestamp},
 };
-use crate::time::{Span, Timestamp};
+
+use super::history::{Dated, History};
 
 /// One shift on one day, or a time between two shifts.
 #[derive(Clone, Debug, PartialEq)]

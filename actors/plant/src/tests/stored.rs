@@ -1,15 +1,13 @@
 //! When a stored day is out of date, and what a revision does.
 
+use millpond_core::signal::Datum;
 use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    plant::{
-        day::{Changes, Day},
-        ledger::{Change, Ledger, Packed, Row, Stamp},
-        worked::{Cause, Standing},
-    },
-    signal::Datum,
+    day::{Changes, Day},
+    ledger::{Change, Ledger, Packed, Row, Stamp},
+    worked::{Cause, Standing},
 };
 
 const PRESS: &str = "shifts = [{ name = 'early', hours = '06:00-14:00' }]

@@ -3,19 +3,20 @@
 
 use std::collections::BTreeMap;
 
+use millpond_core::{
+    ids::device_hash,
+    plant::StateKind,
+    signal::{Doubt, Doubts},
+    time::Timestamp,
+};
 use serde::{Deserialize, Serialize, Serializer, ser::SerializeMap};
 
 use super::{
-    StateKind,
     energy::Energy,
     history::mix,
     orders::Order,
-    totals::{self, Totals, is_near},
-};
-use crate::{
-    ids::device_hash,
-    signal::{Doubt, Doubts},
-    time::Timestamp,
+    totals,
+    totals::{Totals, is_near},
 };
 
 /// A report lists so many stops, so a shift keeps no more.

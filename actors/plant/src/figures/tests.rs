@@ -1,11 +1,12 @@
+use millpond_core::{
+    plant::clock::Date,
+    signal::{Datum, Sample},
+};
+
 use super::*;
 use crate::{
-    plant::{
-        clock::Date,
-        energy::Energy,
-        tests::{Readings, history_of, survey},
-    },
-    signal::{Datum, Sample},
+    energy::Energy,
+    tests::{Readings, history_of, survey},
 };
 
 /// The early shift has the ticks from 0 to 2880, and the late one those until 5760.

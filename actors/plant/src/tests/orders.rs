@@ -1,20 +1,19 @@
 //! Orders and the reasons of scrap in the parts of shifts.
 
+use millpond_core::{correction::Added, signal::Datum};
 use serde::Deserialize;
 
 use super::*;
+use crate::worked;
 use crate::{
-    correction::Added,
-    plant::{
-        day::Day,
-        ledger::{Packed, Row, Stamp},
-        orders::Progress,
-        schedule::Begun,
-        stops::Scrapped,
-        totals::{self, Totals},
-        worked::{OTHERS, Part, Rank, Standing, Worked},
-    },
-    signal::Datum,
+    day::Day,
+    ledger::{Packed, Row, Stamp},
+    orders::Progress,
+    schedule::Begun,
+    stops::Scrapped,
+    totals,
+    totals::Totals,
+    worked::{OTHERS, Part, Rank, Standing, Worked},
 };
 
 fn minute(number: i64) -> Timestamp {

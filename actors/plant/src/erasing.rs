@@ -1,17 +1,18 @@
-//! What remains of the stored days of a [forgotten](crate::forgotten) machine.
+//! What remains of the stored days of a [forgotten](millpond_core::forgotten) machine.
 //!
 //! A date that was over when the machine was forgotten is erased for good. On a later one the machine can work again. Such a
 //! day keeps its later shifts, or else becomes a *blank* that its next version replaces.
 
+use millpond_core::{
+    forgotten::BLANK,
+    plant::clock::Date,
+    time::{Span, Timestamp},
+};
+
 use super::{
-    clock::Date,
     day::Day,
     ledger::{Packed, Stamp},
     worked::{Standing, Worked},
-};
-use crate::{
-    forgotten::BLANK,
-    time::{Span, Timestamp},
 };
 
 /// The shifts of a date begin at most so long before the date does in UTC.
@@ -19,15 +20,13 @@ const BEGINS_BEFORE_MAX: Span = Span::from_secs(38 * 3600);
 /// The shifts of a date begin at most so long after the date does in UTC.
 const BEGINS_AFTER_MAX: Span = Span::from_secs(60 * 3600);
 
-impl Date {
-    /// Whether one of its shifts may begin at or before a time, in any time zone.
-    pub fn may_begin_by(self, time: Timestamp) -> bool {
-        self.midnight().saturating_sub(BEGINS_BEFORE_MAX) <= time
-    }
+/// Whether one of a date's shifts may begin at or before a time, in any time zone.
+pub fn may_begin_by(date: Date, time: Timestamp) -> bool {
+    date.midnight().saturating_sub(BEGINS_BEFORE_MAX) <= time
+}
 
-    fn has_no_shift_after(self, time: Timestamp) -> bool {
-        self.midnight().saturating_add(BEGINS_AFTER_MAX) <= time
-    }
+fn has_no_shift_after(date: Date, time: Timestamp) -> bool {
+    date.midnight().saturating_add(BEGINS_AFTER_MAX) <= time
 }
 
 impl Day {
@@ -57,7 +56,7 @@ impl Day {
 impl Packed {
     /// This version of a day without what is forgotten up to a time. `None` if it has nothing of that.
     pub fn day_after(&self, until: Timestamp) -> Option<Packed> {
-        if self.stamp != Stamp::ERASED && self.date.has_no_shift_after(until) {
+        if self.stamp != Stamp::ERASED && has_no_shift_after(self.date, until) {
             return Some(Packed::erased(&self.site, &self.machine, self.date));
         }
         let day = self.day().filter(|day| day.source != BLANK && day.start() <= until)?;
@@ -68,7 +67,7 @@ impl Packed {
 
     /// The same for the stops of a day.
     pub fn stops_after(&self, until: Timestamp) -> Option<Packed> {
-        if self.stamp != Stamp::ERASED && self.date.has_no_shift_after(until) {
+        if self.stamp != Stamp::ERASED && has_no_shift_after(self.date, until) {
             return Some(Packed::erased(&self.site, &self.machine, self.date));
         }
         let mut stops = self.stops()?;
@@ -87,7 +86,7 @@ impl Packed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plant::{day::Input, ledger::Row};
+    use crate::{day::Input, ledger::Row};
 
     const DATE: Date = Date(20_000);
 

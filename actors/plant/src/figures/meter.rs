@@ -1,11 +1,13 @@
 //! Divides the steps of a machine's meter among its shifts, and between its running and its stops.
 
-use super::{Count, Coverage, Sheet, touched};
-use crate::{
+use millpond_core::{
     correction::Added,
-    plant::energy::{Energy, EnergyUnit},
+    plant::EnergyUnit,
     signal::{LastReading, Step},
 };
+
+use super::{Count, Coverage, Sheet, touched};
+use crate::energy::Energy;
 
 impl Sheet<'_> {
     fn kwh_per_count(&self) -> f64 {

@@ -1,10 +1,8 @@
 //! Whether an entry is probably a slip. A person is asked, and decides: nothing is refused here.
 
+use millpond_core::{plant::MachineSpec, time::Span};
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use super::MachineSpec;
-use crate::time::Span;
 
 /// One entry with more scrap than this share of the shift's pieces is unusual, unless it has only a few.
 const SCRAP_SHARE_MAX: f64 = 0.1;

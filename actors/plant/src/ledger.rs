@@ -15,22 +15,22 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use millpond_core::{
+    batch::Batch,
+    limits::DEVICE_NAME_BYTES_MAX,
+    plant::{Plant, clock::Date},
+    planted,
+    planted::Bug,
+    record,
+    time::{Span, Timestamp},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Plant,
-    clock::Date,
     day::{Day, GRACE},
     history::{Version, Versions, mix},
     week::Week,
     worked::Stop,
-};
-use crate::{
-    batch::Batch,
-    limits::DEVICE_NAME_BYTES_MAX,
-    planted::{self, Bug},
-    record,
-    time::{Span, Timestamp},
 };
 
 /// Days are stored for so far back, and a report covers no more.

@@ -1,10 +1,13 @@
 //! The times for which each value of a state held.
 
-use super::{MachineSpec, spans::Spans, states::SILENT};
-use crate::{
-    signal::{self, Doubt, Doubts},
+use millpond_core::{
+    plant::{MachineSpec, states::SILENT},
+    signal,
+    signal::{Doubt, Doubts},
     time::Timestamp,
 };
+
+use super::spans::Spans;
 
 /// From a start to an end.
 pub type Period = (Timestamp, Timestamp);

@@ -10,21 +10,20 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use millpond_core::{
+    correction::{Action, Book, Target},
+    ids::device_hash,
+    plant::{MachineSpec, clock::Date},
+    signal::Reason,
+    time::{Span, Timestamp},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    MachineSpec,
     calendar::Shift,
-    clock::Date,
     history::{History, Machine, mix},
     ledger::{Change, Marks},
     worked::{Cause, Headline, Revision, Standing, Worked},
-};
-use crate::{
-    correction::{Action, Book, Target},
-    ids::device_hash,
-    signal::Reason,
-    time::{Span, Timestamp},
 };
 
 /// An event that arrives later than this is late. Until then a shift is not stored.

@@ -1,7 +1,8 @@
 //! Ranges of time that can be measured quickly.
 
+use millpond_core::time::Timestamp;
+
 use super::history::mix;
-use crate::time::Timestamp;
 
 /// Ranges that do not overlap, in order of time.
 #[derive(Clone, Debug, Default)]

@@ -4,8 +4,15 @@ mod meter;
 
 use std::collections::BTreeMap;
 
+use millpond_core::{
+    correction::Added,
+    plant::{MachineSpec, StateKind},
+    signal::{Doubt, Doubts, KNOWN_MIN, LastReading, NOTICEABLE, Reason, Shortfall, Step},
+    time::{Span, Timestamp},
+    value::rounded,
+};
+
 use super::{
-    MachineSpec, StateKind,
     calendar::Shift,
     course::Course,
     history::{History, mix},
@@ -15,12 +22,6 @@ use super::{
     stops::{Entries, Given, Scrapped, Stretch, stretches},
     totals::Totals,
     worked::{Ending, Part, Rank, STOPS_MAX, Stop, Worked},
-};
-use crate::{
-    correction::Added,
-    signal::{Doubt, Doubts, KNOWN_MIN, LastReading, NOTICEABLE, Reason, Shortfall, Step},
-    time::{Span, Timestamp},
-    value::rounded,
 };
 
 /// The shifts of one day have about this size at most, so that a day fits into one message.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use millpond_core::{signal::Reason, time::Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{totals::Totals, worked::Part};
-use crate::{signal::Reason, time::Timestamp};
 
 /// The order of a [`Part`]. New fields come last, with a default.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,13 +1,14 @@
 //! What operators have said about a machine, and what that makes of its states.
 
+use millpond_core::{
+    correction::Added,
+    plant::{MachineSpec, StateKind},
+    time::{Span, Timestamp},
+};
+
 use super::{
-    MachineSpec, StateKind,
     course::Course,
     schedule::{Begun, Values},
-};
-use crate::{
-    correction::Added,
-    time::{Span, Timestamp},
 };
 
 /// A reason holds for so long after its end, while its stop continues.

@@ -1,9 +1,9 @@
 //! The stored days of one machine in one week, added up. So a report by week reads one row for each of its own.
 
+use millpond_core::plant::clock::Date;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    clock::Date,
     day::Day,
     worked::{Ending, Part, Worked},
 };

@@ -1,20 +1,10 @@
 //! What a meter has counted. Unlike pieces, it adds up over all machines of a place, and also counts outside the shifts.
 
+use millpond_core::signal::{Doubts, NOTICEABLE, Reason};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::totals::is_near;
-use crate::signal::{Doubts, NOTICEABLE, Reason};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum EnergyUnit {
-    #[serde(rename = "Wh")]
-    WattHours,
-    #[serde(rename = "kWh")]
-    KilowattHours,
-    #[serde(rename = "MWh")]
-    MegawattHours,
-}
 
 /// Stored days have it by position, so new fields come last, with a default.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -59,16 +49,6 @@ pub struct EnergyFigures {
     /// The number of the machines of a place that have no meter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_meter: Option<usize>,
-}
-
-impl EnergyUnit {
-    pub fn in_kwh(self) -> f64 {
-        match self {
-            EnergyUnit::WattHours => 0.001,
-            EnergyUnit::KilowattHours => 1.0,
-            EnergyUnit::MegawattHours => 1000.0,
-        }
-    }
 }
 
 fn sum(a: Option<f64>, b: Option<f64>) -> Option<f64> {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use millpond_core::signal::{Doubts, NOTICEABLE, Reason};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::signal::{Doubts, NOTICEABLE, Reason};
 
 /// The first six times add up to the length of the shifts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
