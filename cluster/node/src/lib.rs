@@ -462,7 +462,12 @@ impl Parts {
         });
         site.serve(services::handlers().with(combined.clone()));
         site.serve(configuration::handlers().with(configuration.clone()));
-        let tables: Arc<dyn Tables> = Arc::new(tables::PlantTables(combined.clone()));
+        let tables: Arc<dyn Tables> = Arc::new(tables::PlantTables {
+            plane: plane.clone(),
+            mesh: site.clone(),
+            cloud: cloud.clone(),
+            source: combined.clone(),
+        });
         cloud.iter().for_each(|cloud| cloud.keep_tables(Arc::downgrade(&tables)));
         let floor = Arc::new(plant::Floor::new(plane.clone(), combined.clone(), cloud.clone()));
         let storing = plant::store_shifts(floor.clone(), configuration.clone());

@@ -50,7 +50,7 @@ use millpond_plant::{history::History, plausible::Question};
 use millpond_query::{ApiError, Query, budget::Meter};
 use parking_lot::Mutex;
 
-pub use self::storing::store_shifts;
+pub use self::storing::{ModelEdits, store_shifts};
 
 pub struct Floor {
     pub plane: DataPlaneHandle,

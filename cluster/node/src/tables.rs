@@ -10,8 +10,13 @@ mod shifts;
 
 use std::sync::Arc;
 
-use millpond_api::other_sites::OtherSiteApi;
-use millpond_core::plant::clock::Date;
+use millpond_actors::DataPlaneHandle;
+use millpond_api::{
+    alert_journal::JournalQuery, alerts::Alert, devices::DeviceApi, other_sites::OtherSiteApi, queries::QueryApi,
+};
+use millpond_cloud::Cloud;
+use millpond_cluster::mesh::MeshApi;
+use millpond_core::{plant::clock::Date, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, DEFAULT_TENANT, Json,
@@ -20,14 +25,28 @@ use millpond_query::{
     tables::{Cell, Part, PartQuery, Row, Table, Tables},
     warnings::Listed,
 };
+use millpond_store::Reader;
 
-use crate::services::Combined;
+/// What the tables read through the node, which knows where the data is.
+#[boxed_async]
+pub trait TableSource: QueryApi + DeviceApi {
+    /// The alerts of the node's own site.
+    async fn own_alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError>;
 
-pub struct PlantTables(pub Arc<Combined>);
+    /// The replicas that have alerts of the node's peers from `start` on.
+    async fn replicas_of_alerts(&self, start: Timestamp) -> Result<Listed<Reader>, ApiError>;
+}
+
+pub struct PlantTables {
+    pub plane: DataPlaneHandle,
+    pub mesh: Arc<MeshApi>,
+    pub cloud: Option<Cloud>,
+    pub source: Arc<dyn TableSource>,
+}
 
 /// A site whose rows are made.
 struct Site<'a> {
-    node: &'a Arc<Combined>,
+    node: &'a PlantTables,
     name: &'a str,
     /// Its name in the shared rows: none for the node's own.
     stored_as: &'a str,
@@ -67,10 +86,9 @@ impl Tables for PlantTables {
 
 impl PlantTables {
     fn sites(&self, PartQuery { table, scope, .. }: &PartQuery) -> Result<Vec<String>, ApiError> {
-        let node = &self.0;
         let named = scope.site.as_deref().filter(|site| *site != millpond_api::plant::ALL_SITES);
-        let Some(cloud) = node.cloud.as_ref().filter(|_| named.is_none_or(|site| !node.site.is_own_site(site))) else {
-            return Ok(vec![named.map_or_else(|| node.site.site_name(), str::to_owned)]);
+        let Some(cloud) = self.cloud.as_ref().filter(|_| named.is_none_or(|site| !self.mesh.is_own_site(site))) else {
+            return Ok(vec![named.map_or_else(|| self.mesh.site_name(), str::to_owned)]);
         };
         let tenant = scope.tenant.as_deref().or(named.is_none().then_some(DEFAULT_TENANT));
         let mut sites = cloud.sites_of_tenant(tenant)?;
@@ -86,16 +104,16 @@ impl PlantTables {
     }
 
     fn site<'a>(&'a self, name: &'a str) -> Site<'a> {
-        let is_own = self.0.site.is_own_site(name);
-        let site = (!is_own || self.0.cloud.is_some()).then(|| name.to_owned());
-        let tenant = self.0.cloud.as_ref().filter(|_| !is_own).map(|_| self.0.plane.site.tenants.site(name).tenant);
-        Site { node: &self.0, name, stored_as: if is_own { "" } else { name }, scope: Scope { tenant, site } }
+        let is_own = self.mesh.is_own_site(name);
+        let site = (!is_own || self.cloud.is_some()).then(|| name.to_owned());
+        let tenant = self.cloud.as_ref().filter(|_| !is_own).map(|_| self.plane.site.tenants.site(name).tenant);
+        Site { node: self, name, stored_as: if is_own { "" } else { name }, scope: Scope { tenant, site } }
     }
 }
 
 impl Site<'_> {
     /// The cloud, if it has this site's records in its archive.
-    fn cloud(&self) -> Option<&millpond_cloud::Cloud> {
+    fn cloud(&self) -> Option<&Cloud> {
         self.node.cloud.as_ref().filter(|_| !self.stored_as.is_empty())
     }
 

@@ -1,6 +1,7 @@
 //! Writes the [versions](millpond_plant::history) of the plant's model.
 
 use millpond_core::time::Span;
+use millpond_macros::boxed_async;
 use millpond_plant::{
     history::{List, Version, Writer},
     ledger::Row,
@@ -8,6 +9,7 @@ use millpond_plant::{
 use millpond_query::ApiError;
 
 use super::Configuration;
+use crate::plant::ModelEdits;
 
 /// A slow disk must not keep the node from starting.
 pub(super) const PATIENCE: Span = Span::from_secs(5);
@@ -33,5 +35,26 @@ impl Configuration {
             return Ok(());
         }
         self.plane.env.timeout(PATIENCE, self.plane.write_notes(&[], &rows)).await.map_err(|_| ApiError::Unavailable)?
+    }
+}
+
+#[boxed_async]
+impl ModelEdits for Configuration {
+    fn has_undated_edits(&self) -> bool {
+        !self.missing_versions(|_| true).is_empty()
+    }
+
+    async fn date_edits(&self) -> Result<(), ApiError> {
+        if self.mesh.is_in_step().await? {
+            self.write_versions(|_| true).await?;
+        }
+        Ok(())
+    }
+
+    async fn share_descriptions(&self) -> Result<(), ApiError> {
+        if !self.missing_descriptions(true).is_empty() && self.mesh.is_in_step().await? {
+            self.write_descriptions(true).await?;
+        }
+        Ok(())
     }
 }

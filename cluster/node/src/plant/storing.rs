@@ -8,6 +8,7 @@ use millpond_core::{
     plant::clock::Date,
     time::{Mono, Span, Timestamp},
 };
+use millpond_macros::boxed_async;
 use millpond_plant::{
     history::History,
     ledger::{Packed, REACH},
@@ -15,7 +16,6 @@ use millpond_plant::{
 use millpond_query::{ApiError, budget::Meter, corrected::View};
 
 use super::{Floor, days::Days, survey::Survey};
-use crate::configuration::Configuration;
 
 const EVERY: Span = Span::from_secs(3);
 /// How often it looks for the readings and the nodes that stored days wait for, and retries after an error.
@@ -48,7 +48,19 @@ struct Agenda {
     has_failed: bool,
 }
 
-pub async fn store_shifts(floor: Arc<Floor>, configuration: Arc<Configuration>) {
+/// The site's configuration, whose edits need a date before shifts are computed with them.
+#[boxed_async]
+pub trait ModelEdits: Send + Sync {
+    fn has_undated_edits(&self) -> bool;
+
+    /// Dates the edits that no node has dated: concurrent ones, and those at a node that failed in between.
+    async fn date_edits(&self) -> Result<(), ApiError>;
+
+    /// Shares the descriptions of machines that the site's rows lack.
+    async fn share_descriptions(&self) -> Result<(), ApiError>;
+}
+
+pub async fn store_shifts(floor: Arc<Floor>, configuration: Arc<dyn ModelEdits>) {
     let env = &floor.plane.env;
     let mut offer = None;
     let mut storer = Storer::default();
@@ -58,7 +70,7 @@ pub async fn store_shifts(floor: Arc<Floor>, configuration: Arc<Configuration>) 
         }
         match offer.as_ref().filter(|offer| offer.is_held()) {
             Some(offer) => {
-                offer.work(storer.round(&floor, &configuration)).await;
+                offer.work(storer.round(&floor, &*configuration)).await;
                 if !floor.unstored.lock().is_empty() {
                     offer.pass();
                 }
@@ -73,7 +85,7 @@ pub async fn store_shifts(floor: Arc<Floor>, configuration: Arc<Configuration>) 
 }
 
 impl Storer {
-    async fn round(&mut self, floor: &Floor, configuration: &Configuration) {
+    async fn round(&mut self, floor: &Floor, configuration: &dyn ModelEdits) {
         if !self.is_ready(floor, configuration).await.unwrap_or(false) {
             return;
         }
@@ -105,19 +117,15 @@ impl Storer {
         }
     }
 
-    /// It also dates the edits that no node has dated: concurrent ones, and those at a node that failed in between.
-    async fn is_ready(&mut self, floor: &Floor, configuration: &Configuration) -> Result<bool, ApiError> {
-        let mesh = &configuration.mesh;
+    async fn is_ready(&mut self, floor: &Floor, configuration: &dyn ModelEdits) -> Result<bool, ApiError> {
         if !floor.plane.site.view().trusts_absence() {
             return Ok(false);
         }
-        let has_undated_edits = !configuration.missing_versions(|_| true).is_empty();
-        if std::mem::replace(&mut self.had_undated_edits, has_undated_edits) && mesh.is_in_step().await? {
-            configuration.write_versions(|_| true).await?;
+        let has_undated_edits = configuration.has_undated_edits();
+        if std::mem::replace(&mut self.had_undated_edits, has_undated_edits) {
+            configuration.date_edits().await?;
         }
-        if !configuration.missing_descriptions(true).is_empty() && mesh.is_in_step().await? {
-            configuration.write_descriptions(true).await?;
-        }
+        configuration.share_descriptions().await?;
         Ok(!has_undated_edits)
     }
 }

@@ -10,6 +10,7 @@ use millpond_query::{ApiError, scope::Scope, warnings::Listed};
 use millpond_store::Reader;
 
 use super::Combined;
+use crate::tables::TableSource;
 
 #[boxed_async]
 impl AlertJournalApi for Combined {
@@ -49,15 +50,16 @@ impl AlertJournalApi for Combined {
     }
 }
 
-impl Combined {
-    pub async fn own_alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError> {
+#[boxed_async]
+impl TableSource for Combined {
+    async fn own_alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError> {
         let replicas = self.replicas_of_alerts(asked.range.start).await?;
         let mut found = self.plane.journaled_alerts(replicas.items, asked).await?;
         found.warnings.add(replicas.warnings);
         Ok(found)
     }
 
-    pub async fn replicas_of_alerts(&self, start: Timestamp) -> Result<Listed<Reader>, ApiError> {
+    async fn replicas_of_alerts(&self, start: Timestamp) -> Result<Listed<Reader>, ApiError> {
         match self.with_peers() {
             Some(site) => site.replicas_of_alerts(start).await,
             None => Ok(Listed::complete(Vec::new())),

@@ -28,7 +28,7 @@ pub(super) async fn parts(site: &Site<'_>, asked: &PartQuery) -> Result<Listed<P
         }
         None => {
             check_is_own(site)?;
-            let replicas = site.node.replicas_of_alerts(asked.range.start).await?.noting(&mut warnings);
+            let replicas = site.node.source.replicas_of_alerts(asked.range.start).await?.noting(&mut warnings);
             let first = Date::in_utc(asked.range.start).first_of_month();
             let journaled = site.node.plane.months_of_alerts(replicas).await?;
             let within = journaled.into_iter().filter(|month| (first..=Date::in_utc(asked.range.end)).contains(month));
@@ -66,7 +66,7 @@ pub(super) async fn rows(site: &Site<'_>, month: Date, meter: &Meter) -> Result<
         None => {
             check_is_own(site)?;
             let asked = JournalQuery { of: AlertQuery::default(), site: None, range, meter: meter.part() };
-            site.node.own_alerts_within(asked).await?
+            site.node.source.own_alerts_within(asked).await?
         }
     };
     alerts.retain(|alert| month_of(alert) == month);

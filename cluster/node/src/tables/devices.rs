@@ -66,9 +66,9 @@ pub(super) async fn rows(site: &Site<'_>, meter: &Meter) -> Result<Listed<Row>, 
 
 /// By name.
 pub(super) async fn described(site: &Site<'_>) -> Result<Listed<(String, Arc<Description>)>, ApiError> {
-    let Listed { items: names, warnings } = site.node.device_names(&site.scope).await?;
+    let Listed { items: names, warnings } = site.node.source.device_names(&site.scope).await?;
     let ids = Vec::from_iter(names.iter().cloned().map(DeviceId::bare));
-    let descriptions = site.node.descriptions(&site.scope, &ids).await?;
+    let descriptions = site.node.source.descriptions(&site.scope, &ids).await?;
     Ok(Listed { items: names.into_iter().zip(descriptions).collect(), warnings })
 }
 
@@ -82,7 +82,7 @@ pub(super) async fn sent_by(
     warnings: &mut Warnings,
 ) -> Result<BTreeMap<String, Sent>, ApiError> {
     let query = Query { limit: QUERY_POINTS_MAX, ..query_of(site, device, NEWEST_VALUES, range, meter) };
-    let answer = match site.node.query(query).await {
+    let answer = match site.node.source.query(query).await {
         Err(ApiError::NotFound(_)) => return Ok(BTreeMap::new()),
         answer => answer?,
     };

@@ -13,6 +13,7 @@ use millpond_core::{
     signal::Kind,
     time::{Span, Timestamp},
 };
+use millpond_env::Env;
 use millpond_macros::boxed_async;
 use millpond_plant::ledger::REACH;
 use millpond_query::{
@@ -27,11 +28,10 @@ use millpond_query::{
 };
 
 use super::{
-    Site,
+    Site, TableSource,
     devices::{described, query_of, sent_by},
     push, text,
 };
-use crate::services::Combined;
 
 /// The columns that journals and the archive compute.
 const AGGREGATES: [(&str, QueryAggregate); 7] = [
@@ -132,13 +132,13 @@ async fn first_date(
     warnings: &mut Warnings,
 ) -> Result<Option<Date>, ApiError> {
     let mut first = None;
-    for device in site.node.device_names(&site.scope).await?.noting(warnings) {
+    for device in site.node.source.device_names(&site.scope).await?.noting(warnings) {
         let earlier = range.start..first.map_or(range.end, Date::midnight);
         if earlier.is_empty() {
             break;
         }
         let query = Query { limit: 1, ..query_of(site, &device, WHOLE_EVENTS, earlier, &Meter::default()) };
-        match site.node.query(query).await {
+        match site.node.source.query(query).await {
             Err(ApiError::NotFound(_)) => {}
             answer => first = answer?.points.first().map(|(ms, _)| Date::in_utc(time_of(*ms))).or(first),
         }
@@ -210,7 +210,7 @@ async fn aggregate(
                 series_max: usize::MAX,
                 values_max: QUERY_POINTS_MAX,
             };
-            let Listed { items, warnings } = site.node.series(asked).await?;
+            let Listed { items, warnings } = site.node.source.series(asked).await?;
             lacks.add(warnings.into_iter().filter(|warning| warning.doubt.is_none() || warning.is_of_clock()));
             // A name with a star selects other devices too.
             for Series { name, points, .. } in
@@ -239,7 +239,7 @@ async fn increase(site: &Site<'_>, query: Query, track: &mut Track, lacks: &mut 
     };
     let device = Devices::One(query.device_id.clone());
     let plan = Plan {
-        source: Arc::new(Readings(site.node.clone())),
+        source: Arc::new(Readings { source: site.node.source.clone(), env: site.node.plane.env.clone() }),
         query: Query { device_id: String::new(), limit: QUERY_POINTS_MAX, ..query },
         page_bytes: PAGE_BYTES,
         newest_first: false,
@@ -270,42 +270,45 @@ async fn increase(site: &Site<'_>, query: Query, track: &mut Track, lacks: &mut 
 }
 
 /// The node as the source of a plan.
-struct Readings(Arc<Combined>);
+struct Readings {
+    source: Arc<dyn TableSource>,
+    env: Env,
+}
 
 #[boxed_async]
 impl Pages for Readings {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
-        self.0.query(query).await
+        self.source.query(query).await
     }
 
     fn adjustments(&self, device: &str, query: &Query) -> Adjustments {
-        self.0.adjustments(device, query)
+        self.source.adjustments(device, query)
     }
 }
 
 #[boxed_async]
 impl Source for Readings {
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError> {
-        self.0.series(query).await
+        self.source.series(query).await
     }
 
     async fn devices(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
-        self.0.device_names(scope).await
+        self.source.device_names(scope).await
     }
 
     async fn directory(&self, scope: &Scope, names: &[String]) -> Result<(Directory, Warnings), ApiError> {
-        self.0.directory(scope, Some(names)).await
+        self.source.directory(scope, Some(names)).await
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
-        self.0.device_types()
+        self.source.device_types()
     }
 
     async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
-        self.0.descriptions(scope, devices).await
+        self.source.descriptions(scope, devices).await
     }
 
     async fn sleep(&self, pause: Span) {
-        self.0.plane.env.sleep(pause).await;
+        self.env.sleep(pause).await;
     }
 }
