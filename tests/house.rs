@@ -15,7 +15,7 @@ const FEATURES: &str = "millpond-features";
 
 /// The crates from the lowest to the highest, each with those that it may depend on besides `macros`, `core` and `plant`. `*`
 /// stands for all before it.
-const ARROWS: [(&str, &str); 24] = [
+const ARROWS: [(&str, &str); 25] = [
     ("macros", ""),
     ("core", ""),
     ("plant", ""),
@@ -38,6 +38,7 @@ const ARROWS: [(&str, &str); 24] = [
     ("firmware", "env store query api actors mesh link cluster"),
     ("sql", "query lake actors"),
     ("cloud", "env store query api actors mesh link cluster lake sql"),
+    ("floor", "env store query client api http actors mesh link cluster cloud"),
     ("node", "*"),
     ("sim", "*"),
     ("millpond", "*"),
@@ -237,7 +238,7 @@ fn the_program_and_the_tests_of_every_crate_have_the_features_of_the_whole() {
 
 #[test]
 fn a_release_lacks_the_test_clock_of_tokio() {
-    let release = "tree --no-default-features --features full --edges features,normal --invert tokio";
+    let release = "tree --features full --edges features,normal --invert tokio";
     assert!(!cargo(&Vec::from_iter(release.split(' '))).contains("test-util"));
 }
 

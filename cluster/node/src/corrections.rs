@@ -17,14 +17,12 @@ use millpond_core::{
     signal::Kind,
     time::Timestamp,
 };
+use millpond_floor::Floor;
 use millpond_macros::boxed_async;
 use millpond_query::{ApiError, budget::Meter};
 
 pub use self::erasing::Erasing;
-use crate::{
-    plant::Floor,
-    services::{Combined, is_of_another},
-};
+use crate::services::{Combined, is_of_another};
 
 pub struct Corrector {
     pub node: Arc<Combined>,

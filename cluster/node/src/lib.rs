@@ -20,14 +20,11 @@ mod listeners;
 mod machines;
 mod opcua;
 mod own;
-mod plant;
 mod services;
 mod setup;
 mod standing;
 mod status;
-mod tables;
-#[cfg(test)]
-mod testing;
+pub mod testing;
 mod undecodable;
 mod unheard;
 mod upgrade;
@@ -55,6 +52,7 @@ use millpond_connectors::{Connectors, models::Runtime};
 use millpond_core::{level::Level, problem::SpecProblem};
 use millpond_env::{Disk, Env, catalog::Register};
 use millpond_firmware::program;
+use millpond_floor::{Floor, store_shifts, tables::PlantTables};
 use millpond_gateway::{
     auth::{Auth, UserSettings},
     broker::{Broker, Capacity},
@@ -462,15 +460,15 @@ impl Parts {
         });
         site.serve(services::handlers().with(combined.clone()));
         site.serve(configuration::handlers().with(configuration.clone()));
-        let tables: Arc<dyn Tables> = Arc::new(tables::PlantTables {
+        let tables: Arc<dyn Tables> = Arc::new(PlantTables {
             plane: plane.clone(),
             mesh: site.clone(),
             cloud: cloud.clone(),
             source: combined.clone(),
         });
         cloud.iter().for_each(|cloud| cloud.keep_tables(Arc::downgrade(&tables)));
-        let floor = Arc::new(plant::Floor::new(plane.clone(), combined.clone(), cloud.clone()));
-        let storing = plant::store_shifts(floor.clone(), configuration.clone());
+        let floor = Arc::new(Floor::new(plane.clone(), combined.clone(), cloud.clone()));
+        let storing = store_shifts(floor.clone(), configuration.clone());
         let storing = tasks.clone().run_until_cancelled_owned(storing);
         env.spawn(async { _ = storing.await });
         let reporting = tasks.clone().run_until_cancelled_owned(floor.clone().send_reports());

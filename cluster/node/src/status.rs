@@ -70,7 +70,7 @@ pub struct Status {
     pub intake: millpond_cluster::intake::Intake,
     pub backups: Arc<Backups>,
     pub trail: Trail,
-    pub floor: Arc<crate::plant::Floor>,
+    pub floor: Arc<millpond_floor::Floor>,
     pub unheard: Arc<crate::unheard::Unheard>,
     pub erasing: Arc<crate::corrections::Erasing>,
     pub undecodable: crate::undecodable::Undecodable,

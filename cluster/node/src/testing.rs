@@ -47,7 +47,7 @@ pub async fn open(memory: &Memory, config: Config) -> Node {
 }
 
 /// One reading per second of each device, in one submission.
-pub(crate) async fn publish(node: &Node, devices: &[&str], seconds: std::ops::Range<i64>) -> Receipt {
+pub async fn publish(node: &Node, devices: &[&str], seconds: std::ops::Range<i64>) -> Receipt {
     let mut rows = BatchBuilder::default();
     for device in devices {
         for second in seconds.clone() {
@@ -61,7 +61,7 @@ pub(crate) async fn publish(node: &Node, devices: &[&str], seconds: std::ops::Ra
     submit(node, rows).await
 }
 
-pub(crate) async fn submit(node: &Node, mut rows: BatchBuilder) -> Receipt {
+pub async fn submit(node: &Node, mut rows: BatchBuilder) -> Receipt {
     let (receipt, answer) = oneshot::channel();
     node.services.ingest.submit(Submission {
         batches: rows.finish().into_iter().map(|batch| Inbound { batch, block: None }).collect(),
@@ -78,6 +78,7 @@ pub(crate) async fn submit(node: &Node, mut rows: BatchBuilder) -> Receipt {
 }
 
 /// Waits until `f` returns true, without using a clock.
+#[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "the world of tests is the real one")]
 pub(crate) async fn until(what: &str, mut f: impl AsyncFnMut() -> bool) {
     for _ in 0..2000 {

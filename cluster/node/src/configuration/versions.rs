@@ -1,6 +1,7 @@
 //! Writes the [versions](millpond_plant::history) of the plant's model.
 
 use millpond_core::time::Span;
+use millpond_floor::ModelEdits;
 use millpond_macros::boxed_async;
 use millpond_plant::{
     history::{List, Version, Writer},
@@ -9,7 +10,6 @@ use millpond_plant::{
 use millpond_query::ApiError;
 
 use super::Configuration;
-use crate::plant::ModelEdits;
 
 /// A slow disk must not keep the node from starting.
 pub(super) const PATIENCE: Span = Span::from_secs(5);

@@ -12,14 +12,13 @@ use millpond_core::{
     forgotten::{Forgotten, Position, Tombstone},
     time::{Span, Timestamp},
 };
+use millpond_floor::notes;
 use millpond_gateway::{
     broker::Broker,
     mqtt::{LocalMessages, erase_retained},
 };
 use millpond_query::ApiError;
 use parking_lot::Mutex;
-
-use crate::plant::notes;
 
 const LOOK_EVERY: Span = Span::from_secs(1);
 const RETRY: Span = Span::from_secs(10);

@@ -12,11 +12,10 @@ use millpond_core::{
     signal::{Kind, Share, Step},
     time::{Span, Timestamp},
 };
+use millpond_floor::{Floor, readings::Readings};
 use millpond_query::{
     ApiError, Query, QueryAggregate, budget::Meter, corrected::View, historian::time_of, warnings::Warnings,
 };
-
-use crate::plant::{Floor, readings::Readings};
 
 const AGGREGATES: [(&str, QueryAggregate); 7] = [
     ("mean", QueryAggregate::Mean),

@@ -5,12 +5,12 @@ use millpond_api::{
     alerts::{Alert, Match},
 };
 use millpond_core::time::Timestamp;
+use millpond_floor::tables::TableSource;
 use millpond_macros::boxed_async;
 use millpond_query::{ApiError, scope::Scope, warnings::Listed};
 use millpond_store::Reader;
 
 use super::Combined;
-use crate::tables::TableSource;
 
 #[boxed_async]
 impl AlertJournalApi for Combined {

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use millpond_api::{devices::DeviceApi, queries::QueryApi};
 use millpond_core::{
     description::Description,
     ids::device_hash,
@@ -13,7 +12,6 @@ use millpond_core::{
 use millpond_query::{
     ApiError, NEWEST_VALUES, Query,
     budget::Meter,
-    read::Pages,
     scope::DeviceId,
     tables::{HOUR, Part, PartQuery, Purpose, Row, Table, mix},
     warnings::{Listed, Warnings},

@@ -17,7 +17,7 @@ use millpond_query::{
 };
 
 use super::{Site, push, text, word};
-use crate::plant::sites::{StoredDay, WHY_STOPS_ARE_MISSING, days_of, machines_of, warning_of_lag};
+use crate::sites::{StoredDay, WHY_STOPS_ARE_MISSING, days_of, machines_of, warning_of_lag};
 
 pub(super) fn parts(site: &Site<'_>, asked: &PartQuery) -> Listed<Part> {
     let plane = &site.node.plane;

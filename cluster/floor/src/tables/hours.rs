@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use millpond_api::{devices::DeviceApi, queries::QueryApi};
 use millpond_core::{
     correction::Adjustments,
     description::Description,

@@ -6,6 +6,10 @@ use millpond_api::rules::Preview;
 use millpond_core::{batch::BatchBuilder, correction::Adjustments, description::Description, value::Value};
 use millpond_env::testing::Memory;
 use millpond_macros::boxed_async;
+use millpond_node::{
+    config::Config,
+    testing::{config, open, submit},
+};
 use millpond_query::{
     MetricUnits, QueryAnswer,
     corrected::View,
@@ -18,11 +22,7 @@ use millpond_query::{
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
-use crate::{
-    config::Config,
-    plant::{Floor, survey::Survey},
-    testing::{config, open, submit},
-};
+use crate::{Floor, survey::Survey};
 
 /// A midnight in UTC.
 const START: Timestamp = Timestamp::from_millis(1_760_054_400_000);

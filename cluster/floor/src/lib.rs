@@ -27,6 +27,7 @@ mod stop_list;
 mod storing;
 mod sums;
 mod survey;
+pub mod tables;
 mod timeline;
 
 use std::{collections::BTreeMap, sync::Arc};
