@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, fmt, str::FromStr};
 
+use csv_core::{ReadFieldResult, ReaderBuilder, Terminator};
 use icu_normalizer::ComposingNormalizerBorrowed;
 
 use super::{Cell, Form, Problem, Row, number, text::Lines};
@@ -50,6 +51,7 @@ pub(super) struct Rows {
     /// Ends the rows when `ahead` is used up.
     failed: Option<Problem>,
     pub separator: Separator,
+    splitter: Splitter,
 }
 
 impl Rows {
@@ -73,13 +75,13 @@ impl Rows {
         }
         let inferred = || infer(ahead.iter().map(|(_, line)| line.as_str()), columns);
         let separator = form.separator.or(told.map(Separator)).unwrap_or_else(inferred);
-        Ok(Rows { lines, ahead, failed, separator })
+        Ok(Rows { lines, ahead, failed, separator, splitter: Splitter::new(separator) })
     }
 
     /// The next row that is not empty.
     pub fn next_row(&mut self) -> Result<Option<Row>, Problem> {
         while let Some((line, mut text)) = self.next_line()? {
-            let (mut cells, mut lines) = (split(&text, self.separator), 1);
+            let (mut cells, mut lines) = (self.splitter.split(&text), 1);
             while cells.is_none() {
                 let more = if lines < ROW_LINES_MAX && text.len() < ROW_BYTES_MAX { self.next_line()? } else { None };
                 let Some((_, more)) = more else {
@@ -90,7 +92,7 @@ impl Rows {
                 text = text + "\n" + &more;
                 // Only a line with a quote can end the cell.
                 if more.contains('"') {
-                    cells = split(&text, self.separator);
+                    cells = self.splitter.split(&text);
                 }
             }
             let row = Row { line, cells: cells.unwrap_or_default() };
@@ -118,30 +120,46 @@ impl Rows {
     }
 }
 
-/// The cells of a row; `None` when a quote is not closed.
-fn split(line: &str, separator: Separator) -> Option<Vec<Cell>> {
-    if !line.contains('"') {
-        return Some(line.split(separator.0).map(cell).collect());
+/// Splits rows at one separator.
+struct Splitter {
+    separator: char,
+    reader: Box<csv_core::Reader>,
+}
+
+impl Splitter {
+    /// Takes the place of the separator, because the reader needs a single byte. No UTF-8 text has this one.
+    const DELIMITER: u8 = 0xff;
+    /// Never occurs either, so that line ends within a row are text.
+    const END: u8 = 0xfe;
+
+    fn new(Separator(separator): Separator) -> Splitter {
+        let reader = ReaderBuilder::new().delimiter(Self::DELIMITER).terminator(Terminator::Any(Self::END)).build();
+        Splitter { separator, reader: Box::new(reader) }
     }
-    let (mut cells, mut field, mut quoted) = (Vec::new(), String::new(), false);
-    let mut chars = line.chars().peekable();
-    while let Some(c) = chars.next() {
-        match (c, quoted) {
-            ('"', true) if chars.peek() == Some(&'"') => {
-                field.push('"');
-                chars.next();
+
+    /// The cells of a row; `None` when a quote is not closed.
+    fn split(&mut self, row: &str) -> Option<Vec<Cell>> {
+        self.reader.reset();
+        let mut cells = Vec::new();
+        let mut field = vec![0; row.len() + self.separator.len_utf8()];
+        let mut length = 0;
+        for piece in row.split(self.separator) {
+            // People type a blank before a quote.
+            let piece = if length == 0 { piece.trim_start() } else { piece };
+            if !piece.is_empty() {
+                length += self.reader.read_field(piece.as_bytes(), &mut field[length..]).2;
             }
-            ('"', true) => quoted = false,
-            ('"', false) if field.trim().is_empty() => {
-                field.clear();
-                quoted = true;
+            match self.reader.read_field(&[Self::DELIMITER], &mut field[length..]).0 {
+                ReadFieldResult::Field { .. } => {
+                    cells.push(cell(&String::from_utf8_lossy(&field[..length])));
+                    length = 0;
+                }
+                // Within quotes, the separator is text.
+                _ => length += self.separator.encode_utf8(&mut field[length..]).len(),
             }
-            (c, false) if c == separator.0 => cells.push(cell(&std::mem::take(&mut field))),
-            (c, _) => field.push(c),
         }
+        (length == 0).then_some(cells)
     }
-    cells.push(cell(&field));
-    (!quoted).then_some(cells)
 }
 
 /// Removes padding around a text. Accents are composed, as keyboards write them, so that equal names compare equal.
@@ -153,8 +171,9 @@ pub(super) fn cell(text: &str) -> Cell {
 /// The separator that gives most rows the same columns, and leaves no other separator in the cells.
 fn infer<'a>(lines: impl Iterator<Item = &'a str> + Clone, columns: usize) -> Separator {
     let score = |separator: Separator| {
+        let mut splitter = Splitter::new(separator);
         let rows: Vec<Vec<Cell>> =
-            lines.clone().filter(|line| !line.trim().is_empty()).filter_map(|line| split(line, separator)).collect();
+            lines.clone().filter(|line| !line.trim().is_empty()).filter_map(|line| splitter.split(line)).collect();
         let width = |wanted: usize| rows.iter().filter(|row| row.len() == wanted).count();
         let usual = rows.iter().map(Vec::len).max_by_key(|wanted| (width(*wanted), *wanted)).unwrap_or(0);
         if usual < 2 {
