@@ -80,7 +80,7 @@ build() {
   local linker
   linker=CARGO_TARGET_$(tr a-z- A-Z_ <<<"$target")_LINKER
   [ "$arch" = "$native" ] || export "$linker=$gnu-gcc" "CC_${target//-/_}=$gnu-gcc"
-  cargo build --profile dist --locked --no-default-features --features "$2" --target "$target" --bin millpond
+  cargo build --profile dist --locked --features "$2" --target "$target" --bin millpond
   cp "$built/millpond" "$built/$1"
 }
 cloud=${cloud:-$program}
@@ -112,7 +112,7 @@ install -m 0755 "$program" "$files/millpond"
 printf '#!/bin/sh\nexec %s "$@"\n' "${run[*]} $files/millpond" >"$work/millpond"
 chmod +x "$work/millpond"
 help2man --no-info --name "edge data mesh in one program" --version-string "$version" --output "$files/millpond.1" "$work/millpond"
-cargo metadata --format-version 1 --locked --no-default-features --features $FEATURES,sql --filter-platform "$target" |
+cargo metadata --format-version 1 --locked --features $FEATURES,sql --filter-platform "$target" |
   deploy/dependencies.py "$work/sbom.json" "$files/third-party-licenses.txt"
 # ONNX Runtime for models, from its makers' Python package. They have none for 32 bits. Later versions contain a telemetry client.
 runtime=$files/libonnxruntime.so

@@ -3,7 +3,7 @@
 FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --no-default-features --features full,sql --bin millpond
+RUN cargo build --release --locked --features dtls,opcua,s3,sql --bin millpond
 
 FROM debian:trixie-slim
 # For an archive in S3.

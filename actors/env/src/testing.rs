@@ -1,5 +1,7 @@
-//! The environment for tests: tokio's clock, sockets on 127.0.0.1, and a disk in memory. Blocking jobs run at once.
+//! The environment for tests: the [clock](time) of the test, sockets on 127.0.0.1, and a disk in memory. Blocking jobs run at once.
 #![expect(clippy::disallowed_methods, reason = "this is the world behind Env")]
+
+pub mod time;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +19,8 @@ use millpond_core::{disk::resize_file, time::Timestamp};
 use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::Instant;
 
+use self::time::Instant;
 use crate::{
     BlockDevice, Blocking, Clock, Datagrams, Disk, DiskSpace, Entropy, Env, Listener, Mono, Net, Spawner, StateFile,
     Stream, Trace, Worker,
@@ -108,7 +110,7 @@ impl Clock for World {
     }
 
     fn timer(&self, at: Mono) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        Box::pin(tokio::time::sleep_until(self.began + Duration::from_nanos(at.0)))
+        self.began.timer(Duration::from_nanos(at.0))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `#[boxed_async]`: async methods in traits that are used as `dyn`.
+//! `#[virtual_clock_test]`, and `#[boxed_async]`: async methods in traits that are used as `dyn`.
 //!
 //! The crate `async-trait` gives each reference a lifetime with a `where` clause. Under such clauses the compiler cannot reuse
 //! its proofs that types are `Send`, and repeats them for all that a node holds, in every method. Here all references
@@ -35,6 +35,17 @@ pub fn boxed_async(_: TokenStream, item: TokenStream) -> TokenStream {
         other => return syn::Error::new_spanned(other, "expected a trait or an `impl`").to_compile_error().into(),
     }
     item.into_token_stream().into()
+}
+
+/// Makes a test of an `async fn`, which runs with the virtual clock of `millpond_env::testing::time`.
+#[proc_macro_attribute]
+pub fn virtual_clock_test(_: TokenStream, item: TokenStream) -> TokenStream {
+    let mut test = parse_macro_input!(item as syn::ItemFn);
+    test.sig.asyncness = None;
+    test.attrs.push(parse_quote!(#[test]));
+    let body = &test.block;
+    test.block = parse_quote!({ ::millpond_env::testing::time::with_virtual_clock(async #body) });
+    test.into_token_stream().into()
 }
 
 fn box_method(signature: &mut Signature, body: Option<&mut Block>) {

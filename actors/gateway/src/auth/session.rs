@@ -379,7 +379,7 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
+    #[millpond_macros::virtual_clock_test]
     async fn a_cookie_of_an_earlier_version_outlasts_the_upgrade_but_no_removal() {
         let users = vec![UserSettings::with_token("vera", "vera", Role::Viewer)];
         let settings = AuthSettings { users, ..AuthSettings::default() };

@@ -31,7 +31,7 @@ fn auth(users: Vec<UserSettings>) -> Result<Auth, Vec<SpecProblem>> {
     Auth::new(&testing::blank_env(), &AuthSettings { users, ..AuthSettings::default() }, Vec::new())
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_user_comes_in_with_the_right_password_only() {
     let auth = auth(vec![with_password("press-1", "secret"), UserSettings::with_token("line", "t0k3n", Role::Admin)])
         .expect("users are fine");
@@ -50,7 +50,7 @@ async fn a_user_comes_in_with_the_right_password_only() {
     assert_eq!(auth.refused(), 4);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn refusals_come_later_and_later() {
     let env = testing::blank_env();
     let auth = Auth::new(&env, &AuthSettings::default(), Vec::new()).expect("nobody is fine");
@@ -63,7 +63,7 @@ async fn refusals_come_later_and_later() {
     assert_eq!(took, [500, 1000, 2000, 4000, 4000]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn wrong_passwords_lock_a_user_at_one_address_for_a_time() {
     let auth = auth(vec![with_password("ada", "secret"), UserSettings::with_token("line", "t0k3n", Role::Device)]);
     let (auth, elsewhere) = (auth.expect("users are fine"), IpAddr::from([10, 0, 0, 7]));

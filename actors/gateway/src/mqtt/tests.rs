@@ -100,7 +100,7 @@ async fn small_payloads_that_unpack_to_much_are_submitted_in_parts() {
     assert_eq!((seen.rows, seen.submissions), (12, 3));
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn refused_telemetry_is_never_acknowledged_as_stored() {
     for (refusal, expected) in [(Refusal::Full, 0x97), (Refusal::Failed, 0x80)] {
         for version in [Version::V5, Version::V311] {
@@ -109,7 +109,7 @@ async fn refused_telemetry_is_never_acknowledged_as_stored() {
             let mut client = served.connect(version, "c").await;
             client.publish("other", 1, false, "x").await;
             assert_eq!(client.acknowledged().await, (1, unmatched(version)));
-            let began = tokio::time::Instant::now();
+            let began = millpond_env::testing::time::Instant::now();
             client.publish("devices/a/telemetry", 2, false, r#"{"t":1}"#).await;
             client.publish("other", 3, false, "x").await;
             // No acknowledgement with any reason, because a client with 5.0 would not resend the message.
@@ -127,7 +127,7 @@ async fn refused_telemetry_is_never_acknowledged_as_stored() {
     assert_eq!(client.next().await, disconnect(0x8b));
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn without_credit_the_socket_is_not_read() {
     let served = Served::open();
     let mut client = served.connect(Version::V311, "c").await;
@@ -137,7 +137,9 @@ async fn without_credit_the_socket_is_not_read() {
     for _ in 0..3 {
         let mut out = bytes::BytesMut::new();
         encode(Version::V311, &message("other", 0, false, &big), &mut out);
-        let full = tokio::time::timeout(std::time::Duration::from_millis(50), client.stream.write_all(&out)).await;
+        let full =
+            millpond_env::testing::time::timeout(std::time::Duration::from_millis(50), client.stream.write_all(&out))
+                .await;
         if full.is_err() {
             // The pipe of 1 MiB is full and is not read.
             assert_eq!(served.node.seen().submissions, 0);
@@ -285,24 +287,24 @@ fn disconnect(reason: u8) -> Packet {
     Packet::Disconnect(Disconnect { reason, properties: Properties::default() })
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn silent_clients_are_disconnected_and_others_are_not() {
     let served = Served::open();
     let mut silent = served.dial(Version::V5);
     silent.send(&Packet::Connect(Box::new(Connect { keep_alive: 10, ..hello(Version::V5, "silent") }))).await;
     silent.next().await;
     let mut forever = served.connect(Version::V5, "forever").await;
-    let began = tokio::time::Instant::now();
+    let began = millpond_env::testing::time::Instant::now();
     assert_eq!(silent.next().await, disconnect(0x8d));
     assert_eq!(began.elapsed().as_secs(), 15);
-    tokio::time::sleep(std::time::Duration::from_secs(100_000)).await;
+    millpond_env::testing::time::sleep(std::time::Duration::from_secs(100_000)).await;
     forever.ping().await;
     // The client sends nothing: no CONNECT within ten seconds.
     let mut mute = served.dial(Version::V5);
     assert_eq!(mute.try_next().await, None);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn logins_decide_who_comes_in_and_where() {
     let users = vec![UserSettings::with_token("press-1", "t0k3n", Role::Device)];
     let served = Served::start(MqttSettings::default(), users);
@@ -331,7 +333,7 @@ async fn logins_decide_who_comes_in_and_where() {
     assert_eq!(client.try_next().await, None);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn what_breaks_the_protocol_ends_the_connection_with_its_reason() {
     let served =
         Served::start(MqttSettings { anonymous: true, packet_bytes_max: 1024, ..MqttSettings::default() }, Vec::new());

@@ -62,7 +62,7 @@ impl Listener for One {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_request_ends_when_its_events_are_not_confirmed() {
     let (mut client, server) = tokio::io::duplex(1 << 16);
     let settings = HttpSettings { anonymous: true, ..HttpSettings::default() };

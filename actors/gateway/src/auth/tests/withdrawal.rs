@@ -38,7 +38,7 @@ async fn a_reload_concerns_only_the_logins_that_it_changes() {
     assert!(narrowed.may_subscribe("c", "a/b") && !narrowed.may_subscribe("c", "#"));
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_change_between_login_and_lease_is_not_missed() {
     let auth = shared(&settings(vec![viewer("vera", "vera")]));
     let login = auth.token("vera", HERE).await.unwrap();
@@ -48,7 +48,7 @@ async fn a_change_between_login_and_lease_is_not_missed() {
     assert!(matches!(change, Ok(Change::Withdrawn)), "{change:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn expiry_ends_a_connection_unless_the_configuration_keeps_it() {
     let keeping = AuthSettings { disconnect_expired: false, ..AuthSettings::default() };
     for (settings, ends) in [(AuthSettings::default(), true), (keeping, false)] {
@@ -100,7 +100,7 @@ async fn a_logout_ends_one_session_with_all_its_renewals() {
     assert_eq!(auth.session(&renewed).await.unwrap_err(), Reason::LoggedOut);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn an_idle_session_ends_unless_it_only_reads_on_a_wall() {
     let screen = UserSettings { screen: Some("hall".into()), ..viewer("screen", "screen") };
     let users = vec![viewer("vera", "vera"), screen, UserSettings::with_token("ada", "ada", Role::Admin)];

@@ -24,7 +24,7 @@ async fn waiting(settings: MqttSettings) -> Served {
     served
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_queue_warns_before_it_is_full_and_then_records_what_it_drops() {
     let served = waiting(MqttSettings { session_messages_max: Some(100), ..MqttSettings::default() }).await;
     assert_eq!(served.broker.problems(), [""; 0]);
@@ -34,7 +34,7 @@ async fn a_queue_warns_before_it_is_full_and_then_records_what_it_drops() {
     assert_eq!(served.broker.losses(), ["26 MQTT messages for line-pc: its session was full"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_session_outlasts_holidays_and_warns_before_it_expires() {
     let served = waiting(MqttSettings::default()).await;
     served.pass(18 * DAY_S);
@@ -43,7 +43,7 @@ async fn a_session_outlasts_holidays_and_warns_before_it_expires() {
     assert_eq!(received(&mut resume(&later, "line-pc").await.0).await, ["go", "go"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn the_messages_of_an_expired_session_are_a_loss() {
     let served = waiting(MqttSettings::default()).await;
     served.pass(22 * DAY_S);
@@ -52,7 +52,7 @@ async fn the_messages_of_an_expired_session_are_a_loss() {
     assert_eq!(later.broker.losses(), ["2 MQTT messages for line-pc: its session expired"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_start_with_a_clock_that_is_ahead_ends_no_session() {
     let served = waiting(MqttSettings::default()).await;
     served.pass(365 * DAY_S);
@@ -60,7 +60,7 @@ async fn a_start_with_a_clock_that_is_ahead_ends_no_session() {
     assert_eq!(received(&mut resume(&start(&served.store), "line-pc").await.0).await, ["go", "go"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_client_that_keeps_resending_an_oversized_message_is_named() {
     let served =
         Served::start(MqttSettings { anonymous: true, packet_bytes_max: 1024, ..MqttSettings::default() }, Vec::new());

@@ -66,7 +66,7 @@ fn has_earlier_rows(store: &MemoryStore) -> bool {
 
 const FIRST: [u8; 8] = 1u64.to_be_bytes();
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_session_continues_with_the_state_of_qos_2_in_both_directions() {
     let store = MemoryStore::default();
     put_session(&store, &FIRST, None);
@@ -84,7 +84,7 @@ async fn a_session_continues_with_the_state_of_qos_2_in_both_directions() {
     assert!(!has_earlier_rows(&served.store));
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn an_import_that_is_interrupted_at_any_write_loses_and_repeats_nothing() {
     let earlier = MemoryStore::default();
     put_session(&earlier, &FIRST, None);
@@ -102,7 +102,7 @@ async fn an_import_that_is_interrupted_at_any_write_loses_and_repeats_nothing() 
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn nodes_bring_the_same_session_and_each_message_of_qos_2_counts_once() {
     let stores = [(); 3].map(|()| MemoryStore::default());
     for (store, at, positions) in
@@ -114,7 +114,8 @@ async fn nodes_bring_the_same_session_and_each_message_of_qos_2_counts_once() {
     let site = Site::on(stores.into(), &MqttSettings { anonymous: true, ..MqttSettings::default() }, &[]);
     let (mut press, _) = resume(&site.nodes[1], "press").await;
     let mut orders = Vec::new();
-    while let Ok(packet) = tokio::time::timeout(std::time::Duration::from_secs(20), press.next()).await {
+    while let Ok(packet) = millpond_env::testing::time::timeout(std::time::Duration::from_secs(20), press.next()).await
+    {
         match packet {
             Packet::Publish(publish) => {
                 press.send(&Packet::PubRec(ack(publish.id.unwrap()))).await;
@@ -128,7 +129,7 @@ async fn nodes_bring_the_same_session_and_each_message_of_qos_2_counts_once() {
     assert_eq!(orders, ["0", "1", "2"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn the_copy_of_a_peers_sessions_is_imported_only_when_that_peer_is_removed() {
     let store = MemoryStore::default();
     let peer = origin(5);
@@ -145,7 +146,7 @@ async fn the_copy_of_a_peers_sessions_is_imported_only_when_that_peer_is_removed
     assert!(!has_earlier_rows(&served.store));
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn the_latest_retained_message_or_deletion_of_any_node_and_version_counts() {
     let stores = [(); 2].map(|()| MemoryStore::default());
     let saved = |topic, payload: &'static str, ms: u64| {
@@ -162,7 +163,7 @@ async fn the_latest_retained_message_or_deletion_of_any_node_and_version_counts(
     put(&stores[0], BrokerTable::Retained, &[b"deleted"], saved("deleted", "old", 1));
     put(&stores[1], BrokerTable::Retained, &[&[0xff], b"deleted"], saved("deleted", "", 2));
     let site = Site::on(stores.into(), &MqttSettings { anonymous: true, ..MqttSettings::default() }, &[]);
-    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    millpond_env::testing::time::sleep(std::time::Duration::from_secs(5)).await;
     for node in &site.nodes {
         let mut client = node.connect(Version::V311, "screen").await;
         client.subscribe("#", 0).await;

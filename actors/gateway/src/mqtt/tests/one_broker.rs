@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millpond_api::broker::SiteBroker;
-use tokio::time::{Instant, sleep};
+use millpond_env::testing::time::{Instant, sleep};
 
 use super::{
     site::{Site, origin},
@@ -30,7 +30,7 @@ pub(super) async fn publish(client: &mut Client, topic: &str, retain: bool, payl
 /// Acknowledges and returns the payloads that come before a long pause. The clock is simulated.
 pub(super) async fn received(client: &mut Client) -> Vec<String> {
     let mut payloads = Vec::new();
-    while let Ok(packet) = tokio::time::timeout(Duration::from_secs(20), client.next()).await {
+    while let Ok(packet) = millpond_env::testing::time::timeout(Duration::from_secs(20), client.next()).await {
         let Packet::Publish(publish) = packet else { panic!("not a PUBLISH: {packet:?}") };
         if let Some(id) = publish.id {
             client.send(&Packet::PubAck(Ack { id, reason: 0, properties: Properties::default() })).await;
@@ -40,7 +40,7 @@ pub(super) async fn received(client: &mut Client) -> Vec<String> {
     payloads
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_stalled_peer_delays_one_acknowledgement_and_gets_everything_later() {
     let site = site();
     let ((mut near, _), (mut far, _)) = (resume(&site.nodes[0], "near").await, resume(&site.nodes[2], "far").await);
@@ -58,7 +58,7 @@ async fn a_stalled_peer_delays_one_acknowledgement_and_gets_everything_later() {
     assert_eq!(received(&mut far).await, sent);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn messages_that_have_not_arrived_are_acknowledged_only_when_they_outlive_their_node() {
     let site = site();
     let (mut subscriber, _) = resume(&site.nodes[2], "subscriber").await;
@@ -76,7 +76,7 @@ async fn messages_that_have_not_arrived_are_acknowledged_only_when_they_outlive_
     assert_eq!(received(&mut subscriber).await, ["in time", "late", "later"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_message_that_can_be_neither_delivered_nor_written_is_not_acknowledged() {
     let site = site();
     let (mut subscriber, _) = resume(&site.nodes[2], "subscriber").await;
@@ -88,7 +88,7 @@ async fn a_message_that_can_be_neither_delivered_nor_written_is_not_acknowledged
     assert_eq!(publisher.next().await, disconnect(0x97));
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn each_side_of_a_partition_works_and_a_session_gets_the_messages_of_both() {
     let site = site();
     let (mut subscriber, _) = resume(&site.nodes[2], "subscriber").await;
@@ -105,7 +105,7 @@ async fn each_side_of_a_partition_works_and_a_session_gets_the_messages_of_both(
     assert_eq!(received(&mut subscriber).await, ["afterwards"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_session_outlives_its_node() {
     for next in [0, 1] {
         let site = site();
@@ -121,7 +121,7 @@ async fn a_session_outlives_its_node() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_node_that_was_away_learns_of_retained_messages_their_deletion_and_their_expiry() {
     let site = site();
     let mut publisher = site.nodes[0].connect(Version::V5, "publisher").await;
@@ -143,7 +143,7 @@ async fn a_node_that_was_away_learns_of_retained_messages_their_deletion_and_the
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn two_bridges_do_not_get_each_others_messages() {
     let (site, mut bridges) = (site(), Vec::new());
     for (node, name) in site.nodes.iter().zip(["one", "other"]) {
@@ -162,7 +162,7 @@ async fn two_bridges_do_not_get_each_others_messages() {
     assert_eq!(received(&mut client).await, ["in"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn damaged_frames_of_a_peer_leave_the_broker_working() {
     let site = site();
     let (mut subscriber, _) = resume(&site.nodes[1], "subscriber").await;

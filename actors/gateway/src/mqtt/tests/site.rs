@@ -36,12 +36,12 @@ impl BrokerLink for Link {
         self.frames.lock().push(frame.clone());
         let answer = async {
             while self.is_stalled.load(Ordering::Relaxed) {
-                tokio::time::sleep(REVIEW_EVERY).await;
+                millpond_env::testing::time::sleep(REVIEW_EVERY).await;
             }
             tokio::task::yield_now().await;
             !self.is_closed.load(Ordering::Relaxed) && self.broker.receive(origin(self.from), &frame)
         };
-        tokio::time::timeout(Duration::from_secs_f64(patience.as_secs_f64()), answer).await == Ok(true)
+        millpond_env::testing::time::timeout(Duration::from_secs_f64(patience.as_secs_f64()), answer).await == Ok(true)
     }
 }
 
@@ -82,7 +82,7 @@ impl Site {
         let (brokers, links) = (site.brokers(), site.links.clone());
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(REVIEW_EVERY).await;
+                millpond_env::testing::time::sleep(REVIEW_EVERY).await;
                 review(&brokers, &links.lock());
             }
         });

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use millpond_env::testing::time::sleep;
 use millpond_query::budget::{Budgets, MemorySettings};
-use tokio::time::sleep;
 
 use super::{
     one_broker::{publish, received, resume},
@@ -55,7 +55,7 @@ pub(super) fn at_qos_2(topic: &str, id: u16, payload: &str) -> Packet {
     Packet::Publish(Publish { qos: 2, ..publish })
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn thousands_of_messages_wait_for_a_client_through_restarts() {
     let mut served = start(&MemoryStore::default());
     resume(&served, "historian").await.0.subscribe("a", 1).await;
@@ -75,7 +75,7 @@ async fn thousands_of_messages_wait_for_a_client_through_restarts() {
     assert_eq!(received(&mut resume(&start(&served.store), "historian").await.0).await, [""; 0]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_peer_gets_messages_whose_bodies_are_only_on_disk() {
     let settings = MqttSettings { anonymous: true, ..MqttSettings::default() };
     let site = site::Site::start(2, &settings, &[]);
@@ -87,7 +87,7 @@ async fn a_peer_gets_messages_whose_bodies_are_only_on_disk() {
     assert_eq!(received(&mut resume(&site.nodes[1], "historian").await.0).await, ["while apart"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn exactly_once_holds_at_every_step_across_a_restart() {
     let served = start(&MemoryStore::default());
     let (mut subscriber, _) = resume(&served, "press").await;
@@ -114,7 +114,7 @@ async fn exactly_once_holds_at_every_step_across_a_restart() {
     assert_eq!(received(&mut subscriber).await, [""; 0]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_message_that_is_not_on_disk_is_not_acknowledged_and_clean_clients_are_still_served() {
     let served = start(&MemoryStore::default());
     resume(&served, "historian").await.0.subscribe("a", 1).await;
@@ -129,7 +129,7 @@ async fn a_message_that_is_not_on_disk_is_not_acknowledged_and_clean_clients_are
     assert_eq!(received(&mut screen).await, ["full"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn retained_messages_keep_their_properties_and_expire_in_time_also_on_local_topics() {
     let settings = MqttSettings { anonymous: true, local_topics: vec!["local".into()], ..MqttSettings::default() };
     let start = |store: &MemoryStore| Served::on(store.copy(), Broker::new(), settings.clone(), Vec::new());
@@ -156,7 +156,7 @@ async fn retained_messages_keep_their_properties_and_expire_in_time_also_on_loca
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn after_a_restart_a_will_is_published_only_if_its_client_does_not_return() {
     for returns in [false, true] {
         let served = start(&MemoryStore::default());
@@ -182,7 +182,7 @@ async fn after_a_restart_a_will_is_published_only_if_its_client_does_not_return(
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn rows_that_cannot_be_decoded_are_reported_and_kept() {
     let served = start(&MemoryStore::default());
     resume(&served, "historian").await;
@@ -198,7 +198,7 @@ async fn rows_that_cannot_be_decoded_are_reported_and_kept() {
     assert_eq!(memory.rows.values().filter(|value| **value == garbled).count(), 3);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_node_that_has_lost_a_row_takes_the_facts_of_its_peers() {
     let settings = MqttSettings { anonymous: true, ..MqttSettings::default() };
     let site = site::Site::start(2, &settings, &[]);
@@ -215,7 +215,7 @@ async fn a_node_that_has_lost_a_row_takes_the_facts_of_its_peers() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_login_that_retains_too_much_leaves_room_for_others_also_after_a_restart() {
     let served = start_with(&MemoryStore::default(), 4 << 20);
     let mut camera = log_in(&served, "camera", "camera").await;
@@ -237,7 +237,7 @@ async fn a_login_that_retains_too_much_leaves_room_for_others_also_after_a_resta
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn the_clients_of_a_login_share_its_subscriptions() {
     let served = start_with(&MemoryStore::default(), 2 << 20);
     let deep = |number: usize| format!("{number}{}", "/a".repeat(60));
@@ -256,7 +256,7 @@ async fn the_clients_of_a_login_share_its_subscriptions() {
     assert_eq!(served.broker.budgets.subscriptions.used(), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn sessions_follow_their_users() {
     let served = start_with(&MemoryStore::default(), 2 << 20);
     for login in ["camera", "press"] {

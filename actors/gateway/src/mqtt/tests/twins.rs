@@ -33,7 +33,7 @@ async fn what_the_site_does_not_take_is_a_dead_letter() {
     assert_eq!(served.node.seen().dead_letters, ["press {nonsense", "press {}"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_report_that_could_not_be_written_is_not_acknowledged() {
     let served = Served::open();
     served.node.seen().refusal = Some(ApiError::Unavailable);

@@ -120,7 +120,7 @@ mod tests {
         Box::pin(std::future::ready(outcome))
     }
 
-    #[tokio::test(start_paused = true)]
+    #[millpond_macros::virtual_clock_test]
     async fn only_a_refusal_of_the_person_ends_the_session() {
         let users = vec![UserSettings::with_token("vera", "vera", Role::Viewer)];
         let settings = AuthSettings { users, ..AuthSettings::default() };

@@ -81,20 +81,20 @@ async fn text_is_never_changed() {
 }
 
 /// MQTT-3.1.2-4, 3.1.2-5, 3.1.2-6, 3.1.2-23, 3.1.3-2, 3.1.4-4, 3.1.4-5, 3.2.2-2, 3.2.2-3, 4.1.0-1, 4.1.0-2
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_session_lasts_as_long_as_the_client_asked() {
     let served = Served::open();
     let (mut client, answer) = open(&served, resumed("c")).await;
     assert_eq!((answer.code, answer.session_present), (0, false));
     client.subscribe("a", 1).await;
     drop(client);
-    tokio::time::sleep(std::time::Duration::from_secs(3000)).await;
+    millpond_env::testing::time::sleep(std::time::Duration::from_secs(3000)).await;
     served.broker.publish(Reach::Site, "a", Bytes::from_static(b"x"), 1, false);
     let (mut client, answer) = open(&served, resumed("c")).await;
     assert!(answer.session_present);
     assert_eq!(&client.expect_publish().await.payload[..], b"x");
     drop(client);
-    tokio::time::sleep(std::time::Duration::from_secs(3700)).await;
+    millpond_env::testing::time::sleep(std::time::Duration::from_secs(3700)).await;
     let (mut client, answer) = open(&served, resumed("c")).await;
     assert!(!answer.session_present, "it has expired");
     client.subscribe("a", 1).await;
@@ -116,7 +116,7 @@ fn with_will(connect: Connect, retain: bool, delay_s: u32) -> Connect {
 }
 
 /// MQTT-3.1.2-7, 3.1.2-8, 3.1.2-10, 3.1.2-14, 3.1.2-15, 3.1.3-9, 3.1.3-10, 3.14.4-3
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_will_is_published_after_its_delay_unless_the_client_returns_or_says_good_bye() {
     let served = Served::open();
     let mut reader = served.connect(Version::V5, "reader").await;
@@ -124,9 +124,9 @@ async fn a_will_is_published_after_its_delay_unless_the_client_returns_or_says_g
     reader.subscribe_with("will", as_published, Properties::default()).await;
     for retain in [false, true] {
         drop(open(&served, with_will(resumed("c"), retain, 60)).await);
-        tokio::time::sleep(std::time::Duration::from_secs(50)).await;
+        millpond_env::testing::time::sleep(std::time::Duration::from_secs(50)).await;
         reader.ping().await;
-        tokio::time::sleep(std::time::Duration::from_secs(20)).await;
+        millpond_env::testing::time::sleep(std::time::Duration::from_secs(20)).await;
         let will = reader.expect_publish().await;
         assert_eq!((&will.payload[..], will.retain), (&b"gone"[..], retain));
         let names: Vec<u8> = will
@@ -146,7 +146,7 @@ async fn a_will_is_published_after_its_delay_unless_the_client_returns_or_says_g
     let (mut client, _) = open(&served, with_will(resumed("c"), false, 0)).await;
     client.send(&disconnect(0)).await;
     drop(client);
-    tokio::time::sleep(std::time::Duration::from_secs(100)).await;
+    millpond_env::testing::time::sleep(std::time::Duration::from_secs(100)).await;
     reader.ping().await;
 }
 
@@ -168,7 +168,7 @@ async fn client_identifiers_are_accepted_assigned_or_refused() {
 }
 
 /// MQTT-3.1.4-2, 3.1.4-3, 3.1.4-6, 4.12.0-1
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_refused_client_is_not_heard_and_a_second_one_replaces_the_first() {
     let served = Served::start(MqttSettings::default(), vec![UserSettings::with_token("c", "t", Role::Admin)]);
     let login = |password: &'static str| {
@@ -208,15 +208,15 @@ async fn a_connack_comes_first_and_once_and_has_no_text() {
 }
 
 /// MQTT-3.1.2-22, 3.2.2-22, 3.12.4-1
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_silent_client_is_disconnected_after_one_and_a_half_times_its_keep_alive() {
     let served = Served::open();
     let (mut client, _) = open(&served, Connect { keep_alive: 10, ..hello(Version::V5, "c") }).await;
     for _ in 0..3 {
-        tokio::time::sleep(std::time::Duration::from_secs(14)).await;
+        millpond_env::testing::time::sleep(std::time::Duration::from_secs(14)).await;
         client.ping().await;
     }
-    let began = tokio::time::Instant::now();
+    let began = millpond_env::testing::time::Instant::now();
     assert_eq!(client.next().await, disconnect(0x8d));
     assert_eq!(began.elapsed().as_secs(), 15);
 }

@@ -71,7 +71,7 @@ async fn a_refused_qos_2_message_leaves_its_identifier_free() {
 }
 
 /// MQTT-3.3.1-1, 3.6.2-1, 3.6.2-2, 3.6.2-3, 4.3.2-3, 4.3.3-3, 4.3.3-4, 4.3.3-5, 4.3.3-6, 4.3.3-7, 4.4.0-1, 4.5.0-1
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn only_what_was_not_acknowledged_comes_again() {
     let served = Served::open();
     let (mut reader, _) = open(&served, resumed("reader")).await;
@@ -92,7 +92,7 @@ async fn only_what_was_not_acknowledged_comes_again() {
     reader.ping().await;
     drop(reader);
     // What was sent before does not expire any more.
-    tokio::time::sleep(std::time::Duration::from_secs(100)).await;
+    millpond_env::testing::time::sleep(std::time::Duration::from_secs(100)).await;
     let (mut reader, answer) = open(&served, resumed("reader")).await;
     assert!(answer.session_present);
     let mut again = Vec::new();

@@ -102,7 +102,7 @@ async fn properties_of_a_message_reach_subscribers_unchanged_and_in_order() {
 }
 
 /// MQTT-3.3.2-5, 3.3.2-6
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_message_expires_while_it_waits() {
     let served = Served::open();
     let (mut reader, _) = open(&served, resumed("reader")).await;
@@ -114,7 +114,7 @@ async fn a_message_expires_while_it_waits() {
         client.send(&Packet::Publish(Publish { properties, ..to_publish("a", 1, id, "x") })).await;
         client.acknowledged().await;
     }
-    tokio::time::sleep(std::time::Duration::from_secs(40)).await;
+    millpond_env::testing::time::sleep(std::time::Duration::from_secs(40)).await;
     let (mut reader, _) = open(&served, resumed("reader")).await;
     assert_eq!(reader.expect_publish().await.properties.number(id::MESSAGE_EXPIRY), Some(60));
     reader.ping().await;

@@ -179,7 +179,7 @@ async fn client_identifiers_are_accepted_assigned_or_refused() {
 }
 
 /// MQTT-3.1.4-2, 3.1.4-4, 3.1.4-5, 3.2.0-1
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_refused_client_is_not_heard_and_a_second_one_replaces_the_first() {
     let served = Served::start(MqttSettings::default(), vec![UserSettings::with_token("c", "t", Role::Admin)]);
     let login = |password: &'static str| {
@@ -255,15 +255,15 @@ async fn a_will_is_published_once_unless_the_client_says_good_bye() {
 }
 
 /// MQTT-3.1.2-24, 3.12.4-1
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_silent_client_is_disconnected_after_one_and_a_half_times_its_keep_alive() {
     let served = Served::open();
     let (mut client, _) = open(&served, Connect { keep_alive: 10, ..hello(Version::V311, "c") }).await;
     for _ in 0..3 {
-        tokio::time::sleep(std::time::Duration::from_secs(14)).await;
+        millpond_env::testing::time::sleep(std::time::Duration::from_secs(14)).await;
         client.ping().await;
     }
-    let began = tokio::time::Instant::now();
+    let began = millpond_env::testing::time::Instant::now();
     assert_eq!(client.try_next().await, None);
     assert_eq!(began.elapsed().as_secs(), 15);
 }
@@ -413,7 +413,7 @@ async fn qos_1_may_repeat_and_qos_2_does_not() {
 }
 
 /// MQTT-3.3.5-2, 4.8.0-2
-#[tokio::test(start_paused = true)]
+#[millpond_macros::virtual_clock_test]
 async fn a_message_that_is_not_accepted_is_not_acknowledged() {
     let users = vec![UserSettings::with_token("press-1", "t", Role::Device)];
     let served = Served::start(MqttSettings::default(), users);
