@@ -3,6 +3,8 @@
 use crate::time::Span;
 
 /// A pause that doubles with each failure in a row, from `first` up to `max`.
+///
+/// A loop pauses with `Env::retries`. A part that only notes when it tries again waits the `max` of a named policy.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     pub first: Span,

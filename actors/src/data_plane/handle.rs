@@ -8,6 +8,7 @@ use std::{
 use millpond_core::{
     admission::Known,
     alert::{AlertEffect, Alerts},
+    backoff::Backoff,
     definitions::DefinitionSet,
     ids::Seq,
     problem::SpecProblem,
@@ -58,7 +59,6 @@ use crate::{
 };
 
 const STORE_TIMEOUT: Span = Span::from_secs(2);
-const MERGE_AGAIN_AFTER: Span = Span::from_millis(50);
 pub(super) const ASK_TIMEOUT: Span = Span::from_secs(10);
 
 #[derive(Clone)]
@@ -140,6 +140,7 @@ impl DataPlaneHandle {
             windows.entry(pane.window.clone()).or_default().push(pane);
         }
         for (window, panes) in windows {
+            let mut retries = self.env.retries(Backoff::QUICK);
             loop {
                 if self.ingress.is_closed() {
                     return false;
@@ -155,7 +156,7 @@ impl DataPlaneHandle {
                         Err(_) => {}
                     }
                 }
-                self.env.sleep(MERGE_AGAIN_AFTER).await;
+                retries.pause().await;
             }
         }
         true

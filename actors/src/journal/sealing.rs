@@ -7,6 +7,7 @@
 use std::sync::{Arc, Weak};
 
 use millpond_core::{
+    backoff::Backoff,
     forgotten::Forgotten,
     record::Class,
     time::{Mono, Span},
@@ -31,8 +32,6 @@ const BUSY_PER_S: f64 = 500.0;
 const LOOK_EVERY: Span = Span::from_secs(2);
 const LOOK_SOON: Span = Span::from_millis(200);
 const IDLE_AFTER: Span = Span::from_secs(10);
-/// A commit that fails on a full disk also interrupts reads.
-const PAUSE_AFTER_FAILURE: Span = Span::from_secs(60);
 /// How often damaged values are tried again.
 const RETRY_EVERY: Span = Span::from_secs(3600);
 
@@ -195,7 +194,7 @@ impl Sealing {
                 Err(error) => {
                     tracing::warn!(%error, "events could not be sealed; they stay as they are until the next attempt");
                     self.changes.with_label_values(&["failed"]).inc();
-                    journal.paused_until = now.after(PAUSE_AFTER_FAILURE);
+                    journal.paused_until = now.after(Backoff::PATIENT.max);
                 }
             }
         }

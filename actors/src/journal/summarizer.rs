@@ -3,6 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_core::{
+    backoff::Backoff,
     block::Decoder,
     ids::Seq,
     planted::{self, Bug},
@@ -26,7 +27,6 @@ use crate::{
 };
 
 const LOOK_EVERY: Span = Span::from_secs(1);
-const RETRY: Span = Span::from_secs(10);
 /// Limits for the events of one summary.
 const RAW_BYTES_MIN: u64 = 4 << 10;
 const RAW_BYTES_MAX: u64 = 4 << 20;
@@ -47,13 +47,14 @@ pub(crate) struct Summarizer {
 impl Summarizer {
     pub async fn run(self) {
         self.metrics.limit_bytes.set(self.retention.summaries.max_bytes.try_into().unwrap_or(i64::MAX));
+        let mut retries = self.env.retries(Backoff::STANDARD);
         loop {
             let Err(error) = self.summarize().await else { return };
             if self.ingress.is_closed() {
                 return;
             }
             tracing::warn!(%error, "events could not be summarized; retrying");
-            self.env.sleep(RETRY).await;
+            retries.pause().await;
         }
     }
 

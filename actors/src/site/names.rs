@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_core::time::Span;
+use millpond_core::{backoff::Backoff, time::Span};
 use millpond_mesh::joined::Join;
 pub use millpond_payload::names::Reservation;
 use millpond_payload::names::{Stage, Stored, Undecided};
@@ -18,7 +18,6 @@ pub(super) const RESERVATIONS: Rows<Row> = Rows::new(RowKind::Reservation);
 const ROUND_MAX: usize = 2000;
 /// How long a node tries to reach a majority. After its start it has no links yet.
 const PATIENCE: Span = Span::from_secs(4);
-const AGAIN: Span = Span::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -113,13 +112,14 @@ impl DataPlaneHandle {
     async fn poll_peers(&self, proposals: &[Reservation]) -> Result<bool, ApiError> {
         let Some(homes) = self.homes.as_ref().filter(|_| !self.progress.is_alone()) else { return Ok(true) };
         let begun = self.env.now();
+        let mut retries = self.env.retries(Backoff::QUICK);
         loop {
             let Polled { known, has_majority } = homes.propose_names(proposals).await?;
             self.store_reservations(known).await?;
             if has_majority || self.env.now().since(begun) >= PATIENCE {
                 return Ok(has_majority);
             }
-            self.env.sleep(AGAIN).await;
+            retries.pause().await;
         }
     }
 

@@ -23,7 +23,7 @@ use std::{
 
 use millpond_actors::supervision::{Inbox, Mailbox, Published, Subject, View};
 use millpond_api::cloud::AppliedDefinitions;
-use millpond_core::time::Span;
+use millpond_core::{backoff::Backoff, time::Span};
 use millpond_env::{Encoding, Env, StateFile, StateFileError};
 use millpond_link::uplink::rollout::{Effect, Rollouts};
 use millpond_macros::boxed_async;
@@ -38,7 +38,6 @@ use crate::{Settings, context::Actors, metrics::Metrics};
 
 const ROLLOUTS: &str = "control/rollouts.json";
 const TICK: Span = Span::from_secs(1);
-const RETRY: Span = Span::from_secs(1);
 /// Each write has all sites, so with more of them it collects more changes.
 const PAUSE_PER_SITE: Span = Span(500_000);
 
@@ -129,7 +128,7 @@ impl Subject for Writer {
         let mut pause = Span(PAUSE_PER_SITE.0 * rollouts.sites().count() as i64);
         if let Err(error) = rollouts_file(&self.env).save(rollouts.clone()).await {
             tracing::error!(%error, "the rollouts could not be saved; retrying before sites get them");
-            pause = RETRY;
+            pause = Backoff::QUICK.max;
         } else if self.keeper.ask(move |keeper| keeper.note_kept(changed, rollouts)).await.is_ok() {
             measure(&self.metrics, &self.state.read().rollouts);
         }
@@ -245,7 +244,7 @@ impl Control {
             head_since: runs.filter(|node| !node.runs.is_empty()).map(|node| node.runs_since_ms),
             wanted: Some(head.to_owned()).filter(|head| !head.is_empty()),
             rollout: Some(number).filter(|number| *number > 0),
-            state: state_of(&state.rollouts, site),
+            state: state_of(&state.rollouts, site).to_owned(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_api::firmware::FirmwarePhase as Phase;
 use millpond_cluster::sites::FirmwareLinks;
-use millpond_core::time::Span;
+use millpond_core::{backoff::Backoff, time::Span};
 
 use crate::{
     exchange::Request,
@@ -15,8 +15,6 @@ use crate::{
 /// Bytes of one response of the cloud. No more than that is under way, so events do not queue behind firmware, and an
 /// outage wastes little.
 const PART_BYTES: usize = 32 << 10;
-/// Pause after a piece that could not be stored.
-const PAUSE: Span = Span::from_secs(60);
 
 pub async fn run(service: Arc<Service>, links: FirmwareLinks) {
     let mut fetcher = Fetcher { service: &service, links, begun: Default::default() };
@@ -63,9 +61,10 @@ impl Fetcher<'_> {
                 continue;
             }
             let piece = bytes::Bytes::from(self.piece(hash, size).await?);
+            let mut retries = self.service.env.retries(Backoff::PATIENT);
             while let Err(error) = self.service.pieces.write(piece.clone()).await {
                 tracing::warn!(%error, "a piece of firmware could not be stored; retrying");
-                self.service.env.sleep(PAUSE).await;
+                retries.pause().await;
             }
         }
         Some(())

@@ -13,6 +13,7 @@ use millpond_api::{
 };
 use millpond_client::mail::Mail;
 use millpond_core::{
+    backoff::Backoff,
     duty::Duty,
     ids::device_hash,
     plant::ReportSpec,
@@ -28,7 +29,6 @@ use super::{
 };
 
 const EVERY: Span = Span::from_secs(2);
-const RETRY: Span = Span::from_secs(30);
 /// Reports that are due for longer are not sent any more.
 const LATE_MAX: Span = Span::from_secs(8 * 86_400);
 
@@ -50,7 +50,7 @@ impl Floor {
                 };
                 tracing::warn!(report = report.name, %error, "a report could not be sent");
                 self.unsent.lock().insert(report.name.clone(), error.to_string());
-                *next = env.now().after(RETRY);
+                *next = env.now().after(Backoff::STANDARD.max);
                 offer.pass();
             }
             // A duty that all nodes pass on may rest with none of those that have failed.

@@ -6,7 +6,7 @@ use std::{convert::Infallible, io, net::Ipv4Addr, sync::Arc};
 
 use millpond_actors::DataPlaneHandle;
 use millpond_cluster::mesh::MeshApi;
-use millpond_core::{duty::Duty, time::Span};
+use millpond_core::{backoff::Backoff, duty::Duty};
 use millpond_env::Interface;
 use millpond_mesh::address::{self, Effect, Keeper, PACKET_BYTES, Standing, Station};
 use parking_lot::Mutex;
@@ -16,7 +16,6 @@ pub use self::certificates::Certificates;
 use crate::config::Config;
 
 const CODE: &str = "MP0503";
-const RETRY: Span = Span::from_secs(1);
 
 pub struct SiteAddress {
     plane: DataPlaneHandle,
@@ -93,7 +92,7 @@ impl Task {
                 }
                 _ => error.to_string(),
             }));
-            self.plane.env.sleep(RETRY).await;
+            self.plane.env.sleep(Backoff::QUICK.max).await;
         }
     }
 

@@ -46,6 +46,7 @@ use millpond_api::{
 };
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::{
+    backoff::Backoff,
     definitions::{self, DefinitionKind},
     time::Span,
 };
@@ -95,8 +96,6 @@ pub fn handlers() -> Handlers<Arc<Configuration>> {
         .on(FILES, async |configuration, _, ()| Ok(configuration.entries_of_file().await))
 }
 
-/// How often something that could not be done is tried again.
-const RETRY: Span = Span::from_secs(1);
 const DEFINED_WITHIN: Span = Span::from_secs(5);
 
 pub struct Configuration {
@@ -163,7 +162,7 @@ impl Configuration {
             if self.refresh().await && has_carried {
                 self.mesh.entries_changed().await;
             } else {
-                let _ = self.plane.env.timeout(RETRY, self.mesh.entries_changed()).await;
+                let _ = self.plane.env.timeout(Backoff::QUICK.max, self.mesh.entries_changed()).await;
             }
         }
     }

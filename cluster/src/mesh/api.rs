@@ -12,6 +12,7 @@ use millpond_actors::{
 use millpond_api::{SiteApi, broker::SiteBroker, peers::Peer};
 use millpond_core::{
     admission::{Doubts, Known},
+    backoff::Backoff,
     time::Span,
 };
 use millpond_env::Env;
@@ -32,7 +33,6 @@ use super::{
 };
 use crate::{sites::Sites, transport::Link};
 
-const AGAIN: Span = Span::from_millis(100);
 /// Timeout of the first node that is queried for what is known of devices.
 const FIRST: Span = Span::from_secs(1);
 
@@ -153,6 +153,7 @@ impl Homes for MeshApi {
     async fn arrive(&self, devices: &[String], patience: Span) -> Arrived {
         let begun = self.env.now();
         let (mut arrived, mut wanted, mut homes) = (Arrived::default(), devices.to_vec(), None);
+        let mut retries = self.env.retries(Backoff::QUICK);
         loop {
             let again = homes.is_some();
             let devices = wanted.clone();
@@ -170,7 +171,7 @@ impl Homes for MeshApi {
             if wanted.is_empty() || self.env.now().since(begun) >= patience {
                 break;
             }
-            self.env.sleep(AGAIN).await;
+            retries.pause().await;
         }
         Arrived { homes: homes.unwrap_or_default(), unverified: wanted.into_iter().collect(), ..arrived }
     }

@@ -12,6 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use millpond_core::{
+    backoff::Backoff,
     ids::Origin,
     level::Level,
     record::Class,
@@ -39,8 +40,6 @@ use crate::{
 const LOOK_EVERY: Span = Span::from_secs(2);
 /// Each trusted site has files of its own, so thousands of them are read less often.
 const LOOK_PER_SITE: Span = Span::from_millis(5);
-/// Delay before a failed renewal is retried.
-const TRY_AGAIN: Span = Span::from_secs(60);
 /// No certificate is issued for this long after a clock jump, because the clock may jump back.
 const STEADY: Span = Span::from_secs(60);
 
@@ -162,7 +161,7 @@ impl Credentials {
     /// issue it.
     fn renew(&mut self, context: &Context, addrs: impl FnOnce() -> BTreeSet<SocketAddr>) {
         let now = context.env.now();
-        let waits = self.tried_at.is_some_and(|tried| now.since(tried) < TRY_AGAIN);
+        let waits = self.tried_at.is_some_and(|tried| now.since(tried) < Backoff::PATIENT.max);
         let is_due = context.env.wall() >= self.identity.renew_at();
         if self.renewing || waits || !is_due || !context.node.ages.is_steady(STEADY) {
             return;

@@ -4,11 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_api::{alerts::AlertApi, built_in_alerts, overview::Topic};
-use millpond_core::{
-    losses::LossKind,
-    site::SiteView,
-    time::{Mono, Span},
-};
+use millpond_core::{backoff::Backoff, losses::LossKind, site::SiteView, time::Mono};
 use millpond_mesh::{
     links::clones::Cloned,
     mesh::Facts,
@@ -17,8 +13,6 @@ use millpond_mesh::{
 use millpond_query::ApiError;
 
 use super::{MeshMsg, actor::Mesh};
-
-const RETRY_AFTER: Span = Span::from_secs(1);
 
 /// Alerts by their rule and the name of a node.
 type Raised = BTreeSet<(&'static str, String)>;
@@ -110,7 +104,7 @@ impl Mesh {
                 mesh.reports.is_busy = false;
                 match after {
                     Ok(raised) => (mesh.reports.raised, mesh.reports.site) = (Some(raised), view),
-                    Err(_) => mesh.reports.rests_until = now.after(RETRY_AFTER),
+                    Err(_) => mesh.reports.rests_until = now.after(Backoff::QUICK.max),
                 }
             })));
         });

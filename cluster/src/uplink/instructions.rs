@@ -18,7 +18,7 @@ use millpond_api::{
     instructions::{Action, Instruction, Poll, Polled, UNKNOWN_ALERT, is_reserved, ledger},
     notifications::NewMute,
 };
-use millpond_core::{ids::device_hash, record, time::Span};
+use millpond_core::{backoff::Backoff, ids::device_hash, record, time::Span};
 use millpond_link::sites::QUESTION_BYTES_MAX;
 use millpond_query::{ApiError, Json};
 use serde_json::json;
@@ -30,7 +30,6 @@ use crate::link::{self, Line, POLL};
 /// How often the node looks for the outcomes of commands, and for changes of its report.
 const LOOK_EVERY: [Span; 2] = [Span::from_millis(500), Span::from_secs(10)];
 const STAND_BY: Span = Span::from_secs(10);
-const RETRY: Span = Span::from_secs(1);
 const OUTCOME_BYTES_MAX: usize = QUESTION_BYTES_MAX / 4;
 /// With the prefix, a longer id would exceed the limit.
 const ID_BYTES_MAX: usize = 60;
@@ -118,7 +117,7 @@ impl Follower {
             };
             let pause = match response {
                 Ok(polled) => self.take(poll, polled).await,
-                Err(CallError::Refused(_) | CallError::NoResponse) if !link.is_over() => RETRY,
+                Err(CallError::Refused(_) | CallError::NoResponse) if !link.is_over() => Backoff::QUICK.max,
                 Err(_) => return None,
             };
             sites.env.sleep(bandwidth::unhurried(&trusted, pause)).await;
@@ -152,7 +151,7 @@ impl Follower {
             Polled::Wishes(digest) => {
                 if let Err(error) = self.keeper.compare(digest).await {
                     tracing::debug!(cloud = self.uplink.line.trusted.site, %error, "the wishes of the cloud wait");
-                    pause = RETRY;
+                    pause = Backoff::QUICK.max;
                 }
                 Vec::new()
             }
@@ -165,7 +164,7 @@ impl Follower {
                 // Later ones must not overtake it.
                 Err(error) => {
                     tracing::warn!(cloud = self.uplink.line.trusted.site, id, %error, "an instruction of the cloud waits");
-                    return RETRY;
+                    return Backoff::QUICK.max;
                 }
             }
         }

@@ -8,6 +8,7 @@ use std::{
 use millpond_actors::supervision::{Inbox, Subject};
 use millpond_cluster::intake::{Archivable, Resent};
 use millpond_core::{
+    backoff::Backoff,
     ids::{RecordId, Seq},
     planted::{self, Bug},
     ranges::RangeSet,
@@ -33,8 +34,6 @@ const LOADS_MAX: usize = 256;
 const REPEATS_MAX: usize = 8;
 /// How often small files are merged, old ones moved to the next tier, and unneeded ones deleted.
 const UPKEEP_EVERY: Span = Span::from_secs(600);
-/// The same after a failure.
-const UPKEEP_RETRY: Span = Span::from_secs(60);
 /// How often leftovers of interrupted uploads are searched, which is also done after a start.
 const DRAFTS_EVERY: Span = Span::from_secs(86_400);
 
@@ -166,7 +165,8 @@ impl Archiver {
         }
         let with_drafts = now >= self.drafts_due;
         let is_done = self.archive.report(Work::Upkeep, self.keep_in_order(with_drafts).await).await;
-        self.upkeep_due = now.after(if is_done { self.upkeep_every } else { UPKEEP_RETRY.min(self.upkeep_every) });
+        self.upkeep_due =
+            now.after(if is_done { self.upkeep_every } else { Backoff::PATIENT.max.min(self.upkeep_every) });
         if is_done && with_drafts {
             self.drafts_due = now.after(DRAFTS_EVERY);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_core::ids::device_hash;
+use millpond_core::{backoff::Backoff, ids::device_hash};
 use millpond_link::uplink::{
     buckets::Buckets,
     rollout::{Effect, Rollout, Seen},
@@ -142,6 +142,6 @@ impl Control {
             rollouts.see(seen, out);
             rollouts.lead(now_ms, leads);
         });
-        self.env.timeout(super::RETRY, merged).await.unwrap_or(Ok(()))
+        self.env.timeout(Backoff::QUICK.max, merged).await.unwrap_or(Ok(()))
     }
 }

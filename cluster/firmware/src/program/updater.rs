@@ -9,6 +9,7 @@
 
 use millpond_api::firmware::{FirmwareStep as Step, Signed, signature};
 use millpond_core::{
+    backoff::Backoff,
     level::Level,
     planted::{self, Bug},
     time::{Mono, Span},
@@ -26,7 +27,6 @@ use super::{
 pub const TRIAL_MIN: Span = Span::from_secs(120);
 /// After a start, a node is busy for this long. One on trial then asks for the site's duties for as long.
 const SETTLING: Span = Span::from_secs(10);
-const RETRY_AFTER: Span = Span::from_secs(30);
 /// How long a node that must return waits for a peer that does not answer, and so may be restarting.
 const ABSENCE_MAX: Span = Span::from_secs(120);
 const ON_TRIAL: &str = "it is on trial";
@@ -222,7 +222,7 @@ impl Updater {
     pub fn not_installed(&mut self, now: Mono, outcome: NotInstalled) {
         self.is_leaving = false;
         self.turn = Turn::Idle;
-        self.retry_at = now.after(RETRY_AFTER);
+        self.retry_at = now.after(Backoff::STANDARD.max);
         let Some(progress) = &mut self.progress else { return };
         (progress.step, progress.reason) = match outcome {
             NotInstalled::Refused(reason) => (Step::Failed, reason),

@@ -2,20 +2,13 @@
 
 use std::sync::Arc;
 
-use millpond_core::{
-    epoch::Timeline,
-    ids::Seq,
-    record::Track,
-    time::{Mono, Span},
-};
+use millpond_core::{backoff::Backoff, epoch::Timeline, ids::Seq, record::Track, time::Mono};
 use millpond_env::Disk;
 use millpond_mesh::{replication::JournalId, wire::Run};
 use millpond_store::{NodeLog, TIMELINE};
 
 use super::{Done, FOLDER, Open, Replica, Replicas, journal_of, open_shared, path_of};
 use crate::rearrange::{Folder, RearrangeError, may_be_of, rearrange};
-
-const AGAIN: Span = Span::from_secs(2);
 
 pub(super) struct Move {
     family: Vec<Timeline>,
@@ -99,7 +92,7 @@ impl Replicas {
         let Some(failure) = failure else { return drop(self.moves.remove(&trunk)) };
         tracing::warn!(origin = %trunk.origin, failure, "the records of a restored node could not be moved; retrying");
         if let Some(failed) = self.moves.get_mut(&trunk) {
-            failed.due_at = Some(self.env.now().after(AGAIN));
+            failed.due_at = Some(self.env.now().after(Backoff::QUICK.max));
             failed.failure = Some(failure);
         }
     }
@@ -143,7 +136,7 @@ impl Replica {
     /// Adds the timeline to the next commit, unless it is on disk. Alone, it is tried again only after a pause.
     pub(super) fn add_timeline(&mut self, now: Mono, timeline: Option<&Timeline>) {
         let Some(timeline) = timeline.filter(|_| self.lacks(timeline)) else { return };
-        if self.runs.is_empty() && self.has_failed && now.since(self.committed_at) < AGAIN {
+        if self.runs.is_empty() && self.has_failed && now.since(self.committed_at) < Backoff::QUICK.max {
             return;
         }
         self.puts.push(TIMELINE.put(b"", timeline));

@@ -9,6 +9,7 @@ use anyhow::{Result, anyhow, bail};
 use millpond_api::calls::{Call, CallError, Handler, Handlers};
 use millpond_client::mqtt::Options;
 use millpond_core::{
+    backoff::Backoff,
     duty::Duty,
     ids::{Origin, device_hash},
     time::Span,
@@ -38,12 +39,11 @@ use crate::{
 
 /// The response is `None` from a node that does not hold the duty.
 const PUBLISH: Call<Relayed, Option<TooLarge>> =
-    Call::message_pack("sparkplug_events").within(Span(TIMEOUT.0 + AGAIN.0));
+    Call::message_pack("sparkplug_events").within(Span(TIMEOUT.0 + Backoff::QUICK.max.0));
 /// The broker confirms after about so many bytes.
 const UNCONFIRMED_BYTES_MAX: usize = 256 << 10;
 /// How long a node looks for the holder before it reports a failure. The duty may be moving.
 const HOLDER_WITHIN: Span = Span::from_secs(5);
-const AGAIN: Span = Span::from_millis(250);
 
 #[derive(Serialize, Deserialize)]
 struct Relayed {
@@ -133,6 +133,7 @@ impl Relay {
     async fn publish(&mut self, events: Vec<Event>) -> Result<TooLarge> {
         let env = self.setup.env.clone();
         let begun = env.now();
+        let mut retries = env.retries(Backoff::QUICK);
         loop {
             if let Some(too_large) = submit(&self.jobs(), events.clone()).await? {
                 return Ok(too_large);
@@ -143,7 +144,7 @@ impl Relay {
             if env.now().since(begun) >= HOLDER_WITHIN {
                 bail!("the node of the site that is the edge node does not respond");
             }
-            env.sleep(AGAIN).await;
+            retries.pause().await;
         }
     }
 
