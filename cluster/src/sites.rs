@@ -358,7 +358,7 @@ impl Sites {
             name: format!("{site}/{}", row.name),
             origin: row.journal_id.origin.to_string(),
             incarnation: row.journal_id.incarnation.0,
-            track: row.track.name(),
+            track: row.track.name().to_owned(),
             own: false,
             wanted: true,
             held: row.held.iter().collect(),

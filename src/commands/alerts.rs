@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+use millpond_api::{
+    alerts::{Alert, Alerts},
+    definitions::{Definitions, NamedText},
+};
 use millpond_client::http::{escape, query_string};
 use millpond_core::{
     definitions::{DefinitionKind, DefinitionSet},
@@ -9,12 +13,12 @@ use millpond_core::{
     rule::Condition,
     time::Timestamp,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{
     commands::{
         out,
-        remote::Remote,
+        remote::{Remote, typed},
         table::{self, Column},
     },
     exit::{self, UserError},
@@ -117,36 +121,38 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("MESSAGE", "message"),
     ];
     let is_table = table::answer(args.remote.json, &columns, items)?;
-    if let Some(total) = answer["total"].as_u64().filter(|total| is_table && *total > items.len() as u64) {
+    if let Some(total) = typed::<Alerts>(&answer)?.total.filter(|total| is_table && *total > items.len()) {
         eprintln!("the newest {} of {total} alerts", items.len());
     }
     Ok(exit::OK)
 }
 
 async fn declare_normal(remote: &Remote, id: &str) -> anyhow::Result<()> {
-    let alert = remote.get(&format!("/v1/alerts/{}", escape(id))).await?;
-    let rules = remote.get("/v1/site/definitions/rules").await?;
-    let text = rule_with_normal(&rules, &alert, World::client().wall()).map_err(UserError::new)?;
-    let path = format!("/v1/site/definitions/rules/{}", escape(alert["rule"].as_str().unwrap_or_default()));
+    let alert: Alert = remote.get_typed(&format!("/v1/alerts/{}", escape(id))).await?;
+    let rules: Definitions = remote.get_typed("/v1/site/definitions/rules").await?;
+    // The times of the response are rounded down to milliseconds.
+    let until = alert.resolved.unwrap_or(World::client().wall().as_millis()).max(alert.since) + 1;
+    let period = NormalPeriod {
+        device: Some(alert.key),
+        from: Timestamp::from_millis(alert.since),
+        to: Timestamp::from_millis(until),
+    };
+    let text =
+        rule_with_normal(&[rules.texts, rules.configured].concat(), &alert.rule, period).map_err(UserError::new)?;
+    let path = format!("/v1/site/definitions/rules/{}", escape(&alert.rule));
     let answer = remote.ask("PUT", &path, Some(text)).await?;
     out(format!("{answer}\n"))
 }
 
-/// The definition of an alert's rule, with the time of the alert as a normal period.
-fn rule_with_normal(rules: &Value, alert: &Value, now: Timestamp) -> Result<String, String> {
-    let name = alert["rule"].as_str().unwrap_or_default();
-    let mut all = ["texts", "configured"].into_iter().filter_map(|list| rules[list].as_array()).flatten();
-    let text = all.find(|rule| rule["name"] == name).and_then(|rule| rule["text"].as_str());
+/// The first definition of a rule, with a further normal period.
+fn rule_with_normal(rules: &[NamedText], name: &str, period: NormalPeriod) -> Result<String, String> {
+    let text = rules.iter().find(|rule| rule.name == name).map(|rule| rule.text.as_str());
     let mut set = DefinitionSet::default();
     set.add(DefinitionKind::Rules, name, text.ok_or(format!("there is no rule `{name}`"))?)?;
     let Condition::Learned(learned) = &mut set.rules[0].when else {
         return Err(format!("the condition of the rule `{name}` is not `learned`"));
     };
-    let since = alert["since"].as_i64().ok_or("the alert has no time")?;
-    // The times of the response are rounded down to milliseconds.
-    let until = alert["resolved"].as_i64().unwrap_or(now.as_millis()).max(since) + 1;
-    let device = alert["key"].as_str().map(str::to_owned);
-    learned.add_normal(NormalPeriod { device, from: Timestamp::from_millis(since), to: Timestamp::from_millis(until) });
+    learned.add_normal(period);
     toml::to_string(&set.rules[0]).map_err(|error| error.to_string())
 }
 
@@ -156,17 +162,22 @@ mod tests {
 
     #[test]
     fn the_time_of_an_alert_becomes_a_normal_period_of_its_rule() {
-        let alert = json!({ "rule": "odd", "key": "press-1", "since": 1000, "resolved": 5000 });
-        let declare = |rules: Value| rule_with_normal(&rules, &alert, Timestamp::from_millis(9000));
-        let list = |text: &str| json!([{ "name": "odd", "text": text }]);
-        let learned = list("when = { type = 'learned', metric = 'vibration' }");
-        let text = declare(json!({ "configured": learned })).expect("a rule");
-        let period =
+        let period = NormalPeriod {
+            device: Some("press-1".into()),
+            from: Timestamp::from_millis(1000),
+            to: Timestamp::from_millis(5001),
+        };
+        let declare = |texts: &[&str]| {
+            let rules = Vec::from_iter(texts.iter().map(|text| NamedText { name: "odd".into(), text: (*text).into() }));
+            rule_with_normal(&rules, "odd", period.clone())
+        };
+        let learned = "when = { type = 'learned', metric = 'vibration' }";
+        let text = declare(&[learned]).expect("a rule");
+        let written =
             json!({ "device": "press-1", "from": "1970-01-01T00:00:01.000Z", "to": "1970-01-01T00:00:05.001Z" });
-        assert_eq!(toml::from_str::<Value>(&text).expect("TOML")["when"]["normal"], json!([period]));
-        assert_eq!(declare(json!({ "texts": list(&text) })).expect("a rule"), text);
-        let silence = list("when = { type = 'silence', after = '1m' }");
-        assert!(declare(json!({ "texts": silence, "configured": learned })).is_err());
-        assert!(declare(json!({})).is_err());
+        assert_eq!(toml::from_str::<serde_json::Value>(&text).expect("TOML")["when"]["normal"], json!([written]));
+        assert_eq!(declare(&[&text]).expect("a rule"), text);
+        assert!(declare(&["when = { type = 'silence', after = '1m' }", learned]).is_err());
+        assert!(declare(&[]).is_err());
     }
 }

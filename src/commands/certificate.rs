@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Context;
-use millpond_api::certificates::ClientCertificate;
+use millpond_api::{certificates::ClientCertificate, devices::Revoked};
 use millpond_client::http::{HttpError, escape};
 use millpond_cluster::identity::{
     files,
@@ -20,7 +20,7 @@ use crate::{
     commands::{
         node::{Place, identity_told},
         out,
-        remote::{Remote, warn},
+        remote::{Remote, typed, warn},
     },
     exit::{self, Failure, UserError},
     world::{World, os},
@@ -109,9 +109,10 @@ pub async fn revoke(remote: &Remote, name: &str, keep: &Keep) -> anyhow::Result<
     }
     let path = format!("/v1/certificates/{}/revoke", escape(name));
     let revoked = remote.client()?.post(&path, &json!({ "keep": fingerprints })).await;
-    for node in revoked.iter().filter_map(|revoked| revoked["unreached"].as_array()).flatten().filter_map(Value::as_str)
-    {
-        warn(&format!("{node} is not connected, and may accept the certificates until it is"));
+    if let Ok(response) = &revoked {
+        for node in typed::<Revoked>(response)?.unreached {
+            warn(&format!("{node} is not connected, and may accept the certificates until it is"));
+        }
     }
     Ok(revoked)
 }

@@ -2,14 +2,14 @@
 
 use std::process::ExitCode;
 
+use millpond_api::broker::{Client, Disconnected};
 use millpond_client::http::query_string;
-use millpond_query::warnings::Warnings;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{
     commands::{
         out,
-        remote::{Remote, warn},
+        remote::{Remote, typed, warn},
         table::{self, Column},
     },
     exit,
@@ -68,11 +68,12 @@ struct Disconnect {
 async fn disconnect(Disconnect { client, user, end_sessions, remote }: Disconnect) -> anyhow::Result<ExitCode> {
     let wanted = json!({ "client": client, "user": user, "end_sessions": end_sessions });
     let ended = remote.post("/v1/clients/disconnect", &wanted).await?;
-    Warnings::in_json(&ended).iter().for_each(|warning| warn(&warning.message));
+    let Disconnected { connections, sessions, warnings } = typed(&ended)?;
+    warnings.iter().for_each(|warning| warn(&warning.message));
     if remote.json {
         out(format!("{ended}\n"))?;
     } else {
-        eprintln!("Ended connections: {}. Deleted sessions: {}.", ended["connections"], ended["sessions"]);
+        eprintln!("Ended connections: {connections}. Deleted sessions: {sessions}.");
     }
     Ok(exit::OK)
 }
@@ -100,9 +101,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         ];
         let mut items = items.to_vec();
         for item in &mut items {
-            let filters: Vec<&str> =
-                item["subscriptions"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-            item["subscriptions"] = filters.join(" ").into();
+            let client: Client = typed(item)?;
+            table::set(item, "subscriptions", client.subscriptions.join(" "));
         }
         table::print(&columns, &table::shortened(&items, "subscriptions"))?;
     }

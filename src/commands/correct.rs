@@ -243,7 +243,8 @@ async fn list(
     let answer = remote.get(&format!("/v1/corrections{query}")).await?;
     let mut items = table::items(&answer).to_vec();
     for item in items.iter_mut().filter(|_| !remote.json) {
-        item["what"] = what(&typed(item)?).into();
+        let correction = typed(item)?;
+        table::set(item, "what", what(&correction));
     }
     table::answer(remote.json, &COLUMNS, &if remote.json { items } else { table::shortened(&items, "reason") })?;
     if typed::<Corrections>(&answer)?.truncated {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_api::dead_letters::Replayed;
+use millpond_api::dead_letters::{DeadLetter, Replayed};
 use millpond_client::http::query_string;
 use serde_json::json;
 
@@ -107,8 +107,9 @@ async fn show(args: List) -> anyhow::Result<ExitCode> {
         Column("PAYLOAD", "payload"),
     ];
     let mut items = items.to_vec();
-    for item in items.iter_mut().filter(|item| item["payload"].is_null()) {
-        item["payload"] = item["decoded"].take();
+    for item in &mut items {
+        let letter: DeadLetter = typed(item)?;
+        table::set(item, "payload", letter.payload.or(letter.decoded));
     }
     table::print(&columns, &table::shortened(&items, "payload"))?;
     Ok(exit::OK)

@@ -6,6 +6,7 @@ mod sheet;
 use std::process::ExitCode;
 
 use hyper::StatusCode;
+use millpond_api::{devices::ClaimCode, twins::Twin};
 use millpond_client::http::{HttpError, escape, query_string};
 use millpond_core::time::Span;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use super::{certificate, devices};
 use crate::{
     commands::{
         out,
-        remote::{Remote, warn},
+        remote::{Remote, typed},
     },
     exit::{self, UserError},
 };
@@ -224,7 +225,7 @@ async fn claim(Claim { device, code_lasts, token_lasts, remote }: Claim) -> anyh
         .post(&path(&device, "/claim-code"), &json!({ "code_lasts": code_lasts, "token_lasts": token_lasts }))
         .await?;
     eprintln!("Within {code_lasts}, the device can exchange this code for its token, with POST /v1/claim.");
-    if remote.json { show(&remote, &new) } else { out(format!("{}\n", new["code"].as_str().unwrap_or_default())) }
+    if remote.json { show(&remote, &new) } else { out(format!("{}\n", typed::<ClaimCode>(&new)?.code)) }
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -261,14 +262,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
                 }
                 twin => twin,
             };
-            match certificate::revoke(&args.remote, &args.device, &keep).await? {
-                Ok(_) => eprintln!("Certificates of {} are revoked.", args.device),
-                Err(HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => {
-                    warn("this node is older than version 0.3.0, and cannot revoke certificates");
-                }
-                Err(error) => return Err(args.remote.told(error)),
-            }
-            let mut reported = twin.map_err(|error| args.remote.told(error))?["reported"].take();
+            certificate::revoke(&args.remote, &args.device, &keep).await?.map_err(|error| args.remote.told(error))?;
+            eprintln!("Certificates of {} are revoked.", args.device);
+            let Twin { mut reported, .. } = typed(&twin.map_err(|error| args.remote.told(error))?)?;
             reported.as_object_mut().into_iter().flatten().for_each(|(_, value)| *value = Value::Null);
             args.remote.ask("PATCH", &path(&args.device, "/twin/reported"), Some(reported.to_string())).await?;
             claim(args).await?;

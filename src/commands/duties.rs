@@ -31,7 +31,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Column("HOLDER", "holder"),
         Column("CANDIDATES", "candidates"),
     ];
-    let mut duties = table::items(&answer["duties"]).to_vec();
+    let mut duties = table::items(&answer).to_vec();
     for duty in duties.iter_mut().filter(|_| !args.remote.json) {
         for key in ["holder", "candidates"] {
             duty[key] = table::show(&duty[key]).into();

@@ -44,6 +44,14 @@ pub trait Options: clap::Args {
     }
 }
 
+/// Sets those fields of `keys` in an entry that have a value. Its other keys stay, also unknown ones.
+fn add_keys(entry: &mut Value, keys: &impl serde::Serialize) {
+    let Value::Object(keys) = json!(keys) else { return };
+    for (key, value) in keys.into_iter().filter(|(_, value)| !value.is_null()) {
+        entry[key] = value;
+    }
+}
+
 #[derive(Debug, clap::Args)]
 pub struct NoOptions {}
 

@@ -3,6 +3,10 @@
 use std::{io::IsTerminal, process::ExitCode, sync::Arc};
 
 use indicatif::ProgressBar;
+use millpond_api::{
+    devices::{DeviceResponse, Devices},
+    queries::response::QueryResponse,
+};
 use millpond_client::http::query_string;
 use millpond_core::{limits::QUERY_POINTS_MAX, schema::Pattern, value::EXACT_MAX};
 use millpond_lake::export::{Export, Point};
@@ -11,9 +15,8 @@ use serde_json::Value;
 
 use crate::{
     commands::{
-        query::{Steps, quality_of},
-        remote::{Remote, warn},
-        table,
+        query::Steps,
+        remote::{Remote, typed, warn},
         table_file::count,
     },
     exit::{self, UserError},
@@ -35,7 +38,7 @@ pub struct Args {
     metrics: Vec<String>,
     /// Only some devices: device=PATTERN or type=PATTERN, where * stands for any characters
     #[arg(long = "where", value_name = "CONDITION", value_parser = condition)]
-    conditions: Vec<(&'static str, Pattern)>,
+    conditions: Vec<Condition>,
     /// Start of the range
     #[arg(long, value_name = "TIME")]
     start: String,
@@ -60,7 +63,7 @@ enum Format {
     Avro,
 }
 
-/// Where a response begins. Nodes of earlier versions have no cursors.
+/// Where a response begins.
 struct Resume {
     start: String,
     cursor: Option<String>,
@@ -68,11 +71,27 @@ struct Resume {
 
 const GROUP_ROWS: usize = 200_000;
 
-/// A key of a device, and the pattern for it.
-fn condition(text: &str) -> Result<(&'static str, Pattern), &'static str> {
+#[derive(Clone, Debug)]
+enum Condition {
+    Name(Pattern),
+    Type(Pattern),
+}
+
+impl Condition {
+    fn holds_for(&self, device: &DeviceResponse) -> bool {
+        match self {
+            Condition::Name(pattern) => pattern.matches(&device.device_id),
+            Condition::Type(pattern) => {
+                pattern.matches(device.device_type.as_ref().and_then(Option::as_deref).unwrap_or_default())
+            }
+        }
+    }
+}
+
+fn condition(text: &str) -> Result<Condition, &'static str> {
     match text.split_once('=').map(|(key, pattern)| (key.trim(), Pattern::new(pattern.trim()))) {
-        Some(("device", pattern)) => Ok(("device_id", pattern)),
-        Some(("type", pattern)) => Ok(("type", pattern)),
+        Some(("device", pattern)) => Ok(Condition::Name(pattern)),
+        Some(("type", pattern)) => Ok(Condition::Type(pattern)),
         _ => Err("expected device=PATTERN or type=PATTERN"),
     }
 }
@@ -117,13 +136,10 @@ async fn devices(args: &Args, warnings: &mut Warnings) -> anyhow::Result<Vec<Arc
         let query = query_string(&[("limit", Some("5000".into())), ("after", after), ("tenant", args.tenant.clone())]);
         let (page, more) = args.remote.get_with_warnings(&format!("/v1/devices{query}")).await?;
         warnings.add(more.of_names());
-        let fits = |device: &&Value| {
-            args.conditions.iter().all(|(key, pattern)| pattern.matches(device[key].as_str().unwrap_or_default()))
-        };
-        devices.extend(
-            table::items(&page).iter().filter(fits).filter_map(|device| device["device_id"].as_str()).map(Arc::from),
-        );
-        after = table::items(&page).last().and_then(|device| device["device_id"].as_str()).map(Into::into);
+        let page = typed::<Devices>(&page)?.devices;
+        let fits = |device: &&DeviceResponse| args.conditions.iter().all(|condition| condition.holds_for(device));
+        devices.extend(page.iter().filter(fits).map(|device| Arc::from(&*device.device_id)));
+        after = page.last().map(|device| device.device_id.clone());
         if after.is_none() {
             return Ok(devices);
         }
@@ -152,26 +168,25 @@ async fn page(
     let query = query_string(&parameters);
     let (response, more) = args.remote.get_with_warnings(&format!("/v1/query{query}")).await?;
     warnings.add(more);
-    let (points, ms) = (response["points"].as_array().map_or(&[][..], Vec::as_slice), |point: &Value| {
-        point[0].as_f64().unwrap_or_default()
-    });
-    let cursor = response["cursor"].as_str().map(str::to_owned);
+    let response: QueryResponse = typed(&response)?;
+    let points = &response.points;
+    let cursor = response.cursor.clone();
     // The last millisecond may have more points, so without a cursor the next response starts with it.
-    let next = points.last().filter(|_| response["truncated"] == true && cursor.is_none()).map(|last| ms(last).floor());
-    let complete = &points[..points.partition_point(|point| next.is_none_or(|next| ms(point) < next))];
+    let next = points.last().filter(|_| response.truncated && cursor.is_none()).map(|(ms, _)| ms.floor());
+    let complete = &points[..points.partition_point(|(ms, _)| next.is_none_or(|next| *ms < next))];
     anyhow::ensure!(next.is_none() || !complete.is_empty(), "{device} has too many values in one millisecond");
-    for (index, point) in complete.iter().enumerate() {
+    for (index, (ms, value)) in complete.iter().enumerate() {
         let row = |value: &Value, text: Option<String>| Point {
             device: device.clone(),
             metric: metric.clone(),
-            time_us: (ms(point) * 1000.0).round() as i64,
+            time_us: (ms * 1000.0).round() as i64,
             value: value.as_f64().or(value.as_bool().map(f64::from)),
             text: text.or(value.as_i64().filter(|n| n.unsigned_abs() > EXACT_MAX).map(|n| n.to_string())),
-            quality: quality_of(&response, index).map(|quality| quality.name()),
+            quality: response.quality_of(index).map(|quality| quality.name()),
         };
-        match point[1].as_object().filter(|_| &**metric != WHOLE_EVENTS) {
+        match value.as_object().filter(|_| &**metric != WHOLE_EVENTS) {
             Some(states) => out.extend(states.iter().map(|(state, seconds)| row(seconds, Some(state.clone())))),
-            None => out.push(row(&point[1], point[1].as_str().map(Into::into))),
+            None => out.push(row(value, value.as_str().map(Into::into))),
         }
     }
     let start = if cursor.is_some() { Some(start) } else { next.map(|next| next.to_string()) };

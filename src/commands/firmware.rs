@@ -10,7 +10,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use indicatif::ProgressBar;
 use millpond_api::firmware::{
-    Piece, Signed,
+    Firmware, Piece, Signed,
     signature::{self, SigningKey},
 };
 use millpond_client::http::escape;
@@ -198,7 +198,9 @@ pub async fn run(args: Args) -> Result<ExitCode> {
             let signature = key.map_or(Ok(signature.unwrap_or_default()), |key| sign(&unsigned, &key))?;
             show(&remote, IMAGES, &[add(&remote, unsigned, &signature, content).await?])?;
         }
-        What::List(remote) => show(&remote, IMAGES, table::items(&remote.get("/v1/ota").await?["images"]))?,
+        What::List(remote) => {
+            show(&remote, IMAGES, &table::rows(remote.get_typed::<Firmware>("/v1/ota").await?.images))?
+        }
         What::Remove { device_type, version, remote } => {
             let path = format!("/v1/ota/images/{}/{}", escape(&device_type), escape(&version));
             show(&remote, IMAGES, &[remote.ask("DELETE", &path, None).await?])?;
@@ -210,11 +212,11 @@ pub async fn run(args: Args) -> Result<ExitCode> {
             show(&remote, ROLLOUTS, &[remote.post("/v1/ota/rollout", &rollout).await?])?;
         }
         What::Status(remote) => {
-            let rollouts = &remote.get("/v1/ota").await?["rollouts"];
-            show(&remote, ROLLOUTS, table::items(rollouts))?;
-            let stragglers = table::items(&rollouts[0]["stragglers"]);
+            let Firmware { rollouts, .. } = remote.get_typed("/v1/ota").await?;
+            show(&remote, ROLLOUTS, &table::rows(&rollouts))?;
+            let stragglers = table::rows(rollouts.iter().take(1).flat_map(|newest| &newest.stragglers));
             if !remote.json && !stragglers.is_empty() {
-                out(format!("\n{}", table::render(STRAGGLERS, stragglers)))?;
+                out(format!("\n{}", table::render(STRAGGLERS, &stragglers)))?;
             }
         }
         What::Undo { id, remote } => {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_api::cloud::Adopted;
+use millpond_api::cloud::{Adopted, Archive};
 use serde_json::json;
 
 use crate::{
@@ -119,7 +119,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     ];
     let is_table = table::answer(remote.json, &columns, items)?;
     if is_table {
-        eprintln!("commit {}: {} events, {} bytes", answer["manifest"], answer["rows"], answer["bytes"]);
+        let Archive { manifest, rows, bytes, .. } = typed(&answer)?;
+        eprintln!("commit {manifest}: {rows} events, {bytes} bytes");
     }
     Ok(exit::OK)
 }

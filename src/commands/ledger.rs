@@ -2,9 +2,11 @@
 
 use std::process::ExitCode;
 
+use millpond_api::members::Ledger;
+
 use crate::{
     commands::{
-        remote::Remote,
+        remote::{Remote, typed},
         table::{self, Column},
     },
     exit,
@@ -55,7 +57,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     ];
     let is_table = table::answer(args.remote.json, &columns, items)?;
     if is_table {
-        eprintln!("own records: up to {}, acknowledged by the site up to {}", answer["head"], answer["confirmed"]);
+        let Ledger { head, confirmed, .. } = typed(&answer)?;
+        eprintln!("own records: up to {head}, acknowledged by the site up to {confirmed}");
     }
     Ok(exit::OK)
 }

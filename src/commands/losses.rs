@@ -39,6 +39,6 @@ pub async fn run(Args { acknowledge, remote }: Args) -> anyhow::Result<ExitCode>
     };
     let columns =
         [Column("NODE", "node"), Column("FIRST", "first@"), Column("LAST", "last@"), Column("LOST", "message")];
-    table::answer(remote.json, &columns, table::items(&answer["losses"]))?;
+    table::answer(remote.json, &columns, table::items(&answer))?;
     Ok(exit::OK)
 }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use millpond_actors::{STORE_FILE, stopped_journal};
+use millpond_api::members::Removal;
 use millpond_client::http::escape;
 use millpond_cluster::{
     identity::{
@@ -27,7 +28,12 @@ use millpond_store::inspect;
 use rand::RngExt;
 
 use crate::{
-    commands::{out, places::Places, remote::Remote, table},
+    commands::{
+        out,
+        places::Places,
+        remote::{Remote, typed},
+        table,
+    },
     exit::{self, Failure, UserError},
     roles::edge::store_error,
     world::World,
@@ -157,22 +163,20 @@ pub async fn join(data: &Path, token: &Token, name: String) -> anyhow::Result<No
 
 async fn remove(remote: &Remote, node: &str, force: bool) -> anyhow::Result<()> {
     let path = format!("/v1/site/members/{}", escape(node));
-    let losses = |removal: &serde_json::Value| {
-        Vec::from_iter(removal["loses"].as_array().into_iter().flatten().map(|loss| table::show(&loss["message"])))
-    };
-    // A node of an earlier version would ignore `dry_run`. Its list of members has no `ack`.
-    if !force && remote.get("/v1/site/members").await?["ack"].is_string() {
-        let losses = losses(&remote.ask("DELETE", &format!("{path}?dry_run=true"), None).await?);
+    let losses = |removal: &Removal| Vec::from_iter(removal.loses.iter().map(|loss| table::printable(&loss.message)));
+    if !force {
+        let losses = losses(&typed(&remote.ask("DELETE", &format!("{path}?dry_run=true"), None).await?)?);
         if !losses.is_empty() {
             let told = UserError::new(format!("removing {node} would lose history: {}", losses.join("; ")));
             return Err(told.hint("start the nodes that are down, or accept the loss with --force").into());
         }
     }
     let removed = remote.ask("DELETE", &path, None).await?;
-    let name = table::show(&removed["name"]);
+    let removal: Removal = typed(&removed)?;
+    let name = table::printable(&removal.member.name);
     eprintln!("{name} is removed from the site, and revoked.");
-    losses(&removed).iter().for_each(|loss| eprintln!("warning: {loss}"));
-    if removed["may_lose_more"] == true {
+    losses(&removal).iter().for_each(|loss| eprintln!("warning: {loss}"));
+    if removal.may_lose_more {
         eprintln!("If {name} acknowledged events after its peers last heard of it, those are only on its disk.");
     }
     if remote.json { out(format!("{removed}\n")) } else { Ok(()) }

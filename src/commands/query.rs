@@ -4,16 +4,17 @@ mod steps;
 
 use std::process::ExitCode;
 
+use millpond_api::{devices::DeviceResponse, queries::response::QueryResponse};
 use millpond_client::http::{escape, query_string};
-use millpond_core::{limits::QUERY_POINTS_DEFAULT, value::Quality};
-use millpond_query::historian::time_of;
+use millpond_core::limits::QUERY_POINTS_DEFAULT;
+use millpond_query::{Resolution, historian::time_of};
 use serde_json::Value;
 
 pub use self::steps::Steps;
 use crate::{
     commands::{
         out,
-        remote::{Remote, warn},
+        remote::{Remote, typed, warn},
     },
     exit,
 };
@@ -114,7 +115,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         out(format!("{answer}\n"))?;
         return Ok(exit::OK);
     }
-    let series = answer["series"].as_array().map_or(std::slice::from_ref(&answer), Vec::as_slice);
+    let answer: QueryResponse = typed(&answer)?;
+    let series = answer.all_series();
     let text: String = series.iter().map(lines).collect();
     let is_empty = text.is_empty();
     out(text)?;
@@ -122,68 +124,58 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         eprintln!("no events in this range");
         if is_last_hour
             && let Ok((device, _)) = args.remote.get_with_warnings(&device).await
-            && device["last_time"].is_number()
+            && let Some(Some(last)) = typed::<DeviceResponse>(&device)?.last_time
         {
-            eprintln!("hint: the newest event of the device is of {}: set --start", time(&device["last_time"]));
+            eprintln!("hint: the newest event of the device is of {}: set --start", time_of(last as f64));
         }
     }
-    let mut summarized = Vec::from_iter(series.iter().filter_map(|of| of["summarized"].as_array()));
+    let mut summarized = Vec::from_iter(series.iter().map(|of| &of.summarized).filter(|ranges| !ranges.is_empty()));
     summarized.dedup();
     for range in summarized.into_iter().flatten() {
-        let remains = match range["resolution"].as_str() {
-            Some("1s") => "values per second",
-            Some("1m") => "values per minute",
-            Some("5m") => "values per five minutes",
-            Some("1h") => "values per hour",
-            _ => "the minimum and maximum of each minute",
+        let remains = match range.resolution {
+            Resolution::Second => "values per second",
+            Resolution::Minute => "values per minute",
+            Resolution::FiveMinutes => "values per five minutes",
+            Resolution::Hour => "values per hour",
+            Resolution::Extremes => "the minimum and maximum of each minute",
         };
         eprintln!(
             "note: events from {} to {} were deleted; {remains} remain",
-            time(&range["start"]),
-            time(&range["end"])
+            time_of(range.start as f64),
+            time_of(range.end as f64)
         );
     }
-    if answer["corrections"].is_array() {
+    if !answer.corrections.is_empty() {
         eprintln!(
             "note: some values are corrected; `millpond correct list` says why, and --as-sent shows them as sent"
         );
     }
-    if let Some(cursor) = answer["cursor"].as_str() {
+    if let Some(cursor) = &answer.cursor {
         eprintln!("hint: there are more points; raise --limit, or continue with --cursor {cursor}");
-    } else if answer["truncated"] == true {
+    } else if answer.truncated {
         eprintln!("hint: there are more points; raise --limit, or set --start to the last time");
     }
     Ok(exit::OK)
 }
 
-/// The quality of the point with an index in a series of a response, unless it is good.
-pub fn quality_of(series: &Value, index: usize) -> Option<Quality> {
-    let marks = series.get("quality")?;
-    [Quality::Bad, Quality::Uncertain].into_iter().find(|quality| {
-        let indexes = marks[quality.name()].as_array();
-        indexes.is_some_and(|all| all.binary_search_by_key(&Some(index as u64), Value::as_u64).is_ok())
-    })
-}
-
 /// A line for each point. One of several series has its name, and its metric if those differ.
-fn lines(series: &Value) -> String {
-    let names = ["name", "metric"].into_iter().map_while(|key| series[key].as_str());
+fn lines(series: &QueryResponse) -> String {
+    let names = [&series.name, &series.metric].into_iter().map_while(Option::as_deref);
     let names: String = names.flat_map(|name| [name, "  "]).collect();
-    let line = |(index, point): (usize, &Value)| {
-        let mark = quality_of(series, index).map(|quality| format!("  ({})", quality.name())).unwrap_or_default();
-        format!("{}  {names}{}{mark}{}\n", time(&point[0]), shown(&point[1]), uncertainty(series, index))
+    let line = |(index, (ms, value)): (usize, &(f64, Value))| {
+        let mark = series.quality_of(index).map(|quality| format!("  ({})", quality.name())).unwrap_or_default();
+        format!("{}  {names}{}{mark}{}\n", time_of(*ms), shown(value), uncertainty(series, index))
     };
-    series["points"].as_array().into_iter().flatten().enumerate().map(line).collect()
+    series.points.iter().enumerate().map(line).collect()
 }
 
 /// What is doubted or not known of the point with an index, from one percent on.
-fn uncertainty(series: &Value, index: usize) -> String {
-    let doubts = series["doubts"].as_array().map_or(&[][..], Vec::as_slice);
-    let first = doubts.partition_point(|doubt| doubt["point"].as_u64() < Some(index as u64));
-    let own = doubts[first..].iter().take_while(|doubt| doubt["point"] == index);
-    let mut notes = Vec::from_iter(own.filter_map(|doubt| Some(format!("doubt: {}", doubt["reason"].as_str()?))));
+fn uncertainty(series: &QueryResponse, index: usize) -> String {
+    let first = series.doubts.partition_point(|doubt| (doubt.point as usize) < index);
+    let own = series.doubts[first..].iter().take_while(|doubt| doubt.point as usize == index);
+    let mut notes = Vec::from_iter(own.map(|own| format!("doubt: {}", shown(&serde_json::json!(own.doubt.reason)))));
     notes.dedup();
-    if let Some(known) = series["known"][index].as_f64().filter(|known| *known <= 0.99) {
+    if let Some(known) = series.known.get(index).filter(|known| **known <= 0.99) {
         notes.push(format!("{:.0} % known", (known * 100.0).floor()));
     }
     if notes.is_empty() { String::new() } else { format!("  ({})", notes.join(", ")) }
@@ -218,12 +210,4 @@ async fn csv(remote: &Remote, path: &str, limit: usize) -> anyhow::Result<ExitCo
         _ => {}
     }
     Ok(exit::OK)
-}
-
-/// Epoch milliseconds as RFC 3339.
-fn time(ms: &Value) -> String {
-    match ms.as_f64() {
-        Some(ms) => time_of(ms).to_string(),
-        None => ms.to_string(),
-    }
 }

@@ -109,13 +109,7 @@ impl Remote {
             HttpError::Refused { status, .. } if status.is_server_error() => told.failure(Failure::Unavailable),
             _ => told,
         };
-        let told = match &error {
-            HttpError::Refused { problem, .. } => match problem["hint"].as_str() {
-                Some(hint) => told.hint(hint),
-                None => told,
-            },
-            _ => told,
-        };
+        let told = error.hint().into_iter().fold(told, UserError::hint);
         told.because(error).into()
     }
 

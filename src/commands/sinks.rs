@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
+use millpond_api::sinks::SinkOutcomes;
 use millpond_client::http::escape;
 use serde_json::json;
 
 use crate::{
     commands::{
-        remote::Remote,
+        remote::{Remote, typed},
         table::{self, Column},
     },
     exit,
@@ -102,13 +103,13 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Some(Action::Rewind { of, to }) => (of, "rewind", json!({ "to": to })),
     };
     let answer = of.remote.post(&format!("/v1/sinks/{}/{verb}", escape(&of.sink)), &body).await?;
-    let outcomes = table::items(&answer["outcomes"]);
+    let SinkOutcomes { outcomes } = typed(&answer)?;
     table::answer(
         of.remote.json,
         &[Column("NODE", "node"), Column("OK", "ok"), Column("OUTCOME", "message")],
-        outcomes,
+        table::items(&answer),
     )?;
-    Ok(if outcomes.iter().all(|outcome| outcome["ok"] == true) { exit::OK } else { exit::FAILED })
+    Ok(if outcomes.iter().all(|outcome| outcome.ok) { exit::OK } else { exit::FAILED })
 }
 
 async fn list(remote: &Remote) -> anyhow::Result<ExitCode> {
@@ -123,7 +124,7 @@ async fn list(remote: &Remote) -> anyhow::Result<ExitCode> {
         Column("LOST", "lost"),
         Column("LAST ERROR", "last_error"),
     ];
-    table::answer(remote.json, &columns, table::items(&remote.get("/v1/sinks").await?["sinks"]))?;
+    table::answer(remote.json, &columns, table::items(&remote.get("/v1/sinks").await?))?;
     Ok(exit::OK)
 }
 
@@ -131,6 +132,6 @@ async fn refused(Named { sink, remote }: &Named, limit: usize) -> anyhow::Result
     let answer = remote.get(&format!("/v1/sinks/{}/refused?limit={limit}", escape(sink))).await?;
     let columns =
         [Column("KEY", "key"), Column("DEVICE", "device"), Column("TIME", "time@"), Column("REASON", "reason")];
-    table::answer(remote.json, &columns, table::items(&answer["refused"]))?;
+    table::answer(remote.json, &columns, table::items(&answer))?;
     Ok(exit::OK)
 }

@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeSet, process::ExitCode};
 
-use millpond_api::instructions::SiteReport;
-use serde::Deserialize;
+use millpond_api::{cloud::SiteOfCloud, instructions::SiteReport};
 use serde_json::Value;
 
 use crate::{
     commands::{
-        remote::Remote,
+        remote::{Remote, typed},
         table::{self, Column},
     },
     exit,
@@ -63,11 +62,11 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let mut rows = items.to_vec();
     let mut reasons = Vec::new();
     for row in &mut rows {
-        let Ok(report) = SiteReport::deserialize(&row["report"]) else { continue };
+        let SiteOfCloud { site, connected, report: Some(report), .. } = typed(row)? else { continue };
         let versions = BTreeSet::from_iter(report.nodes.values().map(|node| &*node.version).chain([&*report.version]));
-        row["versions"] = Vec::from_iter(versions).join(", ").into();
-        row["health"] = if row["connected"] == 0 { "unknown" } else { &report.health }.into();
-        reasons.extend(reasons_of(&row["site"], &report));
+        table::set(row, "versions", Vec::from_iter(versions).join(", "));
+        table::set(row, "health", if connected == 0 { "unknown" } else { &report.health });
+        reasons.extend(reasons_of(&site, &report));
     }
     table::answer(false, &columns, &rows)?;
     if !reasons.is_empty() {
@@ -77,7 +76,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     Ok(exit::OK)
 }
 
-fn reasons_of(site: &Value, report: &SiteReport) -> Vec<Value> {
+fn reasons_of(site: &str, report: &SiteReport) -> Vec<Value> {
     let row = |node: &str, reason: &str| serde_json::json!({ "site": site, "node": node, "reason": reason });
     let mut rows = Vec::new();
     for (name, node) in &report.nodes {

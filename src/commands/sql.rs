@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
+use millpond_query::sql::SqlAnswer;
 use serde_json::{Map, Value, json};
 
 use crate::{
     commands::{
-        remote::Remote,
-        table::{self, show},
+        remote::{Remote, typed},
+        table::{self},
     },
     exit,
 };
@@ -47,17 +48,15 @@ pub struct Args {
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let question = json!({ "sql": args.sql, "limit": args.limit, "tenant": args.tenant });
-    let answer = args.remote.post("/v1/sql", &question).await?;
-    let array = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let names: Vec<String> = array(&answer["columns"]).iter().map(|column| show(&column["name"])).collect();
-    let rows: Vec<Vec<Value>> = array(&answer["rows"]).iter().map(array).collect();
+    let SqlAnswer { columns, rows, truncated, .. } = typed(&args.remote.post("/v1/sql", &question).await?)?;
+    let names = Vec::from_iter(columns.iter().map(|column| table::printable(&column.name)));
     if args.remote.json {
         let object = |row: Vec<Value>| Value::Object(names.iter().cloned().zip(row).collect::<Map<_, _>>());
         table::print_json(&rows.into_iter().map(object).collect::<Vec<_>>())?;
     } else {
         table::print_rows(&names, &rows)?;
     }
-    if answer["truncated"] == true {
+    if truncated {
         eprintln!("hint: there are more rows; raise --limit, or aggregate them with GROUP BY");
     }
     Ok(exit::OK)

@@ -22,6 +22,11 @@ pub fn rows<T: Serialize>(items: impl IntoIterator<Item = T>) -> Vec<Value> {
     items.into_iter().map(|item| json!(item)).collect()
 }
 
+/// Gives an item a column that is computed for the table.
+pub fn set(item: &mut Value, key: &str, value: impl Into<Value>) {
+    item[key] = value.into();
+}
+
 /// Prints one JSON document per item and line.
 pub fn print_json(items: &[Value]) -> anyhow::Result<()> {
     items.iter().try_for_each(|item| out(format!("{item}\n")))

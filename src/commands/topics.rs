@@ -3,11 +3,12 @@
 use std::{collections::BTreeSet, process::ExitCode};
 
 use millpond_client::http::query_string;
+use millpond_gateway::untaken::UntakenTopic;
 
 use crate::{
     commands::{
         out,
-        remote::Remote,
+        remote::{Remote, typed},
         table::{self, Column},
     },
     exit,
@@ -45,7 +46,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         return Ok(exit::OK);
     }
     table::print(&columns, &table::shortened(items, "payload"))?;
-    let entries: BTreeSet<&str> = items.iter().filter_map(|item| item["entry"].as_str()).collect();
+    let topics = items.iter().map(typed).collect::<anyhow::Result<Vec<UntakenTopic>>>()?;
+    let entries = BTreeSet::from_iter(topics.into_iter().map(|topic| topic.entry));
     entries.iter().try_for_each(|entry| out(format!("\n{entry}")))?;
     Ok(exit::OK)
 }

@@ -111,6 +111,9 @@ struct Programs {
 
 #[derive(Debug, clap::Args, Serialize)]
 struct Plan {
+    /// Taken from the programs.
+    #[arg(skip)]
+    version: String,
     /// The site that tries it first. Default: one that is connected
     #[arg(long, value_name = "SITE")]
     canary: Option<String>,
@@ -181,8 +184,7 @@ pub async fn run(args: Args) -> Result<ExitCode> {
         }
         What::Start { programs, plan, remote } => {
             let programs = programs.read()?;
-            let mut update = json!(plan);
-            update["version"] = one_version(&programs)?.into();
+            let update = json!(Plan { version: one_version(&programs)?, ..*plan });
             add(&remote, programs).await?;
             table::answer(remote.json, ROLLOUTS, &[remote.post("/v1/updates", &update).await?])?;
             eprintln!("`millpond update status` shows its progress.");

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
+use millpond_api::windows::Pane;
 use millpond_client::http::{escape, query_string};
-use serde_json::Value;
 
 use crate::{
     commands::{
         out,
-        remote::Remote,
+        remote::{Remote, typed},
         table::{self, Column},
     },
     exit,
@@ -76,16 +76,17 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     // Metrics differ between windows, so they are appended to their pane's line.
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     for (line, item) in lines.iter_mut().skip(1).zip(items) {
-        line.push_str(&metrics(item));
+        line.push_str(&metrics(&typed(item)?));
     }
     text = lines.join("\n") + "\n";
     out(text)?;
     Ok(exit::OK)
 }
 
-fn metrics(pane: &Value) -> String {
+fn metrics(pane: &Pane) -> String {
     let mut text = String::new();
-    for (metric, values) in pane["metrics"].as_object().into_iter().flatten() {
+    for (metric, values) in &pane.metrics {
+        let values = serde_json::json!(values);
         let values: Vec<String> =
             values.as_object().into_iter().flatten().map(|(name, value)| format!("{name}={value}")).collect();
         text.push_str(&format!("  {metric}: {}", values.join(" ")));

@@ -2,7 +2,7 @@
 //!
 //! Fields are in alphabetical order, which is the order in the responses.
 
-use std::{collections::BTreeMap, collections::BTreeSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
     alert::{self, AlertState, Cause, NotificationKind, Status, is_about_node},
@@ -25,7 +25,7 @@ pub fn is_passed_on(alert: &alert::Alert) -> bool {
 }
 
 /// Alerts, newest first unless another order was requested.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Alerts {
     pub alerts: Vec<Alert>,
     /// While the list of resolved alerts is full: those that ended before this time are only in the journal.
@@ -37,12 +37,12 @@ pub struct Alerts {
     /// How many of those are firing and not acknowledged. Absent for another site.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unacknowledged: Option<usize>,
-    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }
 
 /// One occurrence of a rule's condition. Times are in epoch milliseconds.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Alert {
     pub acknowledged_at: Option<i64>,
     /// The login that acknowledged it.

@@ -1,11 +1,14 @@
 //! The broker of a node as the other parts see it: those that publish, and the mesh, which connects it with the brokers
 //! of the site's other nodes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use millpond_core::{ids::Origin, time::Span};
 use millpond_macros::boxed_async;
+use millpond_query::warnings::Warnings;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 /// Which subscribers get a message of the node itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +32,40 @@ pub trait Publisher: Send + Sync {
 
     /// Whether a subscription covers topics below `topic`.
     fn wanted_below(&self, topic: &str) -> bool;
+}
+
+/// An MQTT client that is connected, or whose session waits for it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Client {
+    /// The client identifier.
+    pub client: String,
+    /// The node that has its session.
+    pub node: String,
+    /// Empty for clients without a login.
+    pub user: String,
+    pub connected: bool,
+    /// Address and port of the connection.
+    #[schemars(with = "Option<String>")]
+    pub address: Option<SocketAddr>,
+    /// The client must send something in this time. 0 means that it has no limit.
+    pub keep_alive_s: u16,
+    /// Topic filters.
+    pub subscriptions: Vec<Box<str>>,
+    /// Messages that the client has not acknowledged, and their size.
+    pub waiting_messages: u64,
+    pub waiting_bytes: u64,
+    /// Messages that exceeded a limit: its open losses at all nodes, and at least those at its node since the start.
+    pub dropped_messages: u64,
+    /// When the session of a disconnected client expires.
+    pub expires_in_s: Option<i64>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Disconnected {
+    pub connections: usize,
+    pub sessions: usize,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }
 
 /// The way to the broker of a peer.

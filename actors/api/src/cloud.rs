@@ -35,14 +35,14 @@ pub trait CloudApi: RolloutApi + Send + Sync {
     async fn sql(&self, query: SqlQuery, meter: Meter) -> Result<SqlAnswer, ApiError>;
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Sites {
     pub sites: Vec<SiteOfCloud>,
-    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SiteOfCloud {
     pub site: String,
     pub tenant: String,
@@ -68,7 +68,7 @@ pub struct SiteOfCloud {
 }
 
 /// The definitions that a site has applied.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct AppliedDefinitions {
     pub head: Option<String>,
     /// Epoch milliseconds.
@@ -77,7 +77,7 @@ pub struct AppliedDefinitions {
     pub wanted: Option<String>,
     pub rollout: Option<u64>,
     /// `none`, `away`, `ordered`, `received`, `applied` or `rejected`.
-    pub state: &'static str,
+    pub state: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
@@ -138,7 +138,7 @@ pub struct Adopted {
 }
 
 /// The newest commit of the archive.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Archive {
     /// The number of the commit.
     pub manifest: u64,
@@ -147,13 +147,13 @@ pub struct Archive {
     pub files: Vec<ArchiveFile>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ArchiveFile {
     pub path: String,
     pub tenant: String,
     pub day: String,
     /// `warm` or `cold`.
-    pub tier: &'static str,
+    pub tier: String,
     pub rows: u64,
     pub bytes: u64,
 }

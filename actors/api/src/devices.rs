@@ -17,6 +17,21 @@ use serde_json::{Map, Value};
 
 pub use self::response::DeviceResponse;
 
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Revoked {
+    #[serde(flatten)]
+    pub revocation: Revocation,
+    /// Nodes of the site without a link to this one. They may accept the certificates until they are connected again.
+    pub unreached: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ClaimCode {
+    pub code: String,
+    /// Epoch milliseconds.
+    pub expires: i64,
+}
+
 /// Changes return when they are on disk.
 #[boxed_async]
 pub trait RegistryApi: Send + Sync {
@@ -42,7 +57,7 @@ pub trait RegistryApi: Send + Sync {
 pub type Fields = Map<String, Value>;
 
 /// Devices, by name.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Devices {
     pub devices: Vec<DeviceResponse>,
     #[serde(default, skip_serializing_if = "Warnings::is_empty")]
@@ -119,7 +134,7 @@ pub struct Deleted {
 }
 
 /// The newest value of each metric of a device, however old.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Latest {
     pub device_id: String,
     /// The time of its last event.
@@ -129,7 +144,7 @@ pub struct Latest {
     pub warnings: Warnings,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LatestValue {
     pub metric: String,
     pub value: Value,

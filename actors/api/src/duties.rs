@@ -4,7 +4,7 @@ use millpond_core::time::Timestamp;
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 #[boxed_async]
 pub trait DutyApi: Send + Sync {
@@ -25,7 +25,7 @@ pub struct Duties {
     pub outdated: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Duty {
     /// `source`: polls it. `sink`: forwards the records of a node that is down. `firmware`: opens the waves of a rollout.
     /// `fetch`: fetches the records of another site. `address`: holds the site's address.

@@ -61,7 +61,7 @@ pub struct NewImage {
     pub pieces: Vec<String>,
 }
 
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct FirmwareImage {
     #[serde(flatten)]
     pub signed: Signed,
@@ -154,7 +154,7 @@ pub enum FirmwarePhase {
     RolledBack,
 }
 
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct FirmwareRollout {
     pub id: String,
     #[serde(rename = "type")]
@@ -178,7 +178,7 @@ pub struct FirmwareRollout {
     pub stragglers: Vec<Straggler>,
 }
 
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Straggler {
     /// Empty for the node's own site.
     pub site: String,
@@ -188,7 +188,7 @@ pub struct Straggler {
     pub reason: String,
 }
 
-#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Firmware {
     pub images: Vec<FirmwareImage>,
     /// The newest 50, newest first.

@@ -11,6 +11,15 @@ use crate::commands::CommandStatus;
 /// The size of the diagnostics of one request.
 pub const DIAGNOSTICS_BYTES_MAX: usize = 16 << 20;
 
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Diagnostics {
+    #[serde(flatten)]
+    pub status: CommandStatus,
+    /// In Base64, once they are delivered. The cloud keeps them for an hour.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content: Option<String>,
+}
+
 #[boxed_async]
 pub trait FleetApi: Send + Sync {
     /// Returns when the site belongs to the tenant. Its archived events follow.
@@ -47,6 +56,14 @@ pub enum Diagnosis {
     Logs,
     /// The file of `millpond support`, as tar.gz.
     Support,
+}
+
+/// The `answer` of a request for diagnostics that was delivered.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Examined {
+    pub node: String,
+    /// The size of the content.
+    pub bytes: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -107,6 +107,14 @@ pub enum Refusal {
     NoSite,
 }
 
+/// The response of `POST /v1/telemetry`. An error for a request without accepted events has these fields too.
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
+pub struct EventCounts {
+    pub accepted: u64,
+    pub duplicates: u64,
+    pub rejected: u64,
+}
+
 /// Where listeners and sources bring events.
 #[boxed_async]
 pub trait IngestApi: Send + Sync {

@@ -21,10 +21,10 @@ pub trait JournalApi: Send + Sync {
     async fn budget(&self, change: BudgetChange) -> Result<Budget, ApiError>;
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Journal {
     /// By name of the class.
-    pub classes: BTreeMap<&'static str, ClassUsage>,
+    pub classes: BTreeMap<String, ClassUsage>,
     pub dead_letters: u64,
     /// Deleted to make room for newer ones, since the store was created.
     pub dead_letters_dropped: u64,
@@ -42,7 +42,7 @@ pub struct Journal {
 }
 
 /// How far back a resolution reaches.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reach {
     pub bytes: u64,
     /// `raw`, `1m`, `5m` or `1h`.
@@ -52,7 +52,7 @@ pub struct Reach {
 }
 
 /// The part of the class `raw` that is stored by series.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Sealed {
     pub bytes: u64,
     pub events: u64,
@@ -60,7 +60,7 @@ pub struct Sealed {
 }
 
 /// The records of one class.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClassUsage {
     pub bytes: u64,
     pub dropped_events: u64,

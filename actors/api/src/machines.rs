@@ -24,7 +24,7 @@ pub trait MachineApi: Send + Sync {
     async fn trials(&self) -> Result<Trials, ApiError>;
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DescribedDevice")]
 pub struct Described {
     pub device_id: String,

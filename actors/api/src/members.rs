@@ -25,7 +25,7 @@ pub struct Members {
 }
 
 /// A node that is removed.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Removal {
     #[serde(flatten)]
     pub member: Member,
@@ -77,7 +77,7 @@ pub struct Connection {
 }
 
 /// Which records this node has, and which are missing.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Ledger {
     /// The origin of this node.
     #[serde(rename = "self")]
@@ -91,7 +91,7 @@ pub struct Ledger {
 }
 
 /// The records of one track of one journal.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LedgerRow {
     /// The other site that the journal belongs to. Missing for journals of this site.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,7 +100,7 @@ pub struct LedgerRow {
     pub origin: String,
     pub incarnation: u32,
     /// `results` or `raw`.
-    pub track: &'static str,
+    pub track: String,
     /// Whether this node writes the journal.
     pub own: bool,
     /// Whether this node should have a replica.
@@ -117,7 +117,7 @@ pub struct LedgerRow {
     pub progress: Option<Progress>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Progress {
     /// Retention may have deleted records up to here.
     pub floor: u64,
@@ -128,7 +128,7 @@ pub struct Progress {
 }
 
 /// The site's documents: definitions, device registry and desired states.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct DocumentCounts {
     pub documents: usize,
     pub operations: u64,

@@ -65,7 +65,7 @@ pub struct Mutes {
 }
 
 /// A time in which some alerts are shelved, and cause no notifications. Times are in epoch milliseconds.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Mute {
     /// The login that created it.
     pub by: String,

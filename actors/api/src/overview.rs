@@ -13,17 +13,17 @@ use crate::{
     fleet::{Diagnosis, NewDiagnostics},
 };
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Overview {
     /// `ok`, `degraded` or `failing`.
-    pub status: &'static str,
+    pub status: String,
     /// Why the node is not `ok`.
     pub reasons: Vec<String>,
     /// What waits, while an upgrade is not confirmed. That is no fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<String>,
     pub name: String,
-    pub version: &'static str,
+    pub version: String,
     /// Events that the node has accepted since its start.
     pub events: u64,
     pub devices: DeviceCount,
@@ -38,20 +38,20 @@ pub struct Overview {
     /// `null` when the operating system reports nothing.
     pub clock: Option<ClockSynchronization>,
     pub clock_verdict: ClockVerdict,
-    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }
 
 /// How the node judges its clock, by its time server, its peers, its cloud, its last run and its devices.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ClockVerdict {
     /// `confirmed`, `unknown`, `disputed` or `wrong`.
-    pub state: &'static str,
+    pub state: String,
     pub message: String,
 }
 
 /// What NTP or PTP reports about the node's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ClockSynchronization {
     pub synchronized: bool,
     /// The part of the last measured offset that is not corrected yet.
@@ -60,7 +60,7 @@ pub struct ClockSynchronization {
     pub error_max_ms: Option<f64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeviceCount {
     /// Devices that have sent events to this node.
     pub known: u64,
@@ -68,7 +68,7 @@ pub struct DeviceCount {
     pub connected: usize,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlertCount {
     pub firing: usize,
     pub pending: usize,
@@ -76,7 +76,7 @@ pub struct AlertCount {
     pub listed: usize,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskUse {
     pub used_bytes: u64,
     /// The sum of the sizes beyond which the oldest records are deleted.

@@ -1,5 +1,7 @@
 //! Stored events.
 
+pub mod response;
+
 use std::sync::Arc;
 
 use millpond_core::{description::Description, time::Timestamp};

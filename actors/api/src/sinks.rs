@@ -6,6 +6,19 @@ use millpond_query::ApiError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SinkOutcomes {
+    /// One for each node that has the sink or did not respond.
+    pub outcomes: Vec<SinkOutcome>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SinkOutcome {
+    pub node: String,
+    pub ok: bool,
+    pub message: String,
+}
+
 /// The methods for one sink return `None` when this node does not have it.
 #[boxed_async]
 pub trait SinkApi: Send + Sync {

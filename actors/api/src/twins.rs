@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::definitions::Conflict;
@@ -21,7 +21,7 @@ pub trait TwinApi: Send + Sync {
     async fn report_state(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError>;
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Twin {
     pub device_id: String,
     /// The name of the device's home node.

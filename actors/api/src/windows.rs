@@ -26,14 +26,14 @@ pub struct Panes {
 }
 
 /// The result of a window for one key, from `start` (inclusive) to `end` (exclusive).
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Pane {
     /// Epoch milliseconds.
     pub end: i64,
     /// The device or the device type; empty for the whole node.
     pub key: String,
     /// On a cloud node: the first of the sites and cells that this total may lack at present.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacks: Vec<String>,
     /// By name. A pane without metrics withdraws the one before it: a session became part of a longer one.
     pub metrics: BTreeMap<String, Aggregates>,
@@ -58,12 +58,12 @@ pub struct Lack {
 }
 
 /// The aggregates of a metric that the window computes.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Aggregates {
     /// Number of finite values.
     pub count: u64,
     /// Why `increase` and `rate` may be wrong.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<millpond_core::signal::Reason>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first: Option<Number>,
@@ -78,7 +78,7 @@ pub struct Aggregates {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<Number>,
     /// Pairs of quantile and value, such as `[0.99, 21.5]`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quantiles: Vec<(f64, f64)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<Number>,

@@ -61,6 +61,14 @@ pub enum HttpError {
     Refused { status: StatusCode, problem: Value },
 }
 
+impl HttpError {
+    /// What the node advises.
+    pub fn hint(&self) -> Option<&str> {
+        let HttpError::Refused { problem, .. } = self else { return None };
+        problem.get("hint")?.as_str()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// In capital letters.

@@ -62,6 +62,15 @@ impl HttpClient {
         Ok(parse(&self.open("GET", path, JSON, None).await?.body.collect(RESPONSE_BYTES_MAX).await?)?)
     }
 
+    /// A response as its type in the API.
+    ///
+    /// # Errors
+    /// As for [`get`](Self::get), and when the response does not have that type.
+    pub async fn get_as<T: serde::de::DeserializeOwned>(&self, path: &str) -> Result<T, HttpError> {
+        let millpond_core::erased::Erased(response) = serde::Deserialize::deserialize(&self.get(path).await?)?;
+        Ok(response)
+    }
+
     pub async fn post(&self, path: &str, body: &Value) -> Result<Value, HttpError> {
         self.post_bytes(path, JSON, body.to_string().into()).await
     }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use millpond_api::{
+    broker::{Client, Disconnected},
     calls::{Call, Handlers},
     dead_letters::{DeadLetter, Replayed},
     journal::{Budget, BudgetChange},
     peers::Answers,
-    sinks::{RefusedItem, Sink, SinkAction},
+    sinks::{RefusedItem, Sink, SinkAction, SinkOutcome},
     sources::{Source, Unreachable},
 };
 use millpond_core::time::Span;
@@ -35,8 +36,8 @@ pub(crate) const TOPICS: Call<TopicsPage, Vec<UntakenTopic>> = Call::json(VIEW).
 pub(crate) const UNTIMED: Call<(), Vec<UntimedTopic>> = Call::json(VIEW).variant("untimed");
 pub(crate) const REFUSED_CLIENTS: Call<(), Vec<RefusedClient>> =
     Call::json(VIEW).variant("refused_clients").within(POLL_TIMEOUT);
-pub(crate) const CLIENTS: Call<ClientsPage, Vec<clients::Client>> = Call::json(VIEW).variant("clients");
-pub(crate) const DISCONNECT: Call<clients::Disconnect, clients::Disconnected> = Call::json(VIEW).variant("disconnect");
+pub(crate) const CLIENTS: Call<ClientsPage, Vec<Client>> = Call::json(VIEW).variant("clients");
+pub(crate) const DISCONNECT: Call<clients::Disconnect, Disconnected> = Call::json(VIEW).variant("disconnect");
 pub(crate) const LOSSES: Call<(), Vec<losses::DataLoss>> = Call::json(VIEW).variant("losses").within(POLL_TIMEOUT);
 pub(crate) const ACKNOWLEDGE_LOSSES: Call<losses::SeenLosses, Vec<losses::DataLoss>> =
     Call::json(VIEW).variant("acknowledge_losses");
@@ -49,7 +50,7 @@ pub(crate) const UNREACHABLE: Call<(), Vec<Unreachable>> = Call::json(VIEW).vari
 pub(crate) const SINKS: Call<(), Vec<Sink>> = Call::json(VIEW).variant("sinks");
 pub(crate) const REFUSED: Call<RefusedPage, Option<Vec<RefusedItem>>> = Call::json(VIEW).variant("refused");
 /// Its timeout is longer than the test of a silent destination.
-pub(crate) const SINK_ACTION: Call<ActionOn, Option<sinks::SinkOutcome>> =
+pub(crate) const SINK_ACTION: Call<ActionOn, Option<SinkOutcome>> =
     Call::json(VIEW).variant("sink_action").within(Span::from_secs(20));
 /// The lines for a reader since its last call.
 pub(crate) const TAP: Call<TapReader, String> = Call::json(VIEW).variant("tap").within(POLL_TIMEOUT);

@@ -18,7 +18,6 @@ use millpond_core::{
 use millpond_gateway::auth::{Auth, Login};
 use millpond_payload::{Decoded, Delivery, Inbound, PayloadDecoder, PayloadError, Rejected, Zone};
 use serde::Deserialize;
-use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::{
@@ -247,7 +246,7 @@ fn answer(server: &Server, receipt: Receipt) -> Result<Response, Problem> {
         let problem = Problem::new(Code::NothingAccepted);
         return Err(problem.with("accepted", accepted).with("duplicates", duplicates).with("rejected", rejected));
     }
-    Ok(axum::Json(json!({"accepted": accepted, "duplicates": duplicates, "rejected": rejected})).into_response())
+    Ok(axum::Json(millpond_api::ingest::EventCounts { accepted, duplicates, rejected }).into_response())
 }
 
 fn dead_letter(who: &Who, delivery: &Delivery<'_>, rejected: Rejected) -> DeadLetter {

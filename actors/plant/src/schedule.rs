@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use millpond_core::{
-    plant::{states::Setting},
+    plant::states::Setting,
     time::{Span, Timestamp},
 };
 

@@ -13,7 +13,7 @@ use millpond_core::{
 };
 use parking_lot::Mutex;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Collector, PartialResult, Query, WHOLE_EVENTS, read::is_of_events, series};
 
@@ -32,11 +32,11 @@ pub struct View {
 }
 
 /// A correction that has changed a result.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "CorrectionMark")]
 pub struct Mark {
     pub id: String,
-    pub action: &'static str,
+    pub action: String,
     pub device_id: String,
     pub metric: String,
     /// In epoch milliseconds.
@@ -83,7 +83,7 @@ impl View {
         for of in applied.take(LISTED_MAX - marks.len()) {
             let mark = Mark {
                 id: of.id.clone(),
-                action: of.action.name(),
+                action: of.action.name().into(),
                 device_id: of.device.clone(),
                 metric: of.metric.clone(),
                 start: of.start.as_millis(),

@@ -158,7 +158,7 @@ pub struct QueryAnswer {
 }
 
 /// A range of time in which events were deleted, and what remains of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summarized {
     pub resolution: Resolution,
     /// Epoch milliseconds, both inclusive.

@@ -75,7 +75,7 @@ impl JournalApi for DataPlaneHandle {
             (class.name(), usage)
         };
         Ok(Journal {
-            classes: Class::ALL.iter().map(class).collect(),
+            classes: Class::ALL.iter().map(class).map(|(name, usage)| (name.to_owned(), usage)).collect(),
             dead_letters: usage.dead_letters.count,
             dead_letters_dropped: usage.dead_letters.dropped,
             file_bytes: usage.file_bytes,

@@ -205,7 +205,8 @@ async fn shown(lake: &Lake, commit: &Commit, tenant: Option<&str>) -> Result<clo
         tier: match file.tier {
             Tier::Warm => "warm",
             Tier::Cold => "cold",
-        },
+        }
+        .to_owned(),
         rows: file.rows,
         bytes: file.bytes,
     };

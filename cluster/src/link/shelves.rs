@@ -239,8 +239,11 @@ impl Receiving {
         let mut rows = batches.next().await?;
         // The site must keep its own version of a day from which only this cloud has erased shifts.
         let forgotten = self.intake.receiver().forgotten(&caller.site);
-        let is_touched =
-            |day: &Packed| forgotten.get(&day.machine).is_some_and(|stone| millpond_plant::erasing::may_begin_by(day.date, stone.until));
+        let is_touched = |day: &Packed| {
+            forgotten
+                .get(&day.machine)
+                .is_some_and(|stone| millpond_plant::erasing::may_begin_by(day.date, stone.until))
+        };
         rows.retain(|row| !matches!(row, Row::Day(day) if is_touched(day)));
         Ok((rows, asked - batches.keys.len()))
     }

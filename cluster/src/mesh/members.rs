@@ -109,7 +109,7 @@ impl Mesh {
             name: self.core.name_of(row.origin),
             origin: row.origin.to_string(),
             incarnation: row.incarnation.0,
-            track: row.track.name(),
+            track: row.track.name().to_owned(),
             own: row.own,
             wanted: row.wanted,
             held: row.held,

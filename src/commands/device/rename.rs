@@ -1,12 +1,21 @@
 //! `millpond device rename`.
 
 use hyper::StatusCode;
+use millpond_api::{
+    corrections::Correction,
+    devices::{DeviceResponse, Fields},
+    twins::Twin,
+};
 use millpond_client::{http::HttpError, node::HttpClient};
+use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
 use super::path;
 use crate::{
-    commands::{out, remote::Remote},
+    commands::{
+        out,
+        remote::{Remote, typed},
+    },
     exit::UserError,
 };
 
@@ -16,14 +25,14 @@ pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -
         return Err(UserError::new(format!("the device already has the name `{device}`")).into());
     }
     let client = remote.client()?;
-    let known = client.get(&path(device, "")).await.map_err(|error| remote.told(error))?;
-    copy_settings(&client, &known, device, name).await.map_err(|error| remote.told(error))?;
+    let known: DeviceResponse = typed(&client.get(&path(device, "")).await.map_err(|error| remote.told(error))?)?;
+    copy_settings(&client, known.registry, device, name).await.map_err(|error| remote.told(error))?;
     let mut events = 0;
-    let mut correction = Json::Null;
+    let mut correction = None;
     if with_events {
         let renamed = client.post(&path(device, "/rename"), &json!({ "to": name })).await;
-        correction = renamed.map_err(|error| remote.told(error))?["id"].clone();
-        events = known["accepted"].as_u64().unwrap_or_default();
+        correction = Some(typed::<Correction>(&renamed.map_err(|error| remote.told(error))?)?.id);
+        events = known.accepted.unwrap_or_default();
     }
     client.ask("DELETE", &path(device, ""), None).await.map_err(|error| remote.told(error))?;
     if remote.json {
@@ -34,24 +43,31 @@ pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -
 }
 
 /// The registry entry and the desired state. Those that the new name has take precedence.
-async fn copy_settings(client: &HttpClient, known: &Json, device: &str, name: &str) -> Result<(), HttpError> {
-    let is_new = found(client.get(&path(name, "")).await)?["registry"].is_null();
-    if let (true, Some(fields)) = (is_new, known["registry"].as_object()) {
+async fn copy_settings(
+    client: &HttpClient,
+    registry: Option<Fields>,
+    device: &str,
+    name: &str,
+) -> Result<(), HttpError> {
+    let is_new = find::<DeviceResponse>(client, &path(name, "")).await?.is_none_or(|other| other.registry.is_none());
+    if let (true, Some(fields)) = (is_new, registry) {
         client.ask("PUT", &path(name, ""), Some(json!(fields).to_string().into())).await?;
     }
-    let old = found(client.get(&path(device, "/twin")).await)?;
-    let new = found(client.get(&path(name, "/twin")).await)?;
-    let has_desired = |twin: &Json| twin["desired"].as_object().is_some_and(|desired| !desired.is_empty());
-    if has_desired(&old) && !has_desired(&new) {
-        client.ask("PATCH", &path(name, "/twin/desired"), Some(old["desired"].to_string().into())).await?;
+    if let (Some(desired), None) = (desired_state(client, device).await?, desired_state(client, name).await?) {
+        client.ask("PATCH", &path(name, "/twin/desired"), Some(desired.to_string().into())).await?;
     }
     Ok(())
 }
 
-/// `null` when there is no such thing.
-fn found(answer: Result<Json, HttpError>) -> Result<Json, HttpError> {
-    match answer {
-        Err(HttpError::Refused { status: StatusCode::NOT_FOUND | StatusCode::CONFLICT, .. }) => Ok(Json::Null),
-        answer => answer,
+/// `None` when it is empty.
+async fn desired_state(client: &HttpClient, device: &str) -> Result<Option<Json>, HttpError> {
+    let desired = find::<Twin>(client, &path(device, "/twin")).await?.map(|twin| twin.desired);
+    Ok(desired.filter(|desired| desired.as_object().is_some_and(|fields| !fields.is_empty())))
+}
+
+async fn find<T: DeserializeOwned>(client: &HttpClient, path: &str) -> Result<Option<T>, HttpError> {
+    match client.get_as(path).await {
+        Err(HttpError::Refused { status: StatusCode::NOT_FOUND | StatusCode::CONFLICT, .. }) => Ok(None),
+        response => response.map(Some),
     }
 }

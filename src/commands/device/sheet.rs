@@ -8,7 +8,7 @@ use std::{
 use anyhow::Result;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
-use millpond_api::devices::Fields;
+use millpond_api::devices::{Devices, Fields};
 use millpond_client::http::query_string;
 use millpond_http::put_csv_text;
 use millpond_payload::tables::{Form, Problem};
@@ -25,11 +25,9 @@ async fn registry(remote: &Remote) -> Result<BTreeMap<String, Fields>> {
     let mut all = BTreeMap::<String, Fields>::new();
     loop {
         let query = query_string(&[("after", all.keys().next_back().cloned()), ("limit", Some(PAGE.to_string()))]);
-        let (page, before) = (remote.get(&format!("/v1/devices{query}")).await?, all.len());
-        let entry = |device: &Value| {
-            (cell("", &device["device_id"]), device["registry"].as_object().cloned().unwrap_or_default())
-        };
-        all.extend(table::items(&page).iter().map(entry));
+        let page: Devices = remote.get_typed(&format!("/v1/devices{query}")).await?;
+        let before = all.len();
+        all.extend(page.devices.into_iter().map(|device| (device.device_id, device.registry.unwrap_or_default())));
         if all.len() == before {
             return Ok(all);
         }

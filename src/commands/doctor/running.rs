@@ -3,24 +3,29 @@
 use millpond_api::{
     members::{Member, MemberState, Members},
     other_sites::{Uplink, Uplinks},
+    overview::Overview,
 };
 use millpond_client::http::HttpError;
-use serde_json::Value;
+use millpond_gateway::untaken::UntakenTopic;
 
 use super::{Subject, finding::Report};
-use crate::commands::{remote::Remote, table};
+use crate::commands::{
+    remote::{Remote, typed},
+    table,
+};
 
 /// Clocks of two nodes may differ by this much.
 const CLOCKS_MS_MAX: i64 = 2_000;
 
 pub async fn check(remote: &Remote, subject: &Subject, report: &mut Report) {
-    let overview = match remote.get("/v1/overview").await {
+    let overview = match remote.get_typed::<Overview>("/v1/overview").await {
         Ok(overview) => overview,
-        Err(error) if error.chain().any(|cause| matches!(cause.downcast_ref(), Some(HttpError::Refused { status, .. }) if [401, 403].contains(&status.as_u16()))) => {
-let what = format!("the node at {} runs, but this command has no login for it", remote.url);
-return report.find("login", what, "Its health, peers and uplinks were not checked.", "millpond doctor --token TOKEN");
-}
-Err(error) => {
+        Err(error) if lacks_login(&error) => {
+            let what = format!("the node at {} runs, but this command has no login for it", remote.url);
+            let why = "Its health, peers and uplinks were not checked.";
+            return report.find("login", what, why, "millpond doctor --token TOKEN");
+        }
+        Err(error) => {
             let what = format!("no response from {}: {}", remote.url, error.root_cause());
             return match subject.is_running {
                 true => {
@@ -36,14 +41,13 @@ Err(error) => {
     };
     health(&overview, report);
     version(&overview, report);
-    if let Some(waiting) = overview["upgrade"].as_str() {
+    if let Some(waiting) = &overview.upgrade {
         report.note("upgrade", format!("{waiting} See `millpond upgrade --help`."));
     }
-    super::files::dead_letters(overview["dead_letters"].as_u64().unwrap_or(0), report);
-    if overview["unread_topics"].as_u64() > Some(0) {
+    super::files::dead_letters(overview.dead_letters, report);
+    if overview.unread_topics > 0 {
         topics(remote, report).await;
     }
-    // Both fail on a single node of an earlier version.
     if let Ok(members) = remote.get_typed::<Members>("/v1/site/members").await {
         members.members.iter().for_each(|member| peer(member, report));
         acknowledgements(&members, report);
@@ -53,22 +57,26 @@ Err(error) => {
     }
 }
 
-fn health(overview: &Value, report: &mut Report) {
-    let reasons = overview["reasons"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    for reason in reasons {
+fn lacks_login(error: &anyhow::Error) -> bool {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<HttpError>());
+    causes.any(|cause| matches!(cause, HttpError::Refused { status, .. } if [401, 403].contains(&status.as_u16())))
+}
+
+fn health(overview: &Overview, report: &mut Report) {
+    for reason in &overview.reasons {
         let code = reason.split_once("(MP").and_then(|(_, code)| code.split(')').next());
         let fix = match code {
             Some(code) => format!("millpond explain MP{code}"),
             None if reason.contains("backup") => "millpond backup TARGET".to_owned(),
             None => "journalctl -u millpond -n 100".to_owned(),
         };
-        let status = overview["status"].as_str().unwrap_or_default();
+        let status = &overview.status;
         report.find("health", reason, format!("The node reports the state `{status}`."), fix);
     }
 }
 
-fn version(overview: &Value, report: &mut Report) {
-    let (running, installed) = (overview["version"].as_str().unwrap_or_default(), env!("CARGO_PKG_VERSION"));
+fn version(overview: &Overview, report: &mut Report) {
+    let (running, installed) = (overview.version.as_str(), env!("CARGO_PKG_VERSION"));
     // A node that has updated itself is ahead of its package.
     if running != installed && !millpond_firmware::program::facts::is_newer(running, installed) {
         let what = format!("the node runs version {running}, and this program is {installed}");
@@ -80,7 +88,7 @@ fn version(overview: &Value, report: &mut Report) {
 async fn topics(remote: &Remote, report: &mut Report) {
     let Ok(found) = remote.get("/v1/topics").await else { return };
     let topics = table::items(&found);
-    let Some(first) = topics.first().and_then(|topic| topic["topic"].as_str()) else { return };
+    let Some(Ok(UntakenTopic { topic: first, .. })) = topics.first().map(typed) else { return };
     let what = format!("messages on {} topics are not stored, for example on {first}", topics.len());
     report.find("topics", what, "The node acknowledges them, but no query or window has them.", "millpond topics");
 }

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use millpond_gateway::auth;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Options;
+use super::{Options, add_keys};
 use crate::{commands::secrets, world::World};
 
 #[derive(Debug, clap::Args)]
@@ -24,26 +25,39 @@ pub struct Login {
     new_token: bool,
 }
 
+/// The keys of a user that these options read or set.
+#[derive(Default, Serialize, Deserialize)]
+struct LoginKeys {
+    role: Option<String>,
+    password_hash: Option<String>,
+    token_hash: Option<String>,
+    certificate: Option<bool>,
+}
+
+impl LoginKeys {
+    fn can_log_in(&self) -> bool {
+        self.password_hash.is_some() || self.token_hash.is_some() || self.certificate == Some(true)
+    }
+}
+
 impl Options for Login {
     fn apply(&self, user: &mut Value, is_new: bool) -> anyhow::Result<Vec<(&'static str, String)>> {
         let mut created = Vec::new();
-        if let Some(role) = &self.role {
-            user["role"] = role.as_str().into();
-        }
+        let mut keys = LoginKeys { role: self.role.clone(), ..LoginKeys::default() };
         if let Some(file) = &self.password_file {
-            user["password_hash"] = secrets::hash_of(&secrets::read_password(file)?)?.into();
+            keys.password_hash = Some(secrets::hash_of(&secrets::read_password(file)?)?);
         }
         if self.new_token {
             let token = auth::new_token(&World::client());
-            user["token_hash"] = auth::hash_token(&token).into();
+            keys.token_hash = Some(auth::hash_token(&token));
             created.push(("token", token));
         }
-        let can_log_in = user.get("password_hash").or(user.get("token_hash")).is_some() || user["certificate"] == true;
-        if self.new_password || is_new && !can_log_in {
+        if self.new_password || is_new && !keys.can_log_in() && !LoginKeys::deserialize(&*user)?.can_log_in() {
             let password = secrets::new_password();
-            user["password_hash"] = secrets::hash_of(&password)?.into();
+            keys.password_hash = Some(secrets::hash_of(&password)?);
             created.push(("password", password));
         }
+        add_keys(user, &keys);
         Ok(created)
     }
 }

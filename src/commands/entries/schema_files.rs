@@ -1,10 +1,11 @@
 //! The options that upload the files of a format.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Options;
+use super::{Options, add_keys};
 use crate::config::read_text;
 
 #[derive(Debug, clap::Args)]
@@ -17,18 +18,24 @@ pub struct SchemaFiles {
     import: Vec<PathBuf>,
 }
 
+/// The keys of a format that hold its files.
+#[derive(Serialize, Deserialize)]
+struct FileKeys {
+    schema: Option<String>,
+    imports: Option<BTreeMap<String, String>>,
+}
+
 impl Options for SchemaFiles {
     fn apply(&self, value: &mut Value, _is_new: bool) -> anyhow::Result<Vec<(&'static str, String)>> {
+        let mut keys = FileKeys::deserialize(&*value)?;
         if let Some(file) = &self.schema {
-            value["schema"] = read_text(file)?.into();
-        }
-        if !self.import.is_empty() && !value["imports"].is_object() {
-            value["imports"] = serde_json::json!({});
+            keys.schema = Some(read_text(file)?);
         }
         for file in &self.import {
             let name = file.file_name().unwrap_or(file.as_os_str()).to_string_lossy();
-            value["imports"][&*name] = read_text(file)?.into();
+            keys.imports.get_or_insert_default().insert(name.into_owned(), read_text(file)?);
         }
+        add_keys(value, &keys);
         Ok(Vec::new())
     }
 }

@@ -1,8 +1,8 @@
 //! Asks before an import whether a date begins or ends the day of its amount.
 
+use millpond_api::machines::Described;
 use millpond_client::http::{HttpError, escape};
-use millpond_core::{description::Description, signal::Kind};
-use serde::Deserialize;
+use millpond_core::signal::Kind;
 
 use super::File;
 use crate::{
@@ -17,12 +17,12 @@ const DEVICES_MAX: usize = 100;
 pub async fn check(remote: &Remote, file: &File) -> anyhow::Result<()> {
     let client = remote.client()?;
     for device in file.survey.rows.devices.iter().take(DEVICES_MAX).filter(|_| file.survey.has_only_dates) {
-        let described = match client.get(&format!("/v1/devices/{}/description", escape(device))).await {
-            // An earlier version has no descriptions, and a login that may only send events cannot read them.
-            Err(HttpError::Refused { status, .. }) if status.is_client_error() => continue,
-            described => described.map_err(|error| remote.told(error))?,
-        };
-        let description = Description::deserialize(&described["description"])?;
+        let Described { description, .. } =
+            match client.get_as(&format!("/v1/devices/{}/description", escape(device))).await {
+                // A login that may only send events cannot read descriptions.
+                Err(HttpError::Refused { status, .. }) if status.is_client_error() => continue,
+                described => described.map_err(|error| remote.told(error))?,
+            };
         let mut metrics = file.survey.metrics.all.iter().map(|(name, _)| name);
         if let Some(metric) = metrics.find(|name| description.meaning(name).kind == Some(Kind::Amount)) {
             let told = UserError::new(format!(

@@ -9,13 +9,17 @@ use std::{
 };
 
 use hyper::StatusCode;
-use millpond_api::corrections::{NewCorrection, Time, ValueAction};
+use millpond_api::{
+    corrections::{Correction, NewCorrection, Time, ValueAction},
+    devices::Latest,
+    queries::response::QueryResponse,
+};
 use millpond_client::{
     http::{HttpError, escape, query_string},
     node::HttpClient,
 };
 use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Quality};
-use millpond_query::{json_of, warnings::Warnings};
+use millpond_query::json_of;
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -77,11 +81,7 @@ impl<'a> Known<'a> {
             let mut node = self.read(&device, metric, &file, None).await?;
             let mut comparison = compare(&file, &node);
             if against == Against::Both && !comparison.conflicts.is_empty() {
-                node.as_sent = match self.read(&device, metric, &file, Some("false")).await {
-                    // An earlier version knows no corrections.
-                    Err(HttpError::Refused { status: StatusCode::BAD_REQUEST, .. }) => Stored::new(),
-                    as_sent => as_sent?.corrected,
-                };
+                node.as_sent = self.read(&device, metric, &file, Some("false")).await?.corrected;
                 comparison = compare(&file, &node);
             }
             if presence == Presence::OtherUnit {
@@ -128,7 +128,8 @@ impl<'a> Known<'a> {
             new.unit = Some(self.metrics.units[series.metric].clone());
         }
         let path = format!("/v1/devices/{}/corrections", escape(&series.device));
-        Ok(show(&self.client.post(&path, &json!(new)).await?["id"]))
+        let correction: Correction = serde_json::from_value(self.client.post(&path, &json!(new)).await?)?;
+        Ok(correction.id)
     }
 
     /// The line of a conflict, and what differs.
@@ -142,7 +143,7 @@ impl<'a> Known<'a> {
 
     async fn presence(&self, device: &str, metric: usize) -> Result<Presence, HttpError> {
         let answer = self.query(device, metric, self.range, 1, None).await?;
-        if answer["points"].as_array().is_none_or(Vec::is_empty) && !answer["corrections"].is_array() {
+        if answer.points.is_empty() && answer.corrections.is_empty() {
             return Ok(Presence::Nothing);
         }
         let name = &self.metrics.all[metric].0;
@@ -150,12 +151,12 @@ impl<'a> Known<'a> {
         if unit.is_empty() {
             return Ok(Presence::Values);
         }
-        let newest = match self.client.get(&format!("/v1/devices/{}/values", escape(device))).await {
-            Err(HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => Json::Null,
-            newest => newest?,
+        let newest = match self.client.get_as::<Latest>(&format!("/v1/devices/{}/values", escape(device))).await {
+            Err(HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => Vec::new(),
+            newest => newest?.values,
         };
-        let newest = newest["values"].as_array().into_iter().flatten().find(|value| value["metric"] == **name);
-        match newest.and_then(|value| value["unit"].as_str()).filter(|other| other != unit) {
+        let newest = newest.into_iter().find(|value| value.metric == **name);
+        match newest.and_then(|value| value.unit).filter(|other| other != unit) {
             Some(other) => {
                 warn(&format!(
                     "`{name}` of {device} is in {unit} here and in {other} at the node: values are not compared"
@@ -178,24 +179,24 @@ impl<'a> Known<'a> {
         let mut range = (Timestamp(time(file.keys().next()).0 - 1000), time(file.keys().next_back()));
         let mut node = AtNode::default();
         loop {
-            let mut answer = self.query(device, metric, range, QUERY_POINTS_MAX, corrected).await?;
-            let marks = answer["corrections"].as_array().into_iter().flatten().filter(|of| of["action"] == "replace");
-            let us = |ms: &Json| (ms.as_f64().unwrap_or_default() * 1e3).round() as i64;
-            node.replaced.extend(marks.map(|of| us(&of["start"])..=us(&of["end"])));
+            let answer = self.query(device, metric, range, QUERY_POINTS_MAX, corrected).await?;
+            let us = |ms: f64| (ms * 1e3).round() as i64;
+            let span = |start: i64, end: i64| start.saturating_mul(1000)..=end.saturating_mul(1000);
+            let marks = answer.corrections.iter().filter(|mark| mark.action == "replace");
+            node.replaced.extend(marks.map(|mark| span(mark.start, mark.end)));
             // The means that remain of deleted events are no readings.
-            let summaries = answer["summarized"].as_array().into_iter().flatten();
-            let summaries = Vec::from_iter(summaries.map(|of| us(&of["start"])..=us(&of["end"])));
+            let summaries = Vec::from_iter(answer.summarized.iter().map(|range| span(range.start, range.end)));
+            let last = answer.points.last().map(|(ms, _)| us(*ms));
             let mut page = Stored::new();
-            for point in answer["points"].as_array_mut().into_iter().flatten() {
-                let time = us(&point[0]);
-                let is_of_file = |values: &Vec<(Place, _)>| values.iter().any(|(_, value)| json_of(*value) == point[1]);
+            for (ms, stored) in answer.points {
+                let time = us(ms);
+                let is_of_file = |values: &Vec<(Place, _)>| values.iter().any(|(_, value)| json_of(*value) == stored);
                 if !summaries.iter().any(|range| range.contains(&time)) || file.get(&time).is_some_and(is_of_file) {
-                    page.entry(time).or_default().push(point[1].take());
+                    page.entry(time).or_default().push(stored);
                 }
             }
-            let last = answer["points"].as_array().and_then(|points| points.last()).map(|point| us(&point[0]));
             node.corrected.append(&mut page);
-            let Some(last) = last.filter(|_| answer["truncated"] == true) else { return Ok(node) };
+            let Some(last) = last.filter(|_| answer.truncated) else { return Ok(node) };
             // The next page begins with the last millisecond again, which may be incomplete.
             let last = Timestamp::from_millis(last.div_euclid(1000));
             range.0 = if last > range.0 { last } else { Timestamp::from_millis(range.0.as_millis() + 1) };
@@ -209,7 +210,7 @@ impl<'a> Known<'a> {
         range: (Timestamp, Timestamp),
         limit: usize,
         corrected: Option<&str>,
-    ) -> Result<Json, HttpError> {
+    ) -> Result<QueryResponse, HttpError> {
         let end = Timestamp::from_millis(range.1.as_millis().saturating_add(1));
         let query = query_string(&[
             ("device_id", Some(device.to_owned())),
@@ -219,8 +220,8 @@ impl<'a> Known<'a> {
             ("limit", Some(limit.to_string())),
             ("corrected", corrected.map(str::to_owned)),
         ]);
-        let answer = self.client.get(&format!("/v1/query{query}")).await?;
-        if let Some(warning) = Warnings::in_json(&answer).iter().next() {
+        let answer: QueryResponse = self.client.get_as(&format!("/v1/query{query}")).await?;
+        if let Some(warning) = answer.warnings.iter().next() {
             self.warned.call_once(|| warn(&format!("{}; values among them are imported again", warning.message)));
         }
         Ok(answer)

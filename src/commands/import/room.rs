@@ -1,10 +1,10 @@
 //! Says before an import whether the node can keep it.
 
+use millpond_api::journal::Journal;
 use millpond_client::http::HttpError;
 use millpond_core::time::Timestamp;
 use millpond_payload::tables::Form;
 use millpond_store::history::sealed_bytes;
-use serde_json::Value as Json;
 
 use super::{File, sending};
 use crate::{
@@ -32,12 +32,12 @@ enum Verdict {
 }
 
 pub async fn check(remote: &Remote, files: &[File], form: &Form) -> anyhow::Result<()> {
-    let journal = match remote.client()?.get("/v1/journal").await {
+    let journal = match remote.client()?.get_as("/v1/journal").await {
         // A login that may only send events cannot know.
         Err(HttpError::Refused { status, .. }) if status.is_client_error() => return Ok(()),
         journal => journal.map_err(|error| remote.told(error))?,
     };
-    let Some(room) = Room::of(&journal) else { return Ok(()) };
+    let room = Room::of(&journal);
     let Some(first) = files.iter().map(|file| file.survey.rows.range.0).min() else { return Ok(()) };
     let needed = files.iter().map(|file| estimate(file, form)).sum::<anyhow::Result<u64>>()?;
     match room.verdict(needed, first) {
@@ -68,15 +68,13 @@ fn estimate(file: &File, form: &Form) -> anyhow::Result<u64> {
 }
 
 impl Room {
-    /// `None` for an earlier version, which does not tell its limit.
-    fn of(journal: &Json) -> Option<Room> {
-        let history = journal["history"].as_array()?;
-        let raw = history.iter().find(|of| of["resolution"] == "raw");
-        Some(Room {
-            bytes: history.iter().filter_map(|of| of["bytes"].as_u64()).sum(),
-            bytes_max: journal["raw_max_bytes"].as_u64()?,
-            oldest: raw.and_then(|raw| raw["since"].as_i64()).map(Timestamp::from_millis),
-        })
+    fn of(journal: &Journal) -> Room {
+        let raw = journal.history.iter().find(|reach| reach.resolution == "raw");
+        Room {
+            bytes: journal.history.iter().map(|reach| reach.bytes).sum(),
+            bytes_max: journal.raw_max_bytes,
+            oldest: raw.map(|raw| Timestamp::from_millis(raw.since)),
+        }
     }
 
     fn free(&self) -> u64 {

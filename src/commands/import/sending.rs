@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use hyper::StatusCode;
+use millpond_api::{dead_letters::DeadLetters, ingest::EventCounts};
 use millpond_client::{
     http::{HttpError, query_string},
     node::HttpClient,
@@ -15,6 +16,7 @@ use millpond_core::{
     value::Quality,
 };
 use millpond_env::Env;
+use serde::Deserialize;
 
 use super::events::{Event, Metrics};
 
@@ -67,7 +69,7 @@ async fn send_block(env: &Env, client: &HttpClient, block: bytes::Bytes) -> Resu
         let counts = match answer {
             Ok(counts) => counts,
             Err(HttpError::Refused { status: StatusCode::UNPROCESSABLE_ENTITY, problem })
-                if problem["rejected"].is_u64() =>
+                if EventCounts::deserialize(&problem).is_ok() =>
             {
                 problem
             }
@@ -80,17 +82,16 @@ async fn send_block(env: &Env, client: &HttpClient, block: bytes::Bytes) -> Resu
             }
             Err(error) => return Err(error),
         };
-        let count = |name: &str| counts[name].as_u64().unwrap_or_default();
-        return Ok(Counts { stored: count("accepted"), repeated: count("duplicates"), rejected: count("rejected") });
+        let EventCounts { accepted, duplicates, rejected } = EventCounts::deserialize(&counts)?;
+        return Ok(Counts { stored: accepted, repeated: duplicates, rejected });
     }
 }
 
 /// The reason for the node's last rejection of a device's events.
 pub async fn reason(client: &HttpClient, device: &str) -> Option<String> {
     let query = query_string(&[("device", Some(device.to_owned())), ("limit", Some("10000".to_owned()))]);
-    let answer = client.get(&format!("/v1/dead-letters{query}")).await.ok()?;
-    let letters = answer["dead_letters"].as_array().and_then(|letters| letters.last());
-    letters.and_then(|letter| letter["detail"].as_str()).map(str::to_owned)
+    let mut letters: DeadLetters = client.get_as(&format!("/v1/dead-letters{query}")).await.ok()?;
+    letters.dead_letters.pop().map(|letter| letter.detail)
 }
 
 /// The events in columns. Each has a slot for every metric of its batch, so missing values cause no extra batches.

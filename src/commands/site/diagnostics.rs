@@ -3,14 +3,20 @@
 use std::path::PathBuf;
 
 use base64ct::{Base64, Encoding};
-use millpond_api::fleet::Diagnosis;
+use millpond_api::{
+    commands::{CommandStatus, Status},
+    fleet::{Diagnosis, Diagnostics, Examined},
+};
 use millpond_client::http::escape;
 use millpond_cluster::identity::is_file_name;
 use millpond_core::time::Span;
 use serde_json::json;
 
 use crate::{
-    commands::{out, remote::Remote},
+    commands::{
+        out,
+        remote::{Remote, typed},
+    },
     exit::{Failure, UserError},
     world::{World, os},
 };
@@ -58,22 +64,22 @@ impl Args {
     async fn fetch(&self, kind: Diagnosis) -> anyhow::Result<(String, Vec<u8>)> {
         let Args { site, node, wait, remote } = self;
         let path = format!("/v1/cloud/sites/{}/diagnostics", escape(site));
-        let asked = remote.post(&path, &json!({ "kind": kind, "node": node })).await?;
-        let path = format!("{path}/{}", escape(asked["id"].as_str().unwrap_or_default()));
+        let asked: CommandStatus = typed(&remote.post(&path, &json!({ "kind": kind, "node": node })).await?)?;
+        let path = format!("{path}/{}", escape(&asked.id));
         let env = World::client();
         let begun = env.now();
         let mut has_told = false;
         loop {
-            let found = remote.get(&path).await?;
-            if let Some(content) = found["content"].as_str() {
-                let content = Base64::decode_vec(content).map_err(|_| UserError::new("the response is malformed"))?;
-                return Ok((found["answer"]["node"].as_str().unwrap_or_default().to_owned(), content));
+            let Diagnostics { status: CommandStatus { status, .. }, content } = remote.get_typed(&path).await?;
+            if let (Status::Delivered { answer }, Some(content)) = (&status, content) {
+                let content = Base64::decode_vec(&content).map_err(|_| UserError::new("the response is malformed"))?;
+                return Ok((typed::<Examined>(answer)?.node, content));
             }
-            if let Some(error) = found["error"].as_str() {
+            if let Status::Failed { error } = &status {
                 return Err(UserError::new(format!("{site} gives no diagnostics: {error}")).into());
             }
             let waited = env.now().since(begun);
-            if waited >= *wait || found["status"] == "expired" {
+            if waited >= *wait || status == Status::Expired {
                 let told = UserError::new(format!("{site} has sent no diagnostics within {wait}"));
                 let hint = "`millpond site list` shows when it was last heard; a thin link may need a longer --wait";
                 return Err(told.failure(Failure::Unavailable).hint(hint).into());

@@ -1,7 +1,10 @@
 //! `millpond site move`, `replace` and `remove`.
 
 use anyhow::Context;
-use millpond_api::fleet::{Moved, Removed};
+use millpond_api::{
+    fleet::{Moved, Removed},
+    setup::Invitation,
+};
 use millpond_client::http::escape;
 use millpond_cluster::identity::Token;
 use millpond_core::time::Span;
@@ -79,9 +82,8 @@ impl Replace {
         let first = addresses.first().and_then(|address| address.rsplit_once(':'));
         let host = first.map(|(host, _)| host.trim_matches(['[', ']']));
         let wanted = json!({ "replaces": site, "expires": expires, "address": host });
-        let invited = remote.post("/v1/site/invitations", &wanted).await?;
-        let mut ticket: Token =
-            invited["token"].as_str().unwrap_or_default().parse().context("the ticket is malformed")?;
+        let invited: Invitation = typed(&remote.post("/v1/site/invitations", &wanted).await?)?;
+        let mut ticket: Token = invited.token.parse().context("the ticket is malformed")?;
         if !addresses.is_empty() {
             ticket.addrs.clear();
             ticket.names.clear();

@@ -2,7 +2,7 @@
 
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Device, Fields};
 
@@ -10,7 +10,7 @@ use super::{Device, Fields};
 /// its events, the registry of a site, or a cloud. Times are in epoch milliseconds. The fields of its registry entry are
 /// added where their names are free. One with the name of a field below is added only if it has the type of that field.
 // In an `Option<Option<_>>`, `None` omits the field and `Some(None)` is `null`.
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Device")]
 pub struct DeviceResponse {
     pub device_id: String,

@@ -1,7 +1,7 @@
 //! What the default message of an alert says, as data, so that the console and mails can say it in their languages.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Alert, message::default_text};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The condition of a rule that has no message of its own.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 #[schemars(rename = "AlertCause")]
 pub enum Cause {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hyper::header;
-use millpond_core::{signal::Doubt, value::Quality};
+use millpond_api::queries::response::DoubtOfPoint;
+use millpond_core::value::Quality;
 use millpond_query::{
     ApiError,
     budget::{Gauge, Meter},
@@ -30,14 +31,6 @@ pub enum Form {
     Devices,
     /// The same with a `metric` in each series.
     Metrics,
-}
-
-#[derive(serde::Serialize)]
-struct DoubtOfPoint {
-    /// Its index.
-    point: u32,
-    #[serde(flatten)]
-    doubt: Doubt,
 }
 
 /// What is left to write. What the response lacks is written last, when all pages have been read.

@@ -1,8 +1,8 @@
 //! Certificates with which devices and users log in.
 
-use millpond_api::{devices::Revocation, members::Member};
+use millpond_api::{devices::Revoked, members::Member};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::{Access::Admin, Call, Code, OptionalBody, Problem, Route, endpoint_with_body};
 
@@ -14,14 +14,6 @@ const NAME_BYTES_MAX: usize = 128;
 struct RevokeCertificates {
     /// SHA-256 fingerprints of at most 16 certificates that stay valid, in hexadecimal. Default: none.
     keep: Vec<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Revoked {
-    #[serde(flatten)]
-    revocation: Revocation,
-    /// Nodes of the site without a link to this one. They may accept the certificates until they are connected again.
-    unreached: Vec<String>,
 }
 
 async fn revoke(call: Call, OptionalBody(wanted): OptionalBody<RevokeCertificates>) -> Result<Revoked, Problem> {

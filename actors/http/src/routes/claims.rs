@@ -5,6 +5,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use axum::{Extension, Json, extract::State, routing::post};
+use millpond_api::devices::ClaimCode;
 use millpond_core::time::Span;
 use millpond_gateway::{
     auth::{
@@ -31,13 +32,6 @@ struct NewClaimCode {
     code_lasts: Option<Span>,
     /// Default: 365d.
     token_lasts: Option<Span>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct ClaimCode {
-    code: String,
-    /// Epoch milliseconds.
-    expires: i64,
 }
 
 #[derive(Deserialize, JsonSchema)]

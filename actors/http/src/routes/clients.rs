@@ -1,7 +1,6 @@
 //! MQTT clients of all nodes, with their sessions.
 
-use std::net::SocketAddr;
-
+use millpond_api::broker::{Client, Disconnected};
 use millpond_core::losses::LossKind;
 use millpond_gateway::{auth::Login, broker::SessionState, refused::RefusedClient};
 use millpond_query::warnings::Warnings;
@@ -29,47 +28,19 @@ pub struct RefusedClients {
     pub warnings: Warnings,
 }
 
-/// An MQTT client that is connected, or whose session waits for it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Client {
-    /// The client identifier.
-    pub client: String,
-    /// The node that has its session.
-    pub node: String,
-    /// Empty for clients without a login.
-    pub user: String,
-    pub connected: bool,
-    /// Address and port of the connection.
-    #[schemars(with = "Option<String>")]
-    pub address: Option<SocketAddr>,
-    /// The client must send something in this time. 0 means that it has no limit.
-    pub keep_alive_s: u16,
-    /// Topic filters.
-    pub subscriptions: Vec<Box<str>>,
-    /// Messages that the client has not acknowledged, and their size.
-    pub waiting_messages: u64,
-    pub waiting_bytes: u64,
-    /// Messages that exceeded a limit: its open losses at all nodes, and at least those at its node since the start.
-    pub dropped_messages: u64,
-    /// When the session of a disconnected client expires.
-    pub expires_in_s: Option<i64>,
-}
-
-impl Client {
-    fn new(node: &str, state: SessionState) -> Client {
-        Client {
-            node: node.to_owned(),
-            client: state.client.id().to_string(),
-            user: Login::name_in(&state.login).to_owned(),
-            connected: state.peer.is_some(),
-            address: state.peer,
-            keep_alive_s: u16::try_from(state.keep_alive.as_millis() / 1000).unwrap_or(u16::MAX),
-            subscriptions: state.filters.iter().map(|filter| Box::from(&**filter)).collect(),
-            waiting_messages: state.waiting.0,
-            waiting_bytes: state.waiting.1,
-            dropped_messages: state.dropped,
-            expires_in_s: state.expires_in.map(|span| span.as_millis() / 1000),
-        }
+fn client_of(node: &str, state: SessionState) -> Client {
+    Client {
+        node: node.to_owned(),
+        client: state.client.id().to_string(),
+        user: Login::name_in(&state.login).to_owned(),
+        connected: state.peer.is_some(),
+        address: state.peer,
+        keep_alive_s: u16::try_from(state.keep_alive.as_millis() / 1000).unwrap_or(u16::MAX),
+        subscriptions: state.filters.iter().map(|filter| Box::from(&**filter)).collect(),
+        waiting_messages: state.waiting.0,
+        waiting_bytes: state.waiting.1,
+        dropped_messages: state.dropped,
+        expires_in_s: state.expires_in.map(|span| span.as_millis() / 1000),
     }
 }
 
@@ -93,14 +64,6 @@ pub(crate) struct Disconnect {
     end_sessions: bool,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Disconnected {
-    connections: usize,
-    sessions: usize,
-    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
-    warnings: Warnings,
-}
-
 async fn list(call: Call) -> Result<Clients, Problem> {
     let ClientsOf { after, limit: lines } = call.params()?;
     let (after, limit) = (after.unwrap_or_default(), limit(lines));
@@ -122,7 +85,7 @@ async fn list(call: Call) -> Result<Clients, Problem> {
 pub(crate) fn here(server: &Server, after: &str, limit: usize) -> Vec<Client> {
     let me = server.node.peers.me();
     let sessions = server.broker.sessions(after, limit);
-    sessions.into_iter().map(|session| Client::new(&me.name, session)).collect()
+    sessions.into_iter().map(|session| client_of(&me.name, session)).collect()
 }
 
 async fn list_refused(call: Call) -> Result<RefusedClients, Problem> {

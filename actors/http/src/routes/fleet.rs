@@ -2,13 +2,12 @@
 
 use base64ct::{Base64, Encoding};
 use millpond_api::{
-    commands::CommandStatus,
-    fleet::NewDiagnostics,
+    fleet::{Diagnostics, NewDiagnostics},
     instructions::{Action, Instructed, Wanted},
 };
 use millpond_query::ApiError;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::instructions::Target;
 use crate::{
@@ -20,15 +19,6 @@ use crate::{
 #[serde(deny_unknown_fields)]
 struct NewTenant {
     tenant: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Diagnostics {
-    #[serde(flatten)]
-    status: CommandStatus,
-    /// In Base64, once they are delivered. The cloud keeps them for an hour.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    content: Option<String>,
 }
 
 fn site_of(call: &Call) -> Result<Target<'_>, Problem> {

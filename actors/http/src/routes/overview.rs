@@ -44,11 +44,11 @@ pub(super) fn routes() -> Vec<Route> {
             let listed = node.alerts.counted_alerts(asked).await?.total.unwrap_or_default();
             let verdict = call.server().env.time().verdict;
             Ok(Overview {
-                status: health.status,
+                status: health.status.to_owned(),
                 reasons: health.reasons.into_iter().map(|reason| reason.text).collect(),
                 upgrade: health.upgrade,
                 name: node.status.name(),
-                version: env!("CARGO_PKG_VERSION"),
+                version: env!("CARGO_PKG_VERSION").to_owned(),
                 events: activity.events,
                 devices: DeviceCount { known: activity.devices, connected: call.broker().connected() },
                 alerts: AlertCount { firing: count("firing").await?, pending: count("pending").await?, listed },
@@ -59,7 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
                     used_bytes: journal.classes.values().map(|class| class.bytes).sum(),
                     quota_bytes: activity.quota_bytes,
                 },
-                clock_verdict: ClockVerdict { state: verdict.name(), message: verdict.message() },
+                clock_verdict: ClockVerdict { state: verdict.name().to_owned(), message: verdict.message() },
                 clock: activity.clock.map(|clock| ClockSynchronization {
                     synchronized: clock.is_synchronized,
                     offset_ms: clock.offset.as_secs_f64() * 1e3,

@@ -1,6 +1,6 @@
 //! The sinks of all nodes.
 
-use millpond_api::sinks::{RefusedItem, Sink, SinkAction};
+use millpond_api::sinks::{RefusedItem, Sink, SinkAction, SinkOutcome, SinkOutcomes};
 use millpond_query::warnings::Warnings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,19 +26,6 @@ struct RefusedItems {
     refused: Vec<RefusedItem>,
     #[serde(skip_serializing_if = "Warnings::is_empty")]
     warnings: Warnings,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct SinkOutcomes {
-    /// One for each node that has the sink or did not respond.
-    outcomes: Vec<SinkOutcome>,
-}
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct SinkOutcome {
-    node: String,
-    ok: bool,
-    message: String,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use millpond_api::{
     audit::Author,
     commands::Status,
-    fleet::{NewDiagnostics, Piece},
+    fleet::{Examined, NewDiagnostics, Piece},
     instructions::Action,
 };
 use millpond_query::ApiError;
@@ -73,5 +73,5 @@ async fn send(uplink: &Uplink, id: &str, asked: NewDiagnostics) -> Result<Status
             return Err(ApiError::Failed("the node of the cloud has not taken the diagnostics; ask again".to_owned()));
         }
     }
-    Ok(Status::Delivered { answer: json!({ "node": node, "bytes": all.len() }) })
+    Ok(Status::Delivered { answer: json!(Examined { node: node.to_string(), bytes: all.len() }) })
 }
