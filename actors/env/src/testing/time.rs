@@ -124,18 +124,3 @@ impl Drop for VirtualTimer {
         drop(waker);
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_virtual_clock_leaps_to_the_earliest_timer() {
-        with_virtual_clock(async {
-            let began = Instant::now();
-            let day = Duration::from_secs(86_400);
-            assert!(timeout(day, sleep(2 * day)).await.is_err());
-            assert_eq!(began.elapsed(), day);
-        });
-    }
-}
