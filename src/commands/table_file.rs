@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use millpond_payload::tables::{DateOrder, Decimal, Form, Input, Problem, Separator, Table, Zone};
+use millpond_payload::tables::{DateOrder, Decimal, Form, Input, Problem, Row, Separator, Table, Times, Zone};
 
 use crate::{
     exit::{Failure, UserError},
@@ -47,8 +47,14 @@ impl FileForm {
             sheet: self.sheet.clone(),
             workbook_bytes_max: self.workbook_bytes_max,
             text_bytes_max: None,
+            marks_sheet: Some(is_event),
         }
     }
+}
+
+/// Whether a row has a time and a value.
+fn is_event(row: &Row) -> bool {
+    row.filled() > 1 && row.cells.iter().any(|cell| Times::looks(cell).is_some())
 }
 
 /// Opens a file that the user named; `-` is stdin.

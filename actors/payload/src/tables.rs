@@ -3,6 +3,7 @@
 //! ```text
 //! bytes ─ unpack (gzip; what is not a table is refused) ─┬─ text (encoding, line ends) ─ csv (separator, quotes) ─┬─ Table ─ rows
 //!                                                        └─ sheet (xlsx) ────────────────────────────────────────┘
+//! rows ─ titled (the row of titles, totals)
 //! cells ─ number (decimal comma or point), time (date order, time zone) ─ values
 //! ```
 //!
@@ -18,6 +19,7 @@ mod sheet;
 mod tests;
 mod text;
 mod time;
+mod titled;
 mod unpack;
 
 use std::{collections::VecDeque, io::Read};
@@ -27,6 +29,7 @@ pub use millpond_core::zone::Zone;
 pub use number::{Decimal, Number, Numbers};
 pub use text::{NotUtf8, utf8};
 pub use time::{DateOrder, Looks, Small, Times};
+pub use titled::{Size, Title, Titled, is_total, plain};
 
 /// Where a table comes from.
 pub type Input = Box<dyn Read + Send>;
@@ -43,6 +46,8 @@ pub struct Form {
     pub zone: Option<Zone>,
     /// Name of a sheet of a workbook.
     pub sheet: Option<String>,
+    /// Without a name, the sheet is the only one that has such a row near its top.
+    pub marks_sheet: Option<fn(&Row) -> bool>,
     /// Maximum size of a workbook: packed, unpacked, and as cells in memory.
     pub workbook_bytes_max: Option<u64>,
     /// Maximum size of a text file when it is unpacked. With a limit the file is read whole, and without one it is streamed.
@@ -187,9 +192,7 @@ impl Table {
                 }
                 Rows::Text(Box::new(csv::Rows::open(text::Lines::new(input, form)?, form, columns)?))
             }
-            unpack::Unpacked::Workbook(bytes) => {
-                Rows::Sheet(sheet::Sheet::open(bytes, form.sheet.as_deref(), bytes_max)?)
-            }
+            unpack::Unpacked::Workbook(bytes) => Rows::Sheet(sheet::Sheet::open(bytes, form, bytes_max)?),
         };
         let mut table = Table { rows, ahead: VecDeque::new(), cells_ahead: 0, failed: None, ended: false };
         table.look_further();
@@ -271,7 +274,7 @@ impl Table {
     pub fn note(&self) -> Option<&str> {
         match &self.rows {
             Rows::Text(rows) => rows.note(),
-            Rows::Sheet(_) => None,
+            Rows::Sheet(sheet) => sheet.note.as_deref(),
         }
     }
 }

@@ -11,7 +11,7 @@ use indicatif::ProgressBar;
 use millpond_api::devices::{Devices, Fields};
 use millpond_client::http::query_string;
 use millpond_http::put_csv_text;
-use millpond_payload::tables::{Form, Problem};
+use millpond_payload::tables::{Cell, Form, Problem, Size, Title, Titled, plain};
 use serde_json::{Value, json};
 
 use crate::commands::{out, remote::Remote, table, table_file};
@@ -19,6 +19,7 @@ use crate::commands::{out, remote::Remote, table, table_file};
 const USUAL: [&str; 5] = ["type", "place", "groups", "tags", "notes"];
 /// The columns whose cells are comma-separated lists.
 const LISTS: [&str; 2] = ["groups", "tags"];
+const SIZE_MAX: Size = Size { rows: 1_000_000, cells: 20_000_000 };
 const PAGE: usize = 5000;
 
 async fn registry(remote: &Remote) -> Result<BTreeMap<String, Fields>> {
@@ -86,50 +87,63 @@ pub async fn export(remote: &Remote, only: &Value) -> Result<()> {
     all.iter().try_for_each(|(name, fields)| line(name, &|column| cell(column, fields.get(column).unwrap_or_default())))
 }
 
-/// The cells of each device, by column.
-fn read(name: &str, file: &Path, form: &Form) -> Result<BTreeMap<String, Vec<(String, String)>>> {
-    let (mut table, told) =
-        (table_file::open(name, table_file::input(file)?, form, 1)?, |problem| table_file::told(name, problem));
-    let (mut header, mut devices) = (None::<(usize, Vec<String>)>, BTreeMap::new());
-    while let Some(row) = table.next_row().map_err(told)? {
-        // An export escapes text that a spreadsheet would read as a formula.
-        let text = |at: usize| {
-            let text = row.cell(at).to_string();
-            text.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@'])).unwrap_or(&text).to_owned()
-        };
-        let Some((of_names, columns)) = &header else {
-            let title = |at| {
-                USUAL
-                    .iter()
-                    .find(|usual| usual.eq_ignore_ascii_case(&text(at)))
-                    .map_or_else(|| text(at), |usual| (*usual).into())
-            };
-            let of_names = (0..row.width()).find(|at| ["device", "device_id"].contains(&&*text(*at).to_lowercase()));
-            header = of_names.map(|at| (at, (0..row.width()).map(title).collect()));
-            continue;
-        };
-        let cells = columns.iter().enumerate().filter(|(at, column)| at != of_names && !column.is_empty());
-        let device = text(*of_names);
-        if device.starts_with("```") || ["Total", "TOTAL", "Sum", "Summe"].contains(&&*device) {
-            eprintln!("{name}: skipped line {}, because {device} does not look like a device", row.line);
+/// The cells of each device, by column. A name or a title that the registry has means just that.
+fn read(
+    name: &str,
+    file: &Path,
+    form: &Form,
+    known: &BTreeMap<String, Fields>,
+) -> Result<BTreeMap<String, Vec<(String, String)>>> {
+    let told = |problem| table_file::told(name, problem);
+    let form = Form { marks_sheet: Some(|row| Title::count_in(row) > 0), ..form.clone() };
+    let mut table = table_file::open(name, table_file::input(file)?, &form, 1)?;
+    let untitled =
+        || told(Problem::new("no column has the title `device`", "`millpond device export` prints an example"));
+    let Titled { titles, rows } = table.titled(Title::count_in, SIZE_MAX).map_err(told)?.ok_or_else(untitled)?;
+    let position = |wanted| titles.cells.iter().position(|cell| Title::of(&cell.to_string()) == Some(wanted));
+    let of_names = position(Title::Device).or(position(Title::Name)).ok_or_else(untitled)?;
+    let columns = Vec::from_iter(titles.cells.iter().map(|title| field_of(unescaped(title), known)));
+    let mut fields = BTreeSet::new();
+    if let Some(twice) = columns.iter().find(|column| !column.is_empty() && !fields.insert(*column)) {
+        return Err(told(Problem::new(format!("two columns are for `{twice}`"), "remove one").at(titles.line)).into());
+    }
+    let mut devices = BTreeMap::new();
+    for row in rows {
+        let device = unescaped(row.cell(of_names));
+        if row.is_no_item(of_names) && !known.contains_key(&device) {
+            eprintln!("{name}: skipped line {}, because it does not look like a device", row.line);
             continue;
         }
-        if device.is_empty()
-            || devices.insert(device, cells.map(|(at, column)| (column.clone(), text(at))).collect()).is_some()
-        {
-            return Err(
-                told(Problem::new("the name is empty or repeated", "each device needs one row").at(row.line)).into()
-            );
+        let cells = columns.iter().enumerate().filter(|(at, column)| *at != of_names && !column.is_empty());
+        let cells = cells.map(|(at, column)| (column.clone(), unescaped(row.cell(at)))).collect();
+        if device.is_empty() || devices.insert(device, cells).is_some() {
+            let problem = Problem::new("the name is empty or repeated", "each device needs one row");
+            return Err(told(problem.at(row.line)).into());
         }
     }
-    header.ok_or_else(|| {
-        told(Problem::new("no column has the title `device`", "`millpond device export` prints an example"))
-    })?;
     Ok(devices)
 }
 
+/// An export escapes text that a spreadsheet would read as a formula.
+fn unescaped(cell: &Cell) -> String {
+    let text = cell.to_string();
+    text.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@'])).unwrap_or(&text).to_owned()
+}
+
+fn field_of(title: String, known: &BTreeMap<String, Fields>) -> String {
+    let usual = USUAL.into_iter().find(|usual| usual.eq_ignore_ascii_case(&title));
+    let of_console = || match plain(&title).as_str() {
+        "typ" | "tipo" => Some("type"),
+        "ort" | "lugar" => Some("place"),
+        _ => None,
+    };
+    let field = usual.or_else(|| of_console().filter(|_| !known.values().any(|fields| fields.contains_key(&title))));
+    field.map_or(title, str::to_owned)
+}
+
 pub async fn import(remote: &Remote, file: &Path, form: &Form) -> Result<()> {
-    let (devices, known) = (read(&file.display().to_string(), file, form)?, registry(remote).await?);
+    let known = registry(remote).await?;
+    let devices = read(&file.display().to_string(), file, form, &known)?;
     let mut changed = Vec::new();
     for (device, cells) in &devices {
         let mut fields = known.get(device).cloned().unwrap_or_default();

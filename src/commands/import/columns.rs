@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::value::Quality;
-use millpond_payload::tables::{Cell, Looks, Problem, Row, Times};
+use millpond_payload::tables::{Cell, Looks, Problem, Row, Times, plain};
 
 mod words;
 
-use words::{Word, plain};
+use words::Word;
 
 /// What a column means.
 #[derive(Clone, Debug, PartialEq, Eq)]

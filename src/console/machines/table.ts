@@ -10,8 +10,19 @@ const SYNONYMS: Record<string, string> = {
   machine: 'name',
   device: 'name',
   device_id: 'name',
+  gerät: 'name',
+  maschine: 'name',
+  nombre: 'name',
+  dispositivo: 'name',
+  máquina: 'name',
   display_name: 'label',
+  anzeigename: 'label',
+  nombre_para_mostrar: 'label',
   line: 'place',
+  ort: 'place',
+  linie: 'place',
+  lugar: 'place',
+  línea: 'place',
 };
 
 function keyOf(title: string): string {

@@ -105,7 +105,7 @@ impl Numbers {
             Cell::Empty => return Ok(None),
             Cell::Number(x) | Cell::Date(x) => return Ok(Some(Number::Float(*x))),
             Cell::Bool(on) => return Ok(Some(Number::Integer(i64::from(*on)))),
-            Cell::Text(text) => text,
+            Cell::Text(text) => text.strip_suffix('%').map_or(&**text, str::trim_end),
         };
         if let Ok(n) = text.parse() {
             return Ok(Some(Number::Integer(n)));
@@ -114,7 +114,7 @@ impl Numbers {
         let number = match (point, comma) {
             (None, None) if is_nothing(text) => return Ok(None),
             (None, None) => {
-                return Err(Problem::new(format!("`{text}` is not a number"), "correct the cell, or remove the row"));
+                return Err(Problem::new(format!("`{cell}` is not a number"), "correct the cell, or remove the row"));
             }
             (Some(x), None) => self.proven(x, Decimal::Point, text),
             (None, Some(x)) => self.proven(x, Decimal::Comma, text),
@@ -131,6 +131,38 @@ impl Numbers {
             },
         };
         Ok(Some(Number::Float(number)))
+    }
+
+    /// The seconds in a cell that has a duration as a spreadsheet shows or stores it, such as `0:01:30`. A number is one of
+    /// units with `unit_s` seconds. `None` for other cells.
+    ///
+    /// # Errors
+    /// When it is ambiguous.
+    pub fn seconds(&mut self, cell: &Cell, unit_s: f64) -> Result<Option<f64>, Problem> {
+        let text = match cell {
+            Cell::Date(days) if *days < 1.0 => return Ok(Some((days * 86_400e3).round() / 1e3)),
+            Cell::Date(_) => {
+                return Err(Problem::new("the cell is a date, and no duration", "write seconds, or 1m30s"));
+            }
+            Cell::Text(text) if text.contains(':') => text,
+            _ => {
+                return match self.read(cell) {
+                    Err(problem) if problem.undecided => {
+                        Err(Problem { hint: "write it with a unit, such as 1200s or 1.2s".into(), ..problem })
+                    }
+                    read => Ok(read.ok().flatten().map(|number| number.as_f64() * unit_s)),
+                };
+            }
+        };
+        let parts: Option<Vec<f64>> = text.split(':').map(|part| value(&part.replace(',', "."))).collect();
+        match parts.as_deref() {
+            Some([hours, minutes, seconds]) => Ok(Some(hours * 3600.0 + minutes * 60.0 + seconds)),
+            Some([_, _]) => {
+                let message = format!("`{text}` may be hours and minutes, or minutes and seconds");
+                Err(Problem::new(message, "write it like 0:01:30, or 1m30s"))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Whether more rows may resolve a number that was rejected as ambiguous.

@@ -4,7 +4,7 @@ use std::io::Cursor;
 
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx, XlsxError};
 
-use super::{Cell, Problem, Row, unpack::too_large};
+use super::{Cell, Form, Problem, Row, titled::ABOVE_MAX, unpack::too_large};
 
 /// Days between Excel's two epochs: 1899-12-30, and 1904-01-01 on old Macintoshes.
 const DAYS_TO_1904: f64 = 1462.0;
@@ -16,13 +16,15 @@ const ALLOCATION_BYTES: usize = 24;
 /// The rows of one sheet, read as a whole.
 pub(super) struct Sheet {
     pub rows: std::vec::IntoIter<Row>,
+    /// Which one of several was chosen.
+    pub note: Option<String>,
 }
 
 type Workbook = Xlsx<Cursor<Vec<u8>>>;
 
 impl Sheet {
-    /// `name` is the sheet that the user wants; without one there must be a single sheet that is not empty.
-    pub fn open(bytes: Vec<u8>, name: Option<&str>, bytes_max: u64) -> Result<Sheet, Problem> {
+    /// Unless the form names the sheet, just one may have rows, or else the mark of the form.
+    pub fn open(bytes: Vec<u8>, form: &Form, bytes_max: u64) -> Result<Sheet, Problem> {
         let mut workbook = Workbook::new(Cursor::new(bytes)).map_err(|error| match error {
             XlsxError::Password => Problem::new("the workbook is protected by a password", "save it without one"),
             error => {
@@ -33,30 +35,40 @@ impl Sheet {
         let visible =
             sheets.filter(|sheet| sheet.typ == SheetType::WorkSheet && sheet.visible == SheetVisible::Visible);
         let names: Vec<String> = visible.map(|sheet| sheet.name.clone()).collect();
-        if let Some(name) = name {
+        if let Some(name) = &form.sheet {
             let all = workbook.sheet_names();
             let Some(known) = all.iter().find(|known| known.to_lowercase() == name.to_lowercase()) else {
                 let message = format!("the workbook has no sheet `{name}`");
                 return Err(Problem::new(message, format!("it has {}", quoted(&all))));
             };
-            return Ok(Sheet { rows: read(&mut workbook, known, bytes_max)?.into_iter() });
+            return Ok(Sheet { rows: read(&mut workbook, known, usize::MAX, bytes_max)?.into_iter(), note: None });
         }
-        let (mut filled, mut first) = (Vec::new(), Vec::new());
+        let mut filled = Vec::new();
+        let mut marked = Vec::new();
+        // All sheets together may not hold more than one.
+        let share = bytes_max / names.len().max(1) as u64;
         for name in names {
-            // With a second sheet only the names are needed.
-            let rows = read(&mut workbook, &name, if filled.is_empty() { bytes_max } else { 0 });
-            match rows {
-                Ok(rows) if rows.is_empty() => continue,
-                rows if filled.is_empty() => first = rows?,
-                _ => {}
+            let top = read(&mut workbook, &name, ABOVE_MAX, share);
+            if top.as_ref().is_ok_and(Vec::is_empty) {
+                continue;
+            }
+            let has_mark = |marks| top.as_ref().map_or(true, |rows| rows.iter().any(marks));
+            if form.marks_sheet.is_none_or(has_mark) {
+                marked.push(name.clone());
             }
             filled.push(name);
         }
-        if filled.len() > 1 {
-            let message = format!("the workbook has several sheets: {}", quoted(&filled));
-            return Err(Problem::new(message, format!("choose one: --sheet '{}'", filled[0])));
-        }
-        Ok(Sheet { rows: first.into_iter() })
+        let (name, note) = match (&filled[..], &marked[..]) {
+            ([], _) => return Ok(Sheet { rows: Vec::new().into_iter(), note: None }),
+            ([only], _) => (only, None),
+            (_, [only]) => (only, Some(format!("of the sheets {}, only `{only}` is read", quoted(&filled)))),
+            _ => {
+                let message = format!("the workbook has several sheets: {}", quoted(&filled));
+                let example = marked.first().unwrap_or(&filled[0]);
+                return Err(Problem::new(message, format!("choose one: --sheet '{example}'")));
+            }
+        };
+        Ok(Sheet { rows: read(&mut workbook, name, usize::MAX, bytes_max)?.into_iter(), note })
     }
 }
 
@@ -65,7 +77,7 @@ fn quoted(names: &[String]) -> String {
 }
 
 /// The rows that are not empty. A small file can have huge ones: texts are shared, and empty cells are omitted.
-fn read(workbook: &mut Workbook, sheet: &str, bytes_max: u64) -> Result<Vec<Row>, Problem> {
+fn read(workbook: &mut Workbook, sheet: &str, rows_max: usize, bytes_max: u64) -> Result<Vec<Row>, Problem> {
     let damaged = |error: XlsxError| {
         Problem::new(
             format!("the sheet `{sheet}` cannot be read: {error}"),
@@ -82,6 +94,9 @@ fn read(workbook: &mut Workbook, sheet: &str, bytes_max: u64) -> Result<Vec<Row>
         }
         let line = u64::from(row) + 1;
         if rows.last().is_none_or(|last| last.line != line) {
+            if rows.len() == rows_max {
+                break;
+            }
             rows.last_mut().into_iter().for_each(|last| last.cells.shrink_to_fit());
             rows.push(Row { line, cells: Vec::new() });
             bytes += size_of::<Row>() + ALLOCATION_BYTES;

@@ -1,6 +1,6 @@
 //! Names that columns usually have, in several languages.
 
-use millpond_payload::tables::Zone;
+use millpond_payload::tables::{Zone, plain};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
@@ -199,9 +199,4 @@ pub fn zone(name: &str) -> Option<(&str, Zone)> {
     let number: u32 = digits.parse().ok()?;
     let (hours, minutes) = if digits.len() > 2 { (number / 100, number % 100) } else { (number, 0) };
     Some((&name[..at], format!("{}{hours:02}:{minutes:02}", &rest[..1]).parse().ok()?))
-}
-
-/// Without case, blanks and punctuation: `Date/Time`, `date_time` and `DateTime` are one name.
-pub fn plain(name: &str) -> String {
-    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

@@ -5,10 +5,9 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_payload::tables::{Cell, Form, Numbers, Problem, Row, Table};
+use millpond_payload::tables::{Cell, Form, Numbers, Problem, Row, Table, Titled, is_total, plain};
 use toml::Value;
 
-use self::words::plain;
 pub use self::{
     limits::open,
     words::{Column, Numbering},
@@ -53,19 +52,16 @@ pub fn meaning(text: &str) -> Result<(Column, String), String> {
 /// # Errors
 /// When the file is damaged, or has too many rows or cells.
 pub fn read(mut table: Table, form: &Form, options: &Options) -> Result<Option<Found>, Problem> {
-    let (mut numbers, mut header, mut rows, mut found) = (table.numbers(form), None, Vec::new(), Found::default());
-    for row in limits::all_rows(&mut table)? {
-        match &header {
-            None => header = Header::of(options, &row, &mut found.notes),
-            // The title of a group of registers, or the header on the next page.
-            Some(header) if row.filled() <= 1 || row.cells == header.titles => {}
-            Some(header) if header.is_total(&row) => {
-                found.notes.push(format!("line {} is a total, and no register", row.line));
-            }
-            Some(_) => rows.push(row),
-        }
+    let mut numbers = table.numbers(form);
+    let mut found = Found::default();
+    let is_titles = |row: &Row| Header::of(options, row, &mut Vec::new()).is_some();
+    let Some(Titled { titles, mut rows }) = limits::titled(&mut table, is_titles)? else { return Ok(None) };
+    let Some(header) = Header::of(options, &titles, &mut found.notes) else { return Ok(None) };
+    // A row with one cell is the title of a group of registers.
+    rows.retain(|row| row.filled() > 1);
+    for total in rows.extract_if(.., |row| header.is_total(row)) {
+        found.notes.push(format!("line {} is a total, and no register", total.line));
     }
-    let Some(header) = header else { return Ok(None) };
     let (list, mut names) = (List::new(options, header, &rows, &mut numbers), BTreeSet::new());
     if list.has_only_point_zero {
         found.notes.push("addresses that end in .0 are whole registers, unless their type is a bit".to_owned());
@@ -79,8 +75,17 @@ pub fn read(mut table: Table, form: &Form, options: &Options) -> Result<Option<F
     Ok(Some(found))
 }
 
+/// Whether a row has titles for names and addresses that need no option.
+fn has_usual_titles(row: &Row) -> bool {
+    let has = |wanted: Column| {
+        let mut known =
+            words::TITLES.iter().filter(|(column, _)| *column == wanted).flat_map(|(_, words)| words.split(' '));
+        known.any(|word| row.cells.iter().any(|cell| Title::new(&cell.to_string()).without_remark == word))
+    };
+    has(Column::Name) && has(Column::Address)
+}
+
 struct Header {
-    titles: Vec<Cell>,
     /// The titles as messages show them.
     labels: Vec<String>,
     columns: BTreeMap<Column, usize>,
@@ -112,7 +117,7 @@ impl Header {
             notes.push(format!("the column {:?} is ignored", labels[*at]));
         }
         free.retain(|_, title| words::changes_values(&title.whole));
-        Some(Header { titles: row.cells.clone(), labels, columns, unclear: free.into_keys().collect() })
+        Some(Header { labels, columns, unclear: free.into_keys().collect() })
     }
 
     /// A register may be called `Total` too, but then has a type or a unit.
@@ -121,7 +126,7 @@ impl Header {
         let can_tell = [Column::Type, Column::Unit].iter().any(|column| self.columns.contains_key(column));
         let first = row.cells.iter().find(|cell| is_filled(cell)).map(|cell| plain(&cell.to_string()));
         let names = [first.unwrap_or_default(), plain(&self.text(row, Column::Name))];
-        is_bare && names.iter().any(|name| words::is_count(name) || can_tell && words::is_total(name))
+        is_bare && names.iter().any(|name| words::is_count(name) || can_tell && is_total(name))
     }
 
     fn title(&self, column: Column) -> String {

@@ -1,6 +1,6 @@
 //! The size of a list of registers. A list is held in memory, and a small file can unpack to a huge one.
 
-use millpond_payload::tables::{Form, Input, Problem, Row, Table};
+use millpond_payload::tables::{Form, Input, Problem, Row, Size, Table, Titled};
 
 const TEXT_BYTES_MAX: u64 = 4 << 20;
 /// Unless the form has its own limit.
@@ -17,29 +17,23 @@ const COLUMNS_MIN: usize = 2;
 /// When it is not a table, or too large when it is unpacked.
 pub fn open(input: Input, form: &Form) -> Result<Table, Problem> {
     let workbook_bytes_max = form.workbook_bytes_max.unwrap_or(WORKBOOK_BYTES_MAX);
-    let form =
-        Form { text_bytes_max: Some(TEXT_BYTES_MAX), workbook_bytes_max: Some(workbook_bytes_max), ..form.clone() };
-    Table::open(input, &form, COLUMNS_MIN)
-        .map_err(|problem| if problem.is_too_large { too_large(&problem.message) } else { problem })
+    let form = Form {
+        text_bytes_max: Some(TEXT_BYTES_MAX),
+        workbook_bytes_max: Some(workbook_bytes_max),
+        marks_sheet: Some(super::has_usual_titles),
+        ..form.clone()
+    };
+    Table::open(input, &form, COLUMNS_MIN).map_err(with_kind_of_file)
 }
 
-/// The rows without the empty cells at their ends.
-pub(super) fn all_rows(table: &mut Table) -> Result<Vec<Row>, Problem> {
-    let mut rows = Vec::new();
-    let mut cells = 0;
-    while let Some(mut row) = table.next_row()? {
-        row.cells.truncate(row.width());
-        row.cells.shrink_to_fit();
-        cells += row.cells.len();
-        if cells > CELLS_MAX {
-            return Err(too_large(&format!("it has more than {CELLS_MAX} cells")));
-        }
-        if rows.len() == ROWS_MAX {
-            return Err(too_large(&format!("it has more than {ROWS_MAX} rows")));
-        }
-        rows.push(row);
-    }
-    Ok(rows)
+/// `None` when no row near the top is one of titles.
+pub(super) fn titled(table: &mut Table, is_titles: impl Fn(&Row) -> bool) -> Result<Option<Titled>, Problem> {
+    let titled = table.titled(|row| is_titles(row).into(), Size { rows: ROWS_MAX, cells: CELLS_MAX });
+    titled.map_err(with_kind_of_file)
+}
+
+fn with_kind_of_file(problem: Problem) -> Problem {
+    if problem.is_too_large { too_large(&problem.message) } else { problem }
 }
 
 fn too_large(reason: &str) -> Problem {

@@ -1,5 +1,7 @@
 //! How manufacturers write titles, types, addresses and units.
 
+use millpond_payload::tables::plain;
+
 use crate::sources::modbus::RegisterTable::{self, *};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
@@ -74,14 +76,6 @@ const UNSIGNED: &str = "uint unsigned unsignedint unsignedinteger bool boolean b
 const SIGNED: &str = "int integer signed signedint signedinteger";
 const ORDERS: [(&str, &str); 4] =
     [("abcd", "abcd be bigendian"), ("cdab", "cdab sw swapped"), ("badc", "badc sb"), ("dcba", "dcba le")];
-
-pub fn plain(text: &str) -> String {
-    text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "")
-}
-
-pub fn is_total(word: &str) -> bool {
-    is_in(word, "total totals sum subtotal grandtotal summe gesamt insgesamt somme totale totaal")
-}
 
 /// Whether it is the title of the number of registers.
 pub fn is_count(word: &str) -> bool {
