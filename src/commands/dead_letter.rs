@@ -1,19 +1,24 @@
 //! `millpond dead-letters`.
 
-use std::process::ExitCode;
+use std::{collections::BTreeSet, process::ExitCode};
 
-use millpond_api::dead_letters::{DeadLetter, Replayed};
+use indicatif::ProgressBar;
+use millpond_api::dead_letters::{DeadLetter, DeadLetters, Replayed};
 use millpond_client::http::query_string;
+use millpond_query::warnings::Warnings;
 use serde_json::json;
 
 use crate::{
     commands::{
         out,
-        remote::{Remote, typed},
+        remote::{Remote, typed, warn},
         table::{self, Column},
     },
     exit::{self, UserError},
 };
+
+/// Dead letters in one request.
+const PAGE: usize = 500;
 
 /// Show rejected input, and resubmit it once the cause is fixed
 #[derive(Debug, clap::Args)]
@@ -100,6 +105,7 @@ async fn show(args: List) -> anyhow::Result<ExitCode> {
         Column("CODE", "code"),
         Column("REASON", "reason"),
         Column("DEVICE", "device_id"),
+        Column("TOPIC", "message.topic"),
         Column("NODE", "node"),
         Column("DOOR", "door"),
         Column("LOGIN", "login"),
@@ -115,20 +121,44 @@ async fn show(args: List) -> anyhow::Result<ExitCode> {
     Ok(exit::OK)
 }
 
-async fn submit_again(args: Replay) -> anyhow::Result<ExitCode> {
-    let body = match (args.ids.is_empty(), args.reason) {
-        (false, _) if args.format.is_some() => json!({ "ids": args.ids, "format": args.format }),
-        (false, _) => json!({ "ids": args.ids }),
-        (true, Some(reason)) => json!({ "reason": reason }),
-        (true, None) if args.all => json!({}),
-        (true, None) => {
-            let told = UserError::new("no dead letters are selected");
-            return Err(told.hint("select them by ID, with --reason REASON, or with --all").into());
+/// The identifiers of all dead letters of the site, or of those with a reason.
+async fn select(remote: &Remote, reason: Option<String>, warnings: &mut Warnings) -> anyhow::Result<Vec<u64>> {
+    let mut ids = Vec::new();
+    let mut seen = BTreeSet::new();
+    loop {
+        let after = ids.last().map(u64::to_string);
+        let query = query_string(&[("reason", reason.clone()), ("after", after), ("limit", Some(PAGE.to_string()))]);
+        let (page, more) = remote.get_with_warnings(&format!("/v1/dead-letters{query}")).await?;
+        warnings.add(more);
+        let known = ids.len();
+        let page = typed::<DeadLetters>(&page)?.dead_letters;
+        ids.extend(page.iter().map(|letter| letter.id).filter(|id| seen.insert(*id)));
+        if ids.len() == known {
+            return Ok(ids);
         }
-    };
-    let answer = args.remote.post("/v1/dead-letters/replay", &body).await?;
-    out(format!("{answer}\n"))?;
-    if typed::<Replayed>(&answer)?.tried == 0 {
+    }
+}
+
+async fn submit_again(args: Replay) -> anyhow::Result<ExitCode> {
+    if args.ids.is_empty() && args.reason.is_none() && !args.all {
+        let told = UserError::new("no dead letters are selected");
+        return Err(told.hint("select them by ID, with --reason REASON, or with --all").into());
+    }
+    let mut warnings = Warnings::default();
+    let format = args.format.filter(|_| !args.ids.is_empty());
+    let ids = if args.ids.is_empty() { select(&args.remote, args.reason, &mut warnings).await? } else { args.ids };
+    let progress = ProgressBar::new(ids.len() as u64);
+    let mut all = Replayed::default();
+    for ids in ids.chunks(PAGE) {
+        let answer = args.remote.post("/v1/dead-letters/replay", &json!({ "ids": ids, "format": format })).await?;
+        warnings.add(Warnings::in_json(&answer));
+        all += typed(&answer)?;
+        progress.inc(ids.len() as u64);
+    }
+    progress.finish_and_clear();
+    warnings.iter().for_each(|warning| warn(&warning.message));
+    out(format!("{}\n", json!(all)))?;
+    if all.tried == 0 {
         eprintln!("no dead letter was selected; `millpond dead-letters list` shows IDs and reasons");
     }
     Ok(exit::OK)

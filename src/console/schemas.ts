@@ -435,6 +435,7 @@ export type DeadLetter = {
   format: PayloadFormat;
   id: number;
   login: string;
+  message?: RejectedMessage;
   node: string;
   payload: string | null;
   payload_base64?: string;
@@ -1756,6 +1757,12 @@ export type RegisterList = {
   notes: string[];
   registers: Json[];
   unreadable: [number, string][];
+}
+export type RejectedMessage = {
+  headers?: [string, string][];
+  key?: string;
+  time?: number;
+  topic: string;
 }
 export type Reloaded = {
   applied: string[];

@@ -1,6 +1,10 @@
 //! The configuration of the site, and the file of this node.
 
+use std::sync::Arc;
+
+use millpond_core::dead_letter::DeadLetter;
 use millpond_macros::boxed_async;
+use millpond_payload::{Address, MessageOrigin};
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -203,4 +207,9 @@ pub trait ConfigurationApi: Send + Sync {
 
     /// Everything that keeps a text from being a definition of this kind and name.
     fn definition_problems(&self, kind: &str, name: &str, text: &str) -> Vec<String>;
+
+    /// How the message of a dead letter would be read if it arrived now. `None` when no entry has its topic any more.
+    async fn address_of(&self, _letter: &DeadLetter, _origin: &MessageOrigin) -> Option<Arc<Address>> {
+        None
+    }
 }

@@ -7,10 +7,12 @@ use millpond_core::{
     time::Timestamp,
 };
 use millpond_macros::boxed_async;
-use millpond_payload::{in_base64, shown};
+use millpond_payload::{Remembered, in_base64, shown};
 use millpond_query::{ApiError, budget::Meter, warnings::Warnings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
+
+use crate::configuration::ConfigurationApi;
 
 /// Dead letters, oldest first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -40,6 +42,9 @@ pub struct DeadLetter {
     /// Unique in the site.
     pub id: u64,
     pub login: String,
+    /// Only present for the payload of a message of MQTT or Kafka.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<RejectedMessage>,
     /// The node that received it.
     pub node: String,
     /// What was sent; `null` for binary formats.
@@ -53,6 +58,21 @@ pub struct DeadLetter {
     /// Only present when the payload has more events than are shown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
+}
+
+/// The message in which the payload of a dead letter arrived.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RejectedMessage {
+    /// Of a record of Kafka, each with its name. Values that may be secret are masked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<(String, String)>,
+    /// Of a record of Kafka. Bytes that are not printable ASCII are escaped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Of a record of Kafka, in epoch milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<i64>,
+    pub topic: String,
 }
 
 /// Which dead letters to resubmit; all of them when neither is given.
@@ -82,10 +102,24 @@ pub struct Replayed {
     pub tried: u64,
 }
 
+impl std::ops::AddAssign for Replayed {
+    fn add_assign(&mut self, more: Replayed) {
+        self.events += more.events;
+        self.remaining += more.remaining;
+        self.replayed += more.replayed;
+        self.tried += more.tried;
+    }
+}
+
 impl DeadLetter {
     /// An estimate of its memory, and of that of its JSON, in which a control character takes six bytes.
     pub fn memory_bytes(&self) -> usize {
         let texts = [&self.payload, &self.payload_base64, &self.decoded].into_iter().flatten().chain([&self.detail]);
+        let of_message = self.message.iter().flat_map(|message| {
+            let headers = message.headers.iter().flat_map(|(name, value)| [name, value]);
+            headers.chain(&message.key).chain([&message.topic])
+        });
+        let texts = texts.chain(of_message);
         let bytes = |text: &String| 2 * text.len() + 5 * text.bytes().filter(u8::is_ascii_control).count();
         2 * size_of::<DeadLetter>() + texts.map(bytes).sum::<usize>()
     }
@@ -96,7 +130,15 @@ impl DeadLetter {
             PayloadFormat::Block | PayloadFormat::Msgpack => (None, Some(shown.text)),
             _ => (Some(shown.text), None),
         };
+        let origin = Remembered::parse(&letter.remembered).ok().and_then(|remembered| remembered.origin);
+        let message = origin.map(|origin| RejectedMessage {
+            key: origin.key().map(|key| key.escape_ascii().to_string()),
+            time: origin.time.map(Timestamp::as_millis),
+            headers: origin.headers,
+            topic: origin.topic,
+        });
         DeadLetter {
+            message,
             bytes: letter.payload.len(),
             code: letter.reason.code().to_owned(),
             decoded,
@@ -141,5 +183,11 @@ pub trait DeadLetterApi: Send + Sync {
     async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<DeadLetter>, ApiError>;
 
     /// Resubmits dead letters. Those that are accepted are deleted from the store, the others get their new reason.
-    async fn replay_dead_letters(&self, wanted: Replay, may_send: MaySend<'_>) -> Result<Replayed, ApiError>;
+    /// `configuration` says how their topics are read now.
+    async fn replay_dead_letters(
+        &self,
+        wanted: Replay,
+        may_send: MaySend<'_>,
+        configuration: Option<&dyn ConfigurationApi>,
+    ) -> Result<Replayed, ApiError>;
 }

@@ -95,16 +95,15 @@ impl SchemaRegistry {
     async fn registered(&self, env: &Env, path: &str) -> Result<Registered, Failure> {
         match self.read(env, path).await {
             Ok(Some(registered)) => Ok(registered),
-            Ok(None) => Err(Failure { why: format!("the registry has no {path}"), is_outage: false }),
+            Ok(None) => Err(Failure { why: format!("the registry at this `url` has no {path}"), is_outage: false }),
             Err(error) => Err(Failure { why: format!("{error:#}"), is_outage: true }),
         }
     }
 
     async fn read(&self, env: &Env, path: &str) -> Result<Option<Registered>> {
         let response = self.call(env, path, None).await?;
-        // The codes for an unknown subject, version and schema. Any other 404 comes from a wrong address.
-        let code = || serde_json::from_slice::<serde_json::Value>(&response.body).ok()?["error_code"].as_u64();
-        if response.status == 404 && matches!(code(), Some(40401..=40403)) {
+        // For an identifier beyond 31 bits, the web server of a registry responds without one of its codes.
+        if response.status == 404 {
             return Ok(None);
         }
         match serde_json::from_slice(&response.ok()?) {

@@ -22,6 +22,7 @@ mod stored;
 use std::sync::Arc;
 
 pub use board::Board;
+pub use kafka::Addresses as KafkaAddresses;
 use millpond_core::{duty::Duty, ids::device_hash, problem::SpecProblem};
 use millpond_env::Mono;
 use schemars::JsonSchema;

@@ -420,7 +420,12 @@ impl DeadLetterApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
-    async fn replay_dead_letters(&self, _: Replay, _: MaySend<'_>) -> Result<Replayed, ApiError> {
+    async fn replay_dead_letters(
+        &self,
+        _: Replay,
+        _: MaySend<'_>,
+        _: Option<&dyn ConfigurationApi>,
+    ) -> Result<Replayed, ApiError> {
         Err(ApiError::Unavailable)
     }
 }

@@ -24,6 +24,7 @@ impl PayloadDecoder {
             let delivery = Delivery { format: PayloadFormat::Json, ..*delivery };
             return self.by_content(&delivery, &payload.slice_ref(message.bytes));
         }
+        let delivery = &Delivery { declared: Some(message.declared()), ..*delivery };
         let decoded = if message.is_one_object() {
             self.one_object(delivery, &message)
         } else {
@@ -36,7 +37,8 @@ impl PayloadDecoder {
     fn one_object(&mut self, delivery: &Delivery<'_>, message: &Message<'_>) -> Result<Decoded, Misfit> {
         if self.longer_ways > 0 {
             self.longer_ways -= 1;
-        } else if let Ok(rows) = self.rows(delivery, |rows, memory| message.write_row(PlainRow::new(rows, memory.key)))
+        } else if !message.declared().has_unnamed_time()
+            && let Ok(rows) = self.rows(delivery, |rows, memory| message.write_row(PlainRow::new(rows, memory.key)))
         {
             return Ok(Decoded { rows, ..Decoded::default() });
         }
@@ -51,7 +53,7 @@ impl PayloadDecoder {
     pub(crate) fn avro_file(&mut self, delivery: &Delivery<'_>, payload: &[u8]) -> Decoded {
         let mut translation = Translation::new(payload.len());
         match container::walk(payload, &mut translation) {
-            Ok(()) => self.translated(delivery, &translation),
+            Ok(declared) => self.translated(&Delivery { declared: Some(&declared), ..*delivery }, &translation),
             Err(misfit) => {
                 Decoded::rejected(PayloadError::malformed(format!("this file of Avro is unreadable: {misfit}")))
             }

@@ -7,7 +7,7 @@ use std::{hash::BuildHasher, sync::Arc};
 
 use millpond_core::{
     admission::Policy,
-    description::Quoted,
+    description::{Description, Quoted},
     map::FixedMap,
     plant::{Plant, PlantSpec},
     schema::{DeviceTypeSpec, SchemaSpec},
@@ -134,7 +134,12 @@ impl Conventions {
         self.declared(device, metric).unwrap_or_else(|| self.guesses.of_digits(device, metric, digits))
     }
 
-    fn declared(&self, device: &str, metric: &str) -> Option<Quoted> {
+    /// What the schema and the machine of a device say about its metrics.
+    pub(super) fn description(&self, device: &str) -> &Description {
+        self.plant.description(device)
+    }
+
+    pub(super) fn declared(&self, device: &str, metric: &str) -> Option<Quoted> {
         let declared = self.plant.description(device).metrics.get(metric).and_then(|metric| metric.quoted);
         // The process data of IO-Link is hexadecimal.
         declared.or_else(|| metric.contains("/iolinkdevice/pd").then_some(Quoted::Text))

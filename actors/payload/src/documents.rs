@@ -6,7 +6,7 @@ mod cut;
 use millpond_core::{batch::BatchBuilder, dead_letter::PayloadFormat};
 
 use crate::{
-    Decoded, Delivery, PayloadError, Rejected, TimeField, forms,
+    Decoded, Delivery, PayloadError, Rejected, Remembered, TimeField, forms,
     json::is_blank,
     lenient, lines,
     msgpack::Reader,
@@ -232,7 +232,10 @@ impl<'x> Documents<'x> {
                 last.payload.extend_from_slice(bytes);
                 last.format = if format == PayloadFormat::Json { PayloadFormat::Ndjson } else { format };
             }
-            _ => self.rejected.push(Rejected { format, ..Rejected::new(error, bytes.to_vec()) }),
+            _ => {
+                let remembered = Remembered::of_part(self.delivery).text();
+                self.rejected.push(Rejected { format, remembered, ..Rejected::new(error, bytes.to_vec()) });
+            }
         }
     }
 }

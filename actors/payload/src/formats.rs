@@ -2,7 +2,7 @@
 //!
 //! A [`Format`] has a schema that a user has uploaded, or those of a [`Registry`]. A message is walked by its schema,
 //! and its values go to an [`Outlet`]: into the batch if it is a plain row, and otherwise to the general path.
-//! So it gives the same events as the same message in JSON.
+//! So it has the names of the same message in JSON, and the types and the time that its schema [declares](Declared).
 
 mod avro;
 mod outlets;
@@ -22,13 +22,13 @@ pub(crate) use self::{
     avro::container,
     outlets::{PlainRow, Translation, written},
     protobuf::Scratch,
-    walk::{Container, Misfit, Outlet},
+    walk::{Container, Misfit, Outlet, decimal},
 };
 pub use self::{
     preview::{Preview, preview},
     registry::{Failure, Registry, Request, Unfetched},
 };
-use crate::row::Leave;
+use crate::{Declared, row::Leave};
 
 /// A schema with all its imports.
 pub const SCHEMA_BYTES_MAX: usize = 512 << 10;
@@ -48,7 +48,7 @@ pub struct SchemaFiles {
 }
 
 #[derive(Debug)]
-pub struct Schema(Language);
+pub struct Schema(Language, Declared);
 
 #[derive(Debug)]
 enum Language {
@@ -66,15 +66,19 @@ impl Schema {
             return Err(format!("the schema and its imports have {bytes} bytes, more than {SCHEMA_BYTES_MAX}"));
         }
         if files.is_json {
-            return Ok(Schema(Language::Json));
+            return Ok(Schema(Language::Json, Declared::default()));
         }
         let schema = without_mark(&files.schema);
         let imports = files.imports.iter().map(|(name, text)| (name.as_str(), without_mark(text)));
         // The schemas of Avro are JSON, and no `.proto` begins like that.
         if schema.trim_start().starts_with(['{', '[', '"']) {
-            Avro::parse(schema, imports).map(|avro| Schema(Language::Avro(avro)))
+            let avro = Avro::parse(schema, imports)?;
+            let declared = avro.declared();
+            Ok(Schema(Language::Avro(avro), declared))
         } else {
-            Protobuf::parse(schema, imports).map(|protobuf| Schema(Language::Protobuf(protobuf)))
+            let protobuf = Protobuf::parse(schema, imports)?;
+            let declared = protobuf.declared();
+            Ok(Schema(Language::Protobuf(protobuf), declared))
         }
     }
 }
@@ -161,6 +165,10 @@ impl Format {
         }
     }
 
+    pub(crate) fn is_registered(&self) -> bool {
+        matches!(self.schemas, Schemas::Registered(_))
+    }
+
     pub(crate) fn message<'p>(&self, payload: &'p [u8]) -> Result<Message<'p>, Unresolved> {
         let ignores_unknown_fields = self.ignores_unknown_fields;
         let registry = match &self.schemas {
@@ -186,6 +194,10 @@ impl Format {
 }
 
 impl Message<'_> {
+    pub fn declared(&self) -> &Declared {
+        &self.schema.1
+    }
+
     pub fn is_json(&self) -> bool {
         matches!(self.schema.0, Language::Json)
     }

@@ -3,6 +3,7 @@
 //! An element of a payload is an object at its top level, or an item of the list there. [`element`] looks for keys that
 //! identify a known format, unwraps the event, and reads the rest as an object of any depth.
 
+mod connect;
 mod envelope;
 mod object;
 mod opcua;
@@ -15,13 +16,14 @@ mod telegraf;
 
 use std::borrow::Cow;
 
+pub(super) use connect::open as open_connect;
 pub(super) use envelope::may_be_event;
 pub use paths::{NamePart, Paths};
-pub(super) use samples::is_value_key;
+pub(super) use samples::{is_name_key, is_value_key};
 pub(super) use telegraf::Series;
 
 use crate::{
-    PayloadError,
+    Delivery, PayloadError,
     row::Field,
     sheet::{Output, Sheet},
     tape::View,
@@ -80,7 +82,19 @@ pub(super) fn is_one_record(list: View<'_>, has_device: bool) -> bool {
 
 /// Reads an element and writes its events.
 pub(super) fn element<'t>(view: View<'t>, sheet: &mut Sheet<'t>, out: &mut Output<'_>) -> Result<(), PayloadError> {
-    if let Some(paths) = sheet.delivery().paths {
+    let delivery = sheet.delivery();
+    if let Some((payload, declared)) =
+        connect::open(view).filter(|_| !delivery.paths.is_some_and(Paths::lead_into_payload))
+    {
+        let delivery = Delivery { declared: Some(&declared), ..*delivery };
+        return match payload.field() {
+            Some(value) if delivery.paths.is_none() && delivery.metric.is_some() => {
+                crate::single::write(value, "", &mut Sheet::new(&delivery), out)
+            }
+            _ => element(payload, &mut Sheet::new(&delivery), out),
+        };
+    }
+    if let Some(paths) = delivery.paths {
         return paths.read(view, sheet.delivery(), out);
     }
     if senml::is_pack(view) {
@@ -103,8 +117,12 @@ fn read<'t>(view: View<'t>, frame: Frame<'t>, sheet: &mut Sheet<'t>, out: &mut O
     if !view.is_object() {
         return Err(PayloadError::malformed("this is neither an object nor a list of objects"));
     }
+    let delivery = sheet.delivery();
+    // A message is no vendor's if unwrapping it would rename or drop a metric that its device declares.
+    let declared = || declared_in(view, &frame, delivery);
     for (key, value) in view.entries() {
         match key {
+            "fields" if declared().any(|name| name.starts_with("fields.")) => {}
             "Messages" if opcua::is_message(view) => return opcua::read(view, value, frame, sheet, out),
             "fields" if telegraf::is_metric(view) => return telegraf::read(view, frame, sheet, out),
             "metrics" if value.items().next().is_some_and(telegraf::is_metric) => {
@@ -113,7 +131,10 @@ fn read<'t>(view: View<'t>, frame: Frame<'t>, sheet: &mut Sheet<'t>, out: &mut O
             "measurements" if series::is_message(view) => return series::read(view, value, frame, sheet, out),
             _ => {}
         }
-        if let Some((event, frame)) = envelope::open(key, view, frame) {
+        let has_schema = delivery.declared.is_some();
+        if let Some((event, frame)) = envelope::open(key, view, frame, has_schema)
+            .filter(|(event, _)| declared().all(|name| event.path(name).is_some()))
+        {
             return read(event, frame, sheet, out);
         }
     }
@@ -123,4 +144,13 @@ fn read<'t>(view: View<'t>, frame: Frame<'t>, sheet: &mut Sheet<'t>, out: &mut O
         });
     }
     object::read(view, frame, sheet, out)
+}
+
+/// The metrics that the device of a message declares, and that the message has under just these names.
+fn declared_in<'t>(message: View<'t>, frame: &Frame<'t>, delivery: &'t Delivery<'t>) -> impl Iterator<Item = &'t str> {
+    let named = || frame.device.or_else(|| message.get("device").or_else(|| message.get("device_id"))?.field());
+    let device = delivery.device.map(Cow::Borrowed).or_else(|| name_in(named()?));
+    let metrics = device.map(|device| delivery.conventions.description(&device).metrics.keys());
+    let names = metrics.into_iter().flatten().map(String::as_str);
+    names.filter(move |name| message.path(name).is_some_and(|value| value.field().is_some()))
 }

@@ -17,15 +17,18 @@
 //! Both paths give the same events for the same payload. Each element of a payload is checked separately: valid ones
 //! stay in the decoder, the others are returned with their reason and place.
 
+mod address;
 mod block;
 mod by_schema;
 mod cbor;
 mod conventions;
+mod declared;
 mod documents;
 pub mod formats;
 mod forms;
 pub mod guesses;
 mod json;
+pub mod keys;
 mod lenient;
 mod lines;
 mod msgpack;
@@ -51,8 +54,10 @@ mod time;
 mod unit;
 mod unpack;
 
+pub use address::Address;
 use bytes::Bytes;
 pub use conventions::Conventions;
+pub use declared::Declared;
 use documents::Documents;
 pub use forms::{NamePart, Paths};
 pub use lines::Precision;
@@ -64,7 +69,7 @@ use millpond_core::{
 };
 pub use quality::of_text as quality_of_text;
 pub use reading::{Datum, Reading};
-pub use remembered::Remembered;
+pub use remembered::{MessageOrigin, Remembered};
 use row::{Leave, Rows};
 pub use shown::{Shown, in_base64, shown};
 pub use time::Zone;
@@ -114,6 +119,8 @@ pub struct Delivery<'a> {
     pub precision: Option<Precision>,
     /// The device of lines that name none.
     pub database: Option<&'a str>,
+    /// What the schema of the payload says, if it has one.
+    pub declared: Option<&'a Declared>,
     pub conventions: &'a Conventions,
 }
 
@@ -131,8 +138,14 @@ impl<'a> Delivery<'a> {
             is_lines: false,
             precision: None,
             database: None,
+            declared: None,
             conventions,
         }
+    }
+
+    /// The value of a field that the payload's schema declares as a time.
+    fn declared_time(&self, key: &str, value: tape::View<'_>) -> Option<time::Moment> {
+        self.declared?.time(key, value.field()?)
     }
 
     /// The format that the topic or URL names, or else the type of its device, unless the sender has said what it sends.
@@ -179,7 +192,7 @@ pub struct Rejected {
     pub payload: Vec<u8>,
     /// Number of events in it. It is more than one when a payload has many rejected events.
     pub events: usize,
-    /// A [`Remembered`], if this is the payload as it arrived.
+    /// A [`Remembered`], or empty.
     pub remembered: String,
 }
 
@@ -187,6 +200,13 @@ impl Rejected {
     /// One event, in an unknown format.
     pub fn new(error: PayloadError, payload: Vec<u8>) -> Rejected {
         Rejected { error, format: PayloadFormat::Unknown, payload, events: 1, remembered: String::new() }
+    }
+
+    /// Notes the message of which it is a part.
+    #[must_use]
+    pub fn of_message(self, origin: &MessageOrigin) -> Rejected {
+        let remembered = Remembered::parse(&self.remembered).expect("a decoder has written it");
+        Rejected { remembered: remembered.with_origin(origin).text(), ..self }
     }
 }
 
@@ -207,7 +227,7 @@ impl PayloadDecoder {
             // Nothing was decoded, or the rejected part cannot be cut out: the payload is stored as it arrived.
             only.format = delivery.format;
             only.payload = payload.to_vec();
-            only.remembered = Remembered::text_of(delivery);
+            only.remembered = Remembered::of(delivery).text();
         }
         decoded
     }

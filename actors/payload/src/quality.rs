@@ -14,6 +14,11 @@ pub(super) fn of_word(word: &str) -> Option<Quality> {
         ("invalid", Quality::Bad),
         ("error", Quality::Bad),
     ];
+    // The values of an enum of Protobuf begin with its name.
+    let word = word.rsplit_once("QUALITY_").map_or(word, |(_, rest)| rest);
+    if word == "UNSPECIFIED" {
+        return Some(Quality::Good);
+    }
     let begins = |start: &str| word.get(..start.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(start));
     WORDS.into_iter().find(|(start, _)| begins(start)).map(|(_, quality)| quality)
 }
@@ -22,6 +27,7 @@ pub(super) fn of_word(word: &str) -> Option<Quality> {
 pub fn of_text(text: &str) -> Option<Quality> {
     const BAD: [&str; 9] =
         ["fail", "fault", "connect", "comm", "timeout", "stale", "offline", "out of service", "schlecht"];
+    let of_enum = of_word(text);
     let text = text.trim().to_lowercase();
     let code = text.strip_prefix("0x").map_or_else(|| text.parse(), |digits| i64::from_str_radix(digits, 16));
     match text.as_str() {
@@ -30,6 +36,7 @@ pub fn of_text(text: &str) -> Option<Quality> {
         _ => code
             .ok()
             .map(of_code)
+            .or(of_enum)
             .or_else(|| of_word(&text))
             .or_else(|| BAD.iter().any(|word| text.contains(word)).then_some(Quality::Bad)),
     }

@@ -236,7 +236,10 @@ impl<'a> Rows<'a> {
             Field::Time(at) => Some(at),
             Field::Text(text) if self.is_local && !text.ends_with('Z') => None,
             Field::Text(text) => text.parse().ok(),
-            number => time::of_number(number),
+            number => match self.delivery.declared.and_then(|declared| declared.time("ts", number)) {
+                Some(moment) => moment.at(|| None),
+                None => time::of_number(number),
+            },
         };
         self.builder.time(time.filter(|time| *time != UNTIMED).ok_or(Leave)?);
         Ok(())

@@ -13,7 +13,7 @@ use millpond_core::{
     admission::INTEGRITY_HASH,
     batch::{BatchBuilder, UNTIMED},
     dead_letter::Reason,
-    description,
+    description::{self, MetricDescription},
     limits::{EVENTS_PER_BATCH_MAX, METRICS_PER_EVENT_MAX, SHAPES_PER_PAYLOAD_MAX, VALUE_BYTES_MAX},
     time::Timestamp,
     value::{Quality, Value},
@@ -33,6 +33,8 @@ use crate::{
 
 /// The texts of the usual envelope that stay metrics when it has a list of named values.
 const OF_ENVELOPE: [&str; 2] = ["region", INTEGRITY_HASH];
+
+static NO_METRICS: BTreeMap<String, MetricDescription> = BTreeMap::new();
 
 /// The destination for the events of one payload.
 #[derive(Debug)]
@@ -67,6 +69,8 @@ pub(super) struct Sheet<'t> {
     delivery: &'t Delivery<'t>,
     device: Cow<'t, str>,
     zone: Option<Option<Zone>>,
+    /// The metrics that the schema or the machine of the device declares.
+    declared: &'t BTreeMap<String, MetricDescription>,
     /// The time of cells without their own.
     pub time: Timestamp,
     pub quality: Quality,
@@ -133,6 +137,7 @@ impl<'t> Sheet<'t> {
             delivery,
             device: Cow::Borrowed(""),
             zone: None,
+            declared: &NO_METRICS,
             time: UNTIMED,
             quality: Quality::Good,
             seq: None,
@@ -169,12 +174,37 @@ impl<'t> Sheet<'t> {
         };
         if self.device != before {
             self.zone = None;
+            self.declared = &self.delivery.conventions.description(&self.device).metrics;
         }
         Ok(())
     }
 
     pub fn device(&self) -> &str {
         &self.device
+    }
+
+    /// Whether the device declares the metric that a key below `path` would become without any guess.
+    pub fn declares(&self, path: &str, key: &str) -> bool {
+        match path {
+            _ if self.declared.is_empty() => false,
+            "" => self.declared.contains_key(key),
+            _ => self.declared.contains_key(&format!("{path}.{key}")),
+        }
+    }
+
+    pub fn has_declarations(&self) -> bool {
+        !self.declared.is_empty()
+    }
+
+    /// Whether it [declares](Self::declares) the metric of any key of an object.
+    pub fn declares_any(&self, path: &str, object: View<'_>) -> bool {
+        !self.declared.is_empty() && object.entries().any(|(key, _)| self.declares(path, key))
+    }
+
+    /// Whether a text stays one because the payload's schema says so. What the device declares takes precedence.
+    pub fn has_typed_text(&self, metric: &str) -> bool {
+        let of_device = || self.declared.get(metric).and_then(|metric| metric.quoted);
+        self.delivery.declared.is_some() && of_device() != Some(description::Quoted::Number)
     }
 
     pub fn delivery(&self) -> &'t Delivery<'t> {
@@ -251,7 +281,8 @@ impl<'t> Sheet<'t> {
             Held::Copied(range) => &self.names[range.start as usize..range.end as usize],
             Held::Field(_) | Held::Declared(_) => return false,
         };
-        number::is_missing(text) && !self.delivery.conventions.is_text(&self.device, &self.names[start..])
+        let name = &self.names[start..];
+        number::is_missing(text) && !self.has_typed_text(name) && !self.delivery.conventions.is_text(&self.device, name)
     }
 
     /// The value in the unit of the schema, if that is another one and the value can be converted.
@@ -324,9 +355,14 @@ impl<'t> Sheet<'t> {
         }
         self.check_series(&mut out.series_keys)?;
         if self.has_samples {
-            // Texts next to the list describe the message, and so does the sequence number.
+            // Texts next to the list describe the message, and so does the sequence number. Declared ones stay.
             let names = &self.names;
-            let is_kept = |cell: &Cell<'_>| OF_ENVELOPE.contains(&cell.name_in(names));
+            let has_schema = self.delivery.declared.is_some();
+            let declared = self.declared;
+            let is_kept = |cell: &Cell<'_>| {
+                let name = cell.name_in(names);
+                has_schema || OF_ENVELOPE.contains(&name) || declared.contains_key(name)
+            };
             self.cells.retain(|cell| cell.own.is_sample || !cell.value.is_text() || is_kept(cell));
             self.seq = None;
         }
@@ -455,7 +491,13 @@ impl Event<'_, '_, '_> {
     fn meant<'v>(&self, name: &str, value: Field<'v>) -> Field<'v> {
         let Sheet { delivery, device, .. } = self.sheet;
         let is_number = |digits| delivery.conventions.quoted(device, name, digits) == description::Quoted::Number;
+        if let (Field::Text(text), Some(declared)) = (value, delivery.declared)
+            && let Some(number) = declared.decimal(name, text)
+        {
+            return number;
+        }
         match value {
+            Field::Text(_) if self.sheet.has_typed_text(name) => value,
             Field::Text(text) if number::may_be(text) => match number::quoted(text) {
                 Quoted::Number(number) if is_number(text) => number,
                 _ => value,

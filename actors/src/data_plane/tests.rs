@@ -411,7 +411,7 @@ async fn dead_letters_are_replayed_when_they_pass() {
     let letters = node.dead_letters(asked).await.expect("dead letters");
     assert_eq!(letters.len(), 1);
     assert_eq!(letters[0].decoded.as_deref(), Some(r#"{"device":"d","ts":"2200-01-01T00:00:00.000Z","v":1}"#));
-    let outcome = node.replay_dead_letters(Replay::default(), &|_, _| true).await.expect("an outcome");
+    let outcome = node.replay_dead_letters(Replay::default(), &|_, _| true, None).await.expect("an outcome");
     assert_eq!((outcome.tried, outcome.replayed), (1, 0), "it is still in the future");
     assert_eq!(node.dead_letters(dead_letters()).await.expect("dead letters").len(), 1, "it stays");
     node.stop().await;

@@ -14,6 +14,7 @@
 //!
 //! The mesh applies definitions and trust itself. Device types also [make](made) entries for their machines.
 
+mod addresses;
 mod affected;
 mod binding;
 mod change;
@@ -42,11 +43,13 @@ use millpond_api::{
     calls::{Call, Handlers},
     configuration::{self as api, Applied, Change, Changes, ConfigurationApi, History, Provenance, Reloaded, Restore},
     definitions::DefinitionApi,
+    ingest::IngestApi,
     peers::PeerApi,
 };
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::{
     backoff::Backoff,
+    dead_letter::DeadLetter,
     definitions::{self, DefinitionKind},
     time::Span,
 };
@@ -56,6 +59,7 @@ use millpond_mesh::{
     mesh::DefinitionEdits,
     shared::{self, QUARANTINE},
 };
+use millpond_payload::{Address, MessageOrigin};
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning},
@@ -373,6 +377,11 @@ impl State {
 
 #[boxed_async]
 impl ConfigurationApi for Configuration {
+    async fn address_of(&self, letter: &DeadLetter, origin: &MessageOrigin) -> Option<Arc<Address>> {
+        let merged = self.state.lock().await.merged.clone();
+        addresses::of(&merged.config, letter, origin, &self.plane.conventions()).await
+    }
+
     async fn entries(&self, kind: Option<&str>) -> Result<api::Entries, ApiError> {
         kind.map(change::known_kind).transpose()?;
         let site = self.site().await?;

@@ -16,7 +16,9 @@ use crate::{
     login, within,
 };
 
-const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// A broker sends its first batch whole. It has accepted that in one request, which `socket.request.max.bytes` limits to
+/// 100 MiB by default.
+const RESPONSE_BYTES_MAX: usize = 101 << 20;
 const SCRAM_FAILED: &str = "the login with scram-sha-256 failed (hint: use kafka+tls://, or set `sasl`; `plain` without TLS \
                             sends the password in the clear)";
 
@@ -85,7 +87,7 @@ impl Connection {
         let length = self.stream.read_u32().await.context("the broker closed the connection")? as usize;
         ensure!(
             length <= RESPONSE_BYTES_MAX,
-            "the server is not Kafka, or it requires kafka+tls://, or a batch exceeds 16 MiB"
+            "the server is not Kafka, or it requires kafka+tls://, or a batch exceeds 100 MiB"
         );
         let mut bytes = vec![0; length];
         self.stream.read_exact(&mut bytes).await?;

@@ -18,7 +18,7 @@ use millpond_core::{
 };
 use millpond_gateway::mqtt::Address;
 use millpond_payload::{
-    Conventions, Datum, Decoded, Delivery, Inbound, PayloadDecoder, PayloadError, Reading, Rejected,
+    Conventions, Datum, Decoded, Delivery, Inbound, MessageOrigin, PayloadDecoder, PayloadError, Reading, Rejected,
 };
 use parking_lot::Mutex;
 use prometheus::IntCounter;
@@ -212,7 +212,12 @@ impl Intake {
 
     /// Returns the problem of a payload from which nothing could be read.
     pub async fn payload(&mut self, payload: &Bytes, address: &Arc<Address>) -> Result<Option<String>> {
-        self.decode(payload, address, None).await
+        self.decode(payload, address, None, &|| None).await
+    }
+
+    /// The same for a message of another broker.
+    pub async fn message(&mut self, topic: &str, payload: &Bytes, address: &Arc<Address>) -> Result<()> {
+        self.decode(payload, address, None, &|| Some(MessageOrigin::of_source(topic, None, None))).await.map(drop)
     }
 
     /// The same for a record of a log. Its dead letters name its `place`. Do not mix it with [`payload`](Self::payload).
@@ -222,10 +227,11 @@ impl Intake {
         address: &Arc<Address>,
         dating: Dating,
         place: &(dyn Display + Sync),
+        origin: &(dyn Fn() -> MessageOrigin + Sync),
     ) -> Result<TimedBy> {
         let known = self.dead_letters.len();
         let decoded = self.unsubmitted.len();
-        self.decode(payload, address, Some(dating)).await?;
+        self.decode(payload, address, Some(dating), &|| Some(origin())).await?;
         for letter in &mut self.dead_letters[known..] {
             letter.detail = format!("{place}: {}", letter.detail);
         }
@@ -241,6 +247,7 @@ impl Intake {
         payload: &Bytes,
         address: &Arc<Address>,
         dating: Option<Dating>,
+        origin: &(dyn Fn() -> Option<MessageOrigin> + Sync),
     ) -> Result<Option<String>> {
         let device = address.device.as_deref().unwrap_or_default();
         if payload.len() > PAYLOAD_BYTES_MAX {
@@ -270,7 +277,10 @@ impl Intake {
         }
         self.unsubmitted.push(received);
         let problem = decoded.rejected.first().filter(|_| decoded.rows == 0).map(|first| first.error.to_string());
-        decoded.rejected.into_iter().for_each(|rejected| self.keep(device, rejected));
+        for rejected in decoded.rejected {
+            let rejected = origin().iter().fold(rejected, Rejected::of_message);
+            self.keep(device, rejected);
+        }
         Ok(problem)
     }
 
@@ -280,7 +290,7 @@ impl Intake {
         self.keep(device, Rejected::new(error, payload));
     }
 
-    fn keep(&mut self, device: &str, rejected: Rejected) {
+    pub fn keep(&mut self, device: &str, rejected: Rejected) {
         let item = if device.is_empty() { "messages" } else { device };
         self.account.lock().fails(&self.node.env, item, &rejected.error.detail, true);
         self.add_letter(device, rejected);

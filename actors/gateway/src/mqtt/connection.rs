@@ -438,6 +438,7 @@ impl Connection {
         let sender = self.source.sender.clone().filter(|_| !self.chunk.is_resent);
         let arrival = Arrival {
             source: Source { sender, ..self.source.clone() },
+            client: Some(&self.client_id),
             keeper: self.chunk.comes_again.then(|| self.keeper.clone()),
             received: self.server.env.wall(),
             conventions: &self.server.node.ingest.conventions(),

@@ -11,7 +11,8 @@ use millpond_core::{
     trace::TraceContext,
 };
 use millpond_payload::{
-    Conventions, Decoded, Delivery, PayloadDecoder, PayloadError, Rejected, formats::Unfetched, names::Undecided,
+    Conventions, Decoded, Delivery, MessageOrigin, PayloadDecoder, PayloadError, Rejected, formats::Unfetched,
+    names::Undecided,
 };
 use tokio::sync::oneshot;
 
@@ -103,6 +104,8 @@ pub(super) struct Ingest {
 /// What the payloads of a chunk have in common.
 pub(super) struct Arrival<'a> {
     pub source: Source,
+    /// The identifier of the client, unless the broker publishes for it.
+    pub client: Option<&'a str>,
     pub keeper: Option<Keeper>,
     pub received: Timestamp,
     pub conventions: &'a Conventions,
@@ -134,7 +137,7 @@ impl Ingest {
     pub(super) fn submission(
         &mut self,
         held: &[Held],
-        Arrival { source, keeper, received, conventions, untimed }: Arrival<'_>,
+        Arrival { source, client, keeper, received, conventions, untimed }: Arrival<'_>,
     ) -> Result<(Submission, oneshot::Receiver<Receipt>), Needs> {
         let decoder = self.decoder.get_or_insert_with(|| Box::new(PayloadDecoder::new()));
         let (mut dead_letters, mut traces) = (Vec::new(), Vec::new());
@@ -163,7 +166,11 @@ impl Ingest {
             if !decoded.unused_times.is_empty() {
                 untimed.add(topic, decoded.unused_times, received);
             }
-            dead_letters.extend(decoded.rejected.into_iter().map(
+            let with_origin = |rejected: Rejected| match client {
+                Some(client) => rejected.of_message(&MessageOrigin::of_client(topic, client)),
+                None => rejected,
+            };
+            dead_letters.extend(decoded.rejected.into_iter().map(with_origin).map(
                 |Rejected { error, format, payload, remembered, .. }| DeadLetter {
                     received,
                     reason: error.reason,

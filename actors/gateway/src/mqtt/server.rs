@@ -212,8 +212,14 @@ impl Server {
         let (received, conventions) = (self.env.wall(), self.node.ingest.conventions());
         let (submission, receipt) = loop {
             let untimed = &self.broker.untimed;
-            let arrival =
-                Arrival { source: source.clone(), keeper: None, received, conventions: &conventions, untimed };
+            let arrival = Arrival {
+                source: source.clone(),
+                client: None,
+                keeper: None,
+                received,
+                conventions: &conventions,
+                untimed,
+            };
             match ingest.submission(&held, arrival) {
                 Ok(decoded) => break decoded,
                 Err(needs) if needs.meet(&*self.node.ingest).await.is_ok() => {}

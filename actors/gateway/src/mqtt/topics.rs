@@ -7,8 +7,9 @@ mod proposal;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{problem::SpecProblem, time::Timestamp, zone};
-use millpond_payload::{Conventions, Delivery, Paths, Zone};
+use millpond_core::{problem::SpecProblem, zone};
+pub use millpond_payload::Address;
+use millpond_payload::{Paths, Zone};
 use pattern::{Names, Pattern, Template};
 use preset::Preset;
 pub use preview::{PreviewedDevice, devices_of};
@@ -112,30 +113,6 @@ impl TopicSettings {
     }
 }
 
-/// What a topic determines about its messages.
-#[derive(Clone, Debug, Default)]
-pub struct Address {
-    /// `None` when each event names its device.
-    pub device: Option<Box<str>>,
-    pub metric: Option<Box<str>>,
-    pub zone: Option<Zone>,
-    pub paths: Option<Box<Paths>>,
-    pub format: Option<Box<str>>,
-}
-
-impl Address {
-    pub fn applied_to<'a>(&'a self, delivery: Delivery<'a>) -> Delivery<'a> {
-        let (device, metric) = (self.device.as_deref(), self.metric.as_deref());
-        let format_name = self.format.as_deref();
-        Delivery { device, metric, format_name, zone: self.zone.as_ref(), paths: self.paths.as_deref(), ..delivery }
-    }
-
-    /// Whether an empty payload is an event: in Protobuf, it is a message of zeros.
-    pub fn takes_empty(&self, conventions: &Conventions) -> bool {
-        self.applied_to(Delivery::new(conventions, Timestamp::MIN)).declared_format().is_some()
-    }
-}
-
 /// The compiled entries of the configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Topics {
@@ -230,6 +207,15 @@ impl Topics {
             Route::Many => self.telemetry_address(topic, None),
             Route::Reported(_) | Route::Answered(..) | Route::Firmware(_) => None,
         }
+    }
+
+    /// The address of a message with events on any topic, also on one that needs no entry.
+    pub fn address_of_events(&self, topic: &str, user: &str, client: &str) -> Option<Arc<Address>> {
+        self.address_of_any(topic, user, client).or_else(|| match route(topic) {
+            Route::Device(device) => Some(Arc::new(Address { device: Some(device.into()), ..Address::default() })),
+            Route::Many => Some(Arc::default()),
+            _ => None,
+        })
     }
 
     /// For a topic of telemetry, if an entry says where its time is, or which format it has. `device` is the one in the topic.

@@ -150,9 +150,8 @@ async fn replay(
         Resubmission { format, ids: ids.map(|ids| ids.into_iter().map(|id| tagged(&me, id)).collect()), reason };
     let mut all = replay_here(call.server(), &wanted).await?;
     let answers = call.server().ask_peers(peers::REPLAY, &wanted).await?;
-    for (_, Replayed { events, remaining, replayed, tried }) in &answers.given {
-        (all.events, all.remaining) = (all.events + events, all.remaining + remaining);
-        (all.replayed, all.tried) = (all.replayed + replayed, all.tried + tried);
+    for (_, theirs) in &answers.given {
+        all += *theirs;
     }
     Ok(ReplayedInSite { replayed: all, warnings: answers.warnings("dead letters") })
 }
@@ -164,7 +163,7 @@ pub(crate) async fn replay_here(server: &Server, wanted: &Resubmission) -> Resul
     };
     let may_send = |letter: &_, device: &_| may_replay(&server.auth, letter, device);
     let wanted = Replay { format: wanted.format.clone(), ids: wanted.ids.as_ref().map(numbers), reason: wanted.reason };
-    server.node.dead_letters.replay_dead_letters(wanted, &may_send).await
+    server.node.dead_letters.replay_dead_letters(wanted, &may_send, Some(&*server.node.configuration)).await
 }
 
 pub(super) fn routes() -> Vec<Route> {

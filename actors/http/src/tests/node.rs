@@ -343,6 +343,7 @@ impl DeadLetterApi for MemoryBackend {
         &self,
         wanted: Replay,
         _: millpond_api::dead_letters::MaySend<'_>,
+        _: Option<&dyn ConfigurationApi>,
     ) -> Result<Replayed, ApiError> {
         let Replay { ids, reason, .. } = wanted;
         self.called(format!("replay {ids:?} {reason:?}"));

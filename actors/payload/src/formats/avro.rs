@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
+use crate::declared::{Declared, FieldType};
+
 #[derive(Debug, Default)]
 pub struct Avro {
     types: Vec<Type>,
@@ -48,6 +50,7 @@ struct Member {
     name: String,
     of: usize,
     has_default: bool,
+    declared: FieldType,
 }
 
 #[derive(Default)]
@@ -68,6 +71,12 @@ impl Avro {
             Some(at) => Err(format!("the type `{}` is not declared (hint: add its file to `imports`)", avro.names[at])),
             None => Ok(avro),
         }
+    }
+
+    pub fn declared(&self) -> Declared {
+        let records =
+            self.types.iter().filter_map(|of| if let Type::Record(members) = of { Some(members) } else { None });
+        Declared::of(records.flatten().map(|member| (member.name.as_str(), member.declared)))
     }
 
     pub fn is_record(&self) -> bool {
@@ -142,7 +151,8 @@ impl Parser {
                 return Err(format!("two fields are named `{name}`"));
             }
             let of = self.schema(&field["type"], namespace).map_err(|why| format!("field `{name}`: {why}"))?;
-            members.push(Member { name: name.to_owned(), of, has_default: field.get("default").is_some() });
+            let has_default = field.get("default").is_some();
+            members.push(Member { name: name.to_owned(), of, has_default, declared: field_type(&field["type"]) });
         }
         Ok(members)
     }
@@ -177,6 +187,21 @@ fn whole_name(name: &str, namespace: &str) -> Result<String, String> {
         return Err(format!("a name has more than {BYTES_MAX} bytes"));
     }
     Ok(if name.contains('.') || namespace.is_empty() { name.to_owned() } else { format!("{namespace}.{name}") })
+}
+
+/// A union counts as its branch, if it has just one besides `null`.
+fn field_type(json: &Json) -> FieldType {
+    if let Json::Array(branches) = json {
+        let mut others = branches.iter().filter(|branch| *branch != "null");
+        return others.next().filter(|_| others.next().is_none()).map_or(FieldType::Plain, field_type);
+    }
+    match json["logicalType"].as_str().filter(|_| json["type"] == "long") {
+        Some("timestamp-millis") => FieldType::Counted(1_000_000),
+        Some("timestamp-micros") => FieldType::Counted(1_000),
+        Some("timestamp-nanos") => FieldType::Counted(1),
+        Some("local-timestamp-millis" | "local-timestamp-micros" | "local-timestamp-nanos") => FieldType::Dated,
+        _ => FieldType::Plain,
+    }
 }
 
 fn scale_of(json: &Json) -> Option<u64> {

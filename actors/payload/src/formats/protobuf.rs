@@ -17,9 +17,17 @@ use prost_types::{
 
 pub use self::read::Scratch;
 use self::wire::Wire;
+use crate::{
+    declared::{Declared, FieldType},
+    forms,
+};
 
-/// The types that every `.proto` can use without their files.
-const WELL_KNOWN: &str = include_str!("protobuf/well_known.proto");
+/// The types that every `.proto` can use without their files. A schema registry lists no references for them.
+const BUILT_IN: [&str; 3] = [
+    include_str!("protobuf/well_known.proto"),
+    include_str!("protobuf/common_types.proto"),
+    include_str!("protobuf/registry_types.proto"),
+];
 const WELL_KNOWN_PACKAGE: &str = "google.protobuf.";
 /// The parser calls itself for each level of brackets.
 const BRACKETS_MAX: usize = 64;
@@ -58,12 +66,16 @@ enum Form {
     Time,
     /// Its seconds.
     Duration,
+    /// A number, of digits as text, or of digits as bytes and a scale.
+    Decimal,
 }
 
 #[derive(Debug)]
 struct Member {
     number: u32,
     name: String,
+    /// It is one of several types for the value of a named value, and is given out as `value`.
+    is_value: bool,
     kind: Kind,
     wire: Wire,
     /// As the schema writes it.
@@ -99,26 +111,36 @@ struct Enum {
 
 /// The declarations of all files, before the types of their fields are looked up.
 #[derive(Default)]
-struct Declared<'f> {
+struct Declarations<'f> {
     schema: Protobuf,
     kinds: BTreeMap<String, Kind>,
-    /// By the position of the message: its fields, and whether its file is of proto3.
-    fields: Vec<(&'f [FieldDescriptorProto], bool)>,
+    /// By position: each message, and whether its file is of proto3.
+    messages: Vec<(&'f DescriptorProto, bool)>,
 }
 
 impl Protobuf {
     pub fn parse<'t>(schema: &str, imports: impl Iterator<Item = (&'t str, &'t str)>) -> Result<Protobuf, String> {
         let own = parsed("schema", schema)?;
-        let mut others = vec![parsed("well_known.proto", WELL_KNOWN)?];
+        let mut others = BUILT_IN.iter().map(|text| parsed("a built-in file", text)).collect::<Result<Vec<_>, _>>()?;
         for (name, text) in imports {
             others.push(parsed(name, text)?);
         }
-        let mut declared = Declared::default();
+        let mut declared = Declarations::default();
         for file in &others {
             declared.file(file);
         }
         declared.schema.top = declared.file(&own);
         declared.resolved()
+    }
+
+    pub fn declared(&self) -> Declared {
+        let is_built_in =
+            |message: &&Message| ["google.", "confluent."].iter().any(|package| message.name.starts_with(package));
+        let members = self.messages.iter().filter(|message| !is_built_in(message)).flat_map(|message| &message.members);
+        Declared::of(members.map(|member| {
+            let is_time = matches!(member.kind, Kind::Message(at) if self.messages[at].form == Form::Time);
+            (member.key(), if is_time { FieldType::Dated } else { FieldType::Plain })
+        }))
     }
 
     /// That of the message with this name, which may lack its package. Without a name, that of the only one at the top that no
@@ -197,6 +219,10 @@ impl Message {
 }
 
 impl Member {
+    fn key(&self) -> &str {
+        if self.is_value { "value" } else { &self.name }
+    }
+
     fn why_missing(&self) -> String {
         match self.type_name.as_str() {
             "group" => "groups are not supported".into(),
@@ -228,7 +254,7 @@ fn within(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }
 
-impl<'f> Declared<'f> {
+impl<'f> Declarations<'f> {
     /// Returns the positions of the messages at its top.
     fn file(&mut self, file: &'f FileDescriptorProto) -> Vec<usize> {
         self.declare(file.package(), &file.message_type, &file.enum_type, file.syntax() == "proto3")
@@ -257,15 +283,16 @@ impl<'f> Declared<'f> {
             positions.push(self.schema.messages.len());
             self.kinds.insert(name.clone(), Kind::Message(self.schema.messages.len()));
             self.schema.messages.push(Message { name, members: Vec::new(), reserved, nested, form });
-            self.fields.push((&declared.field, is_proto3));
+            self.messages.push((declared, is_proto3));
         }
         positions
     }
 
     fn resolved(mut self) -> Result<Protobuf, String> {
-        for (at, (fields, is_proto3)) in self.fields.iter().enumerate() {
+        for (at, (declared, is_proto3)) in self.messages.iter().enumerate() {
             let scope = &self.schema.messages[at].name;
-            let mut members = Vec::from_iter(fields.iter().map(|field| self.member(scope, field, *is_proto3)));
+            let mut members = Vec::from_iter(declared.field.iter().map(|field| self.member(scope, field, *is_proto3)));
+            mark_values(declared, &mut members);
             members.sort_by_key(|member| member.number);
             if let Some(pair) = members.windows(2).find(|pair| pair[0].number == pair[1].number) {
                 return Err(format!("`{scope}` has two fields with the number {}", pair[0].number));
@@ -297,7 +324,16 @@ impl<'f> Declared<'f> {
         };
         let choice = field.oneof_index.and_then(|index| 1_u64.checked_shl(index as u32)).unwrap_or(0);
         let wire = Wire::of(kind);
-        Member { number: field.number() as u32, name: field.name().to_owned(), kind, wire, type_name, label, choice }
+        Member {
+            number: field.number() as u32,
+            name: field.name().to_owned(),
+            is_value: false,
+            kind,
+            wire,
+            type_name,
+            label,
+            choice,
+        }
     }
 
     /// A name is looked up from the innermost scope outwards.
@@ -317,9 +353,27 @@ impl<'f> Declared<'f> {
     }
 }
 
+/// Marks the `oneof` of a message that is a name with a value of one of several types.
+fn mark_values(declared: &DescriptorProto, members: &mut [Member]) {
+    let is_name = |member: &Member| member.choice == 0 && forms::is_name_key(&member.name);
+    if !members.iter().any(is_name) || members.iter().any(|member| forms::is_value_key(&member.name)) {
+        return;
+    }
+    for (index, oneof) in declared.oneof_decl.iter().enumerate().take(u64::BITS as usize) {
+        let mut choices = Vec::from_iter(members.iter_mut().filter(|member| member.choice == 1 << index));
+        let is_typed_value =
+            |member: &&mut Member| ["value", "val"].iter().any(|word| member.name.to_lowercase().ends_with(word));
+        if choices.len() > 1 && (forms::is_value_key(oneof.name()) || choices.iter().all(is_typed_value)) {
+            choices.iter_mut().for_each(|member| member.is_value = true);
+            return;
+        }
+    }
+}
+
 fn form_of(name: &str, declared: &DescriptorProto) -> Form {
     match name.strip_prefix(WELL_KNOWN_PACKAGE) {
         _ if declared.options.as_ref().is_some_and(|options| options.map_entry()) => Form::Entry,
+        None if name == "google.type.Decimal" || name == "confluent.type.Decimal" => Form::Decimal,
         Some("Timestamp") => Form::Time,
         Some("Duration") => Form::Duration,
         Some(name) if name == "Struct" || name.ends_with("Value") => Form::Bare,

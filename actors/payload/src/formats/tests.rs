@@ -1,4 +1,5 @@
 mod avro;
+mod declared;
 mod protobuf;
 mod registry;
 
@@ -87,8 +88,9 @@ fn a_dead_letter_is_read_later_as_its_topic_has_said() {
     let letter = PayloadDecoder::new().decode(&delivery, &b"\x0a\x02\x08\x05"[..].into()).rejected.remove(0);
     let after = with(&proto("message Row { int32 parts = 1; } repeated Row rows = 1;"));
     let remembered = Remembered::parse(&letter.remembered).unwrap();
-    assert_eq!(remembered.zone(), zone);
-    let again = remembered.applied_to(Delivery { format_name: None, ..of_press(&after) }, None);
+    let address = remembered.address(Some("press"));
+    assert_eq!(address.zone, zone);
+    let again = address.applied_to(Delivery::new(&after, RECEIVED));
     assert_eq!(decode_as(&again, letter.payload).0, ["press - - Good parts=F64(5.0)"]);
 }
 

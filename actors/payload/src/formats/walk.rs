@@ -210,3 +210,17 @@ pub fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], Misfit> {
 pub fn text(bytes: &[u8]) -> Result<&str, Misfit> {
     str::from_utf8(bytes).map_err(|_| Misfit::new("the text is not UTF-8"))
 }
+
+/// A decimal number of digits in two's complement, with the highest byte first. `scale` of them follow the point.
+pub fn decimal(bytes: &[u8], scale: i64) -> Result<Field<'static>, Misfit> {
+    let mut digits: i128 = if bytes.first().is_some_and(|first| *first >= 0x80) { -1 } else { 0 };
+    for byte in bytes {
+        let shifted = digits.checked_mul(256).ok_or_else(|| Misfit::new("the decimal has more than 38 digits"))?;
+        digits = shifted | i128::from(*byte);
+    }
+    if let (Ok(whole), 0) = (i64::try_from(digits), scale) {
+        return Ok(Field::Signed(whole));
+    }
+    let number = format!("{digits}e{}", scale.saturating_neg()).parse();
+    number.map(|number| finite(Field::Float(number))).map_err(|_| Misfit::new("this is no decimal"))
+}

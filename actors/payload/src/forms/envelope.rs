@@ -21,10 +21,12 @@ struct Envelope {
     time: &'static str,
     device: &'static str,
     scope: &'static str,
+    /// Its keys are common words. In a message with a schema they are fields like any other.
+    is_vague: bool,
 }
 
 const fn envelope(key: &'static str, with: &'static str, event: &'static str) -> Envelope {
-    Envelope { key, with, event, time: "", device: "", scope: "" }
+    Envelope { key, with, event, time: "", device: "", scope: "", is_vague: false }
 }
 
 const ENVELOPES: [Envelope; 17] = [
@@ -55,11 +57,15 @@ const ENVELOPES: [Envelope; 17] = [
         ..envelope("DevEUI_uplink", "DevEUI_uplink.payload", "DevEUI_uplink.payload")
     },
     // AWS IoT device shadow
-    Envelope { time: "timestamp", ..envelope("state", "state.reported", "state.reported") },
+    Envelope { time: "timestamp", is_vague: true, ..envelope("state", "state.reported", "state.reported") },
     // EnOS and other platforms whose devices call methods
-    Envelope { time: "params.time", ..envelope("params", "params.measurepoints", "params.measurepoints") },
+    Envelope {
+        time: "params.time",
+        is_vague: true,
+        ..envelope("params", "params.measurepoints", "params.measurepoints")
+    },
     // Shelly from its second generation on: JSON-RPC
-    Envelope { device: "src", ..envelope("params", "method", "params") },
+    Envelope { device: "src", is_vague: true, ..envelope("params", "method", "params") },
     // Azure IoT Hub, messages that were routed to storage
     Envelope {
         time: "EnqueuedTimeUtc",
@@ -82,8 +88,16 @@ const ENVELOPES: [Envelope; 17] = [
 const BESIDE_VALUES: [&str; 8] = ["node", "group", "errors", "metas", "GroupName", "MetaData", "ForceUpdate", "device"];
 
 /// The event in the wrapper that `key` of `view` identifies, and the wrapper's own data about it.
-pub(super) fn open<'t>(key: &str, view: View<'t>, around: Frame<'t>) -> Option<(View<'t>, Frame<'t>)> {
-    ENVELOPES.iter().filter(|envelope| envelope.key == key).find_map(|envelope| envelope.open(view, around))
+pub(super) fn open<'t>(
+    key: &str,
+    view: View<'t>,
+    around: Frame<'t>,
+    has_schema: bool,
+) -> Option<(View<'t>, Frame<'t>)> {
+    ENVELOPES
+        .iter()
+        .filter(|envelope| envelope.key == key && !(has_schema && envelope.is_vague))
+        .find_map(|envelope| envelope.open(view, around))
 }
 
 /// Whether an object with this key at the top of a payload may be part of a wrapper.

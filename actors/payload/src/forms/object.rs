@@ -34,12 +34,17 @@ pub(super) fn read<'t>(
     head.begin(frame, sheet)?;
     head.look_for_time(view, &frame, sheet);
     let mut path = Path::of(sheet);
-    match samples::of_record(view, path.base > 0) {
+    let is_named = path.base > 0;
+    match samples::of_record(view, is_named).filter(|sample| is_named || !sample.hides_declared(sheet)) {
         Some(sample) => sample.write(&mut path, sheet)?,
         None => {
-            let unit = samples::unit_of_record(view);
+            let unit = samples::unit_of_record(view).filter(|_| !sheet.declares(&path.name, "unit"));
             let is_unit = |value: View<'_>| unit.is_some_and(|unit| unit.position() == value.position());
-            for (key, value) in view.entries().filter(|(_, value)| !head.has_taken(*value) && !is_unit(*value)) {
+            for (key, value) in view.entries().filter(|(_, value)| !is_unit(*value)) {
+                let is_declared = || key != "ts" && !HEADS.contains(&key) && sheet.declares(&path.name, key);
+                if head.has_taken(value) && !is_declared() {
+                    continue;
+                }
                 sheet.unit = unit.filter(|_| samples::is_value_key(key)).and_then(View::text).unwrap_or_default();
                 below(key, value, &mut path, sheet)?;
             }
@@ -111,7 +116,7 @@ impl<'t> Head<'t> {
         for (key, value) in view.entries() {
             match key {
                 "ts" if frame.is_time_given => head.take(value, true),
-                "ts" => head.ts(value)?,
+                "ts" => head.ts(value, sheet.delivery().declared_time(key, value))?,
                 "device" | "device_id" => head.device(value, sheet)?,
                 "seq" => {
                     head.seq = match value.field() {
@@ -127,7 +132,8 @@ impl<'t> Head<'t> {
                 }
                 _ => {
                     if let Some(rank) = time::rank(key).filter(|rank| *rank < best.0)
-                        && let Some(moment) = time::of(key, value)
+                        && let Some(moment) =
+                            sheet.delivery().declared_time(key, value).or_else(|| time::of(key, value))
                     {
                         best = (rank, Some((moment, value)));
                     }
@@ -190,11 +196,12 @@ impl<'t> Head<'t> {
     }
 
     /// `ts` is always the time.
-    fn ts(&mut self, value: View<'t>) -> Result<(), PayloadError> {
+    fn ts(&mut self, value: View<'t>, declared: Option<Moment>) -> Result<(), PayloadError> {
         self.is_untimed = value.field() == Some(Field::Null);
         self.take(value, true);
         self.time = match value.field() {
             Some(Field::Null) => return Ok(()),
+            _ if declared.is_some() => declared,
             Some(field @ (Field::Unsigned(_) | Field::Signed(_) | Field::Float(_))) => {
                 time::of_number(field).map(Moment::At)
             }
@@ -297,14 +304,16 @@ pub(super) fn leaves<'t>(value: View<'t>, path: &mut Path, sheet: &mut Sheet<'t>
         sheet.push(&path.name, field);
         return Ok(());
     }
-    if samples::are_named(value) {
+    // A declared metric keeps the name that its keys give it.
+    let is_declared = |item: View<'_>| sheet.declares_any(&format!("{}.0", path.name), item);
+    if samples::are_named(value) && !(sheet.has_declarations() && value.items().next().is_some_and(is_declared)) {
         return samples::read_list(value, path, sheet);
     }
     if path.name == "metrics" && samples::are_pairs(value) {
         samples::read_pairs(value, sheet);
         return Ok(());
     }
-    if let Some(sample) = samples::of_object(value) {
+    if let Some(sample) = samples::of_object(value).filter(|_| !sheet.declares_any(&path.name, value)) {
         return sample.write(path, sheet);
     }
     // Beside the time of an event, other lists have forecasts or the gateways that heard it.

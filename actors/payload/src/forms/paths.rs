@@ -28,6 +28,12 @@ pub enum NamePart {
     Path(String),
 }
 
+impl NamePart {
+    fn path(&self) -> Option<&String> {
+        if let NamePart::Path(path) = self { Some(path) } else { None }
+    }
+}
+
 /// Like [`View::path`], with positions in lists and keys that contain dots.
 fn follow<'t>(mut view: View<'t>, mut path: &str) -> Option<View<'t>> {
     let step = |view: View<'t>, key: &str| view.get(key).or_else(|| view.items().nth(key.parse().ok()?));
@@ -45,6 +51,13 @@ fn missing(path: &str) -> PayloadError {
 }
 
 impl Paths {
+    /// Whether they begin outside the `payload` of a message of Kafka Connect.
+    pub(super) fn lead_into_payload(&self) -> bool {
+        let of_device = self.device.iter().filter_map(NamePart::path);
+        let mut all = of_device.chain([&self.time, &self.rows, &self.name, &self.value].into_iter().flatten());
+        all.any(|path| path.split('.').next() == Some("payload"))
+    }
+
     /// Writes all rows that can be read, and returns the first problem.
     pub(super) fn read(
         &self,
@@ -53,10 +66,7 @@ impl Paths {
         out: &mut Output<'_>,
     ) -> Result<(), PayloadError> {
         let rows = self.rows.as_ref().map_or(Ok(message), |path| follow(message, path).ok_or_else(|| missing(path)))?;
-        let of_device = self.device.iter().filter_map(|part| match part {
-            NamePart::Path(path) => Some(path),
-            NamePart::Text(_) => None,
-        });
+        let of_device = self.device.iter().filter_map(NamePart::path);
         let all = of_device.chain(&self.time).chain(&self.name).chain(&self.value);
         let around = Vec::from_iter(all.filter_map(|path| Some((path.as_str(), follow(message, path)?))));
         let frame = Frame {
@@ -101,7 +111,9 @@ impl Paths {
         if let Some(path) = &self.time {
             let (value, error) =
                 (find(path)?, || PayloadError::malformed(format!("`{path}` is not a time, or is ambiguous")));
-            (frame.time, frame.is_time_given) = (Some(time::of("timestamp", value).ok_or_else(error)?), true);
+            let declared = delivery.declared_time(path.rsplit('.').next().unwrap_or(path), value);
+            (frame.time, frame.is_time_given) =
+                (Some(declared.or_else(|| time::of("timestamp", value)).ok_or_else(error)?), true);
             used.push(value.position());
         }
         let device = if self.device.is_empty() { delivery.device } else { Some(device.as_str()) };

@@ -108,6 +108,10 @@ pub(super) fn is_identity(key: &str) -> bool {
         || is_one_of(key, &["device", "machine", "channel", "type", "mac", "serial"])
 }
 
+pub(crate) fn is_name_key(key: &str) -> bool {
+    is_one_of(key, &NAME_KEYS)
+}
+
 pub(crate) fn is_value_key(key: &str) -> bool {
     is_one_of(key, &VALUE_KEYS)
 }
@@ -117,6 +121,8 @@ pub(super) struct Sample<'t> {
     /// Appended to the path that leads to the value.
     name: Option<Cow<'t, str>>,
     value: View<'t>,
+    /// The object with its attributes.
+    around: View<'t>,
     time: Option<Moment>,
     quality: Quality,
     /// Empty when it is unknown.
@@ -135,8 +141,15 @@ impl<'t> Sample<'t> {
         Sample { time: None, ..self }
     }
 
+    /// Whether the record has a key that the device declares as a metric, and that would get another name or none.
+    pub fn hides_declared(&self, sheet: &Sheet<'_>) -> bool {
+        let is_own_name = self.name.as_deref().is_some_and(|name| sheet.declares("", name));
+        !is_own_name && self.record.is_some_and(|record| sheet.declares_any("", record))
+    }
+
     pub fn write(self, path: &mut Path, sheet: &mut Sheet<'t>) -> Result<(), PayloadError> {
-        let time = self.time.map_or(UNTIMED, |moment| sheet.at(moment));
+        let declared = || sheet.delivery().declared.filter(|_| self.is_listed)?.only_time(self.around);
+        let time = self.time.or_else(declared).map_or(UNTIMED, |moment| sheet.at(moment));
         let before = std::mem::replace(&mut sheet.own, Own { time, quality: self.quality, is_sample: self.is_listed });
         let unit_before = std::mem::replace(&mut sheet.unit, self.unit);
         let length = match &self.name {
@@ -145,6 +158,7 @@ impl<'t> Sample<'t> {
         };
         match self.value.text() {
             Some(text) if self.is_text => sheet.push_declared(&path.name, text),
+            Some(text) if sheet.has_typed_text(&path.name) => sheet.push(&path.name, Field::Text(text)),
             // When all values are in quotes, booleans are too.
             Some(word) if self.is_listed && word.eq_ignore_ascii_case("true") => {
                 sheet.push(&path.name, Field::Bool(true))
@@ -311,6 +325,7 @@ pub(super) fn of_value<'t>(around: View<'t>, value: View<'t>) -> Sample<'t> {
         name: None,
         is_text,
         value,
+        around,
         time,
         quality: found,
         unit,

@@ -56,16 +56,26 @@ const ENDINGS: [&str; 14] =
 const AHEAD_MAX: Span = Span::from_secs(86_400);
 /// Many counters are as large as seconds since 1970. So only those of this period are candidates.
 const SECONDS_BEHIND_MAX: Span = Span::from_secs(30 * 86_400);
+/// The groups of a record that describe its event, and no other thing.
+const HEADERS: [&str; 3] = ["header", "meta", "metadata"];
 const LEVELS_MAX: u8 = 2;
 const CANDIDATES_MAX: usize = 4;
+
+/// Why a value may be the time, the strongest reason first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Basis {
+    Name,
+    /// The type of its field in the payload's schema.
+    Type,
+    Looks,
+}
 
 pub(crate) struct Found<'t> {
     pub moment: Moment,
     pub value: View<'t>,
     /// The keys that lead to it, joined by dots.
     path: String,
-    /// Its name says that it is the time.
-    is_named: bool,
+    basis: Basis,
     /// It is stored too.
     pub is_metric: bool,
 }
@@ -128,13 +138,13 @@ pub(crate) fn candidate(field: Field<'_>, delivery: &Delivery<'_>) -> Option<Mom
 pub(crate) fn find<'t>(record: View<'t>, device: &str, delivery: &Delivery<'_>) -> Result<Found<'t>, Vec<TimeField>> {
     let mut all = Vec::new();
     collect(record, "", 0, delivery, &mut all);
-    let likeliest = all.iter().map(|(level, found)| (!found.is_named, *level)).min();
-    all.retain(|(level, found)| Some((!found.is_named, *level)) == likeliest);
+    let likeliest = all.iter().map(|(level, found)| (found.basis, *level)).min();
+    all.retain(|(level, found)| Some((found.basis, *level)) == likeliest);
     let mut all = Vec::from_iter(all.into_iter().map(|(_, found)| found));
     if let [found] = &mut all[..] {
         let declared = delivery.conventions.declares(device, &found.path);
         found.is_metric = declared.unwrap_or(found.is_metric);
-        if found.is_named || is_certain(found, device, delivery) {
+        if found.basis != Basis::Looks || is_certain(found, device, delivery) {
             return Ok(all.remove(0));
         }
     }
@@ -170,10 +180,13 @@ fn ahead(moment: Moment, delivery: &Delivery<'_>) -> Span {
 }
 
 fn collect<'t>(view: View<'t>, outer: &str, level: u8, delivery: &Delivery<'_>, all: &mut Vec<(u8, Found<'t>)>) {
+    let is_about_event = level == 0 || HEADERS.iter().any(|name| outer.eq_ignore_ascii_case(name));
     for (key, value) in view.entries() {
         let path = || if outer.is_empty() { key.to_owned() } else { format!("{outer}.{key}") };
         if let Some(moment) = named(key, value).filter(|_| !is_other(key)) {
-            all.push((level, Found { moment, value, path: path(), is_named: true, is_metric: false }));
+            all.push((level, Found { moment, value, path: path(), basis: Basis::Name, is_metric: false }));
+        } else if let Some(moment) = delivery.declared_time(key, value).filter(|_| is_about_event && !is_other(key)) {
+            all.push((level, Found { moment, value, path: path(), basis: Basis::Type, is_metric: true }));
         } else if value.is_object() {
             // The time beside a value belongs to that value.
             let before = all.len();
@@ -187,7 +200,7 @@ fn collect<'t>(view: View<'t>, outer: &str, level: u8, delivery: &Delivery<'_>, 
             && !is_other(key)
             && !is_value_key(key)
         {
-            all.push((level, Found { moment, value, path: path(), is_named: false, is_metric: true }));
+            all.push((level, Found { moment, value, path: path(), basis: Basis::Looks, is_metric: true }));
         }
     }
 }

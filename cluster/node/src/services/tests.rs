@@ -223,7 +223,9 @@ async fn answers_have_the_form_that_programs_know() {
     );
     check(
         "replay",
-        text(&backend.dead_letters.replay_dead_letters(Replay::default(), &|_, _| true).await.expect("an outcome")),
+        text(
+            &backend.dead_letters.replay_dead_letters(Replay::default(), &|_, _| true, None).await.expect("an outcome"),
+        ),
         r#"{"events":_,"remaining":1,"replayed":0,"tried":1}"#,
     );
 

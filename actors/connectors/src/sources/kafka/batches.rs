@@ -69,6 +69,8 @@ pub struct Record {
     pub key: Option<Bytes>,
     /// `None` for a tombstone.
     pub value: Option<Bytes>,
+    /// As they were sent. Only a dead letter needs them.
+    pub headers: Bytes,
 }
 
 impl Batches {
@@ -162,7 +164,16 @@ impl Records<'_> {
         ensure!((batch.first_offset..batch.next_offset).contains(&offset), "the offset {offset} is outside of it");
         let key = sized(&mut bytes)?;
         let value = sized(&mut bytes)?;
-        Ok(Some(Record { offset, time_ms, key, value }))
+        Ok(Some(Record { offset, time_ms, key, value, headers: bytes }))
+    }
+}
+
+impl Record {
+    /// The names and values of its headers, up to a malformed one.
+    pub fn each_header(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let mut rest = self.headers.clone();
+        let count = varint(&mut rest).unwrap_or(0);
+        (0..count).map_while(move |_| Some((sized(&mut rest).ok()??, sized(&mut rest).ok()?.unwrap_or_default())))
     }
 }
 

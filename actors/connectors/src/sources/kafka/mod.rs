@@ -1,5 +1,6 @@
 //! The source `kafka`.
 
+mod addresses;
 #[cfg(feature = "kafka")]
 pub mod batches;
 #[cfg(feature = "kafka")]
@@ -20,6 +21,7 @@ use millpond_gateway::mqtt::TopicSettings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::addresses::Addresses;
 use crate::{
     kafka::{SCHEME, Sasl, is_topic_character},
     login::Login,

@@ -6,11 +6,13 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use millpond_core::{admission::Sender, dead_letter::Reason, ids::device_hash, time::Timestamp};
-use millpond_gateway::mqtt::{Address, Topics};
+use millpond_core::{
+    admission::Sender, dead_letter::Reason, ids::device_hash, limits::PAYLOAD_BYTES_MAX, time::Timestamp,
+};
+use millpond_payload::{Address, MessageOrigin, PayloadError, Rejected};
 
 use super::{
-    Settings,
+    Addresses, Settings,
     batches::Record,
     doubts::{Doubt, RecentRecords},
     offsets::Partition,
@@ -23,12 +25,14 @@ use crate::{
 /// Records are submitted when they have this size, of which each has at least `RECORD_BYTES_MIN`.
 const SUBMISSION_BYTES: usize = 256 << 10;
 const RECORD_BYTES_MIN: usize = 64;
+/// A dead letter keeps so much of a key.
+const KEY_BYTES_MAX: usize = 4 << 10;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 pub struct Payloads {
     node: Arc<Node>,
     pub intake: Intake,
-    rules: Topics,
+    addresses: Addresses,
     /// Earlier times are those of a clock that was never set.
     earliest: Timestamp,
     recent: RecentRecords,
@@ -40,7 +44,7 @@ impl Payloads {
         let mut payloads = Payloads {
             node: node.clone(),
             intake: Intake::new(node, super::consumer::LISTENER, &settings.name),
-            rules: Topics::new(&settings.topics),
+            addresses: Addresses::new(settings),
             earliest: node.definitions.now().ingest.earliest,
             recent: RecentRecords::default(),
             unsubmitted_bytes: 0,
@@ -57,25 +61,31 @@ impl Payloads {
     /// The one place where a record is decoded. Returns why its events could not be recognized.
     pub async fn decode_record(&mut self, partition: &Partition, record: &Record) -> Result<Option<Doubt>> {
         let Some(value) = &record.value else { return Ok(None) };
-        let address = address(&self.rules, &self.intake.source.login, &partition.topic, record.key.as_deref());
-        let takes_empty = |address: &Arc<Address>| address.takes_empty(&self.node.services.ingest.conventions());
+        let conventions = self.node.services.ingest.conventions();
+        let address = self.addresses.of(&partition.topic, record.key.as_deref(), &conventions).await?;
+        let takes_empty = |address: &Arc<Address>| address.takes_empty(&conventions);
         if value.is_empty() && !address.as_ref().is_some_and(takes_empty) {
             return Ok(None);
         }
         let place = Place { partition, offset: record.offset };
+        let time = time_of(partition, record).filter(|time| *time >= self.earliest);
+        let origin = || origin(partition, record, time);
         let mut doubt = None;
         match address {
             Some(address) => {
-                let time = time_of(partition, record).filter(|time| *time >= self.earliest);
                 let dating = Dating { earliest: self.earliest, time: time.unwrap_or_else(|| self.node.env.wall()) };
                 let key = record.key.as_deref().unwrap_or_default();
-                doubt = match self.intake.record(value, &address, dating, &place).await? {
+                doubt = match self.intake.record(value, &address, dating, &place, &origin).await? {
                     TimedBy::Dating if time.is_none() => Some(Doubt::Untimed),
                     TimedBy::Payload if self.recent.add(key, value) => Some(Doubt::Equal),
                     _ => None,
                 };
             }
-            None => self.intake.reject("", Reason::BadDevice, format!("{place}: no pattern fits its key"), value),
+            None => {
+                let error = PayloadError::new(Reason::BadDevice, format!("{place}: no pattern fits its key"));
+                let payload = value[..value.len().min(PAYLOAD_BYTES_MAX)].to_vec();
+                self.intake.keep("", Rejected::new(error, payload).of_message(&origin()));
+            }
         }
         self.unsubmitted_bytes += value.len().max(RECORD_BYTES_MIN);
         if self.unsubmitted_bytes >= SUBMISSION_BYTES {
@@ -103,11 +113,11 @@ impl std::fmt::Display for Place<'_> {
     }
 }
 
-/// By the first pattern that fits `TOPIC/KEY`, or else by that of the topic alone.
-fn address(rules: &Topics, source: &str, topic: &str, key: Option<&[u8]>) -> Option<Arc<Address>> {
-    let key = key.and_then(|key| std::str::from_utf8(key).ok());
-    let with_key = key.and_then(|key| rules.address(&[topic, "/", key].concat(), source, source));
-    with_key.or_else(|| rules.address(topic, source, source))
+fn origin(partition: &Partition, record: &Record, time: Option<Timestamp>) -> MessageOrigin {
+    let key = record.key.as_deref().map(|key| &key[..key.len().min(KEY_BYTES_MAX)]);
+    let mut origin = MessageOrigin::of_source(&partition.topic, key, time);
+    record.each_header().for_each(|(name, value)| origin.add_header(&name, &value));
+    origin
 }
 
 /// No version may compute another time for a record.
@@ -122,29 +132,14 @@ fn time_of(partition: &Partition, record: &Record) -> Option<Timestamp> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use millpond_gateway::mqtt::TopicSettings;
-
     use super::*;
-
-    #[test]
-    fn the_key_names_the_device_where_a_pattern_says_so() {
-        let entry = |pattern: &str| TopicSettings { pattern: Some(pattern.into()), ..TopicSettings::default() };
-        let rules = Topics::new(&["rows", "plant/{device}", "both", "both/hall/{device}"].map(entry));
-        let device =
-            |topic, key: Option<&[u8]>| address(&rules, "in", topic, key).map(|address| address.device.clone());
-        assert_eq!(device("plant", Some(b"press")), Some(Some("press".into())));
-        assert_eq!(device("both", Some(b"hall/press")), Some(Some("press".into())));
-        assert_eq!(device("both", Some(b"press")), Some(None));
-        assert_eq!(device("rows", Some(b"\xff")), Some(None));
-        assert_eq!(device("plant", None), None);
-    }
 
     #[test]
     fn records_of_one_millisecond_get_different_times_within_it() {
         let mut times = BTreeSet::new();
         for index in 0..8 {
             for offset in 0..1000 {
-                let record = Record { offset, time_ms: 5, key: None, value: None };
+                let record = Record { offset, time_ms: 5, key: None, value: None, headers: Default::default() };
                 times.insert(time_of(&Partition { topic: "plant".into(), index }, &record).unwrap());
             }
         }

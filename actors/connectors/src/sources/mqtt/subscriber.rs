@@ -36,7 +36,7 @@ impl Connector for Subscriber {
             for message in messages.iter().filter(|message| !message.retain) {
                 let Some(address) = topics.address(&message.topic, name, name) else { continue };
                 if !message.payload.is_empty() || address.takes_empty(&node.services.ingest.conventions()) {
-                    intake.payload(&message.payload, &address).await?;
+                    intake.message(&message.topic, &message.payload, &address).await?;
                 }
             }
             intake.store().await?;

@@ -13,6 +13,7 @@ use super::{
     read::{Walk, block, bytes, long},
 };
 use crate::{
+    Declared,
     formats::{
         Translation,
         walk::{Limited, Misfit, take_array, text},
@@ -28,7 +29,7 @@ pub fn is_one(payload: &[u8]) -> bool {
 }
 
 /// Gives each record of a payload for which [`is_one`] holds to `outlet`.
-pub fn walk(payload: &[u8], outlet: &mut Translation) -> Result<(), Misfit> {
+pub fn walk(payload: &[u8], outlet: &mut Translation) -> Result<Declared, Misfit> {
     let mut rest = &payload[MAGIC.len()..];
     let mut schema = "";
     let mut codec = "null";
@@ -64,7 +65,7 @@ pub fn walk(payload: &[u8], outlet: &mut Translation) -> Result<(), Misfit> {
             return Err(Misfit::new("a block has more bytes than its records"));
         }
     }
-    Ok(())
+    Ok(avro.declared())
 }
 
 fn unpacked<'p>(codec: &str, packed: &'p [u8], bytes_max: usize) -> Result<Cow<'p, [u8]>, Misfit> {

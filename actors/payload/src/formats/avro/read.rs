@@ -2,7 +2,7 @@
 
 use super::{Avro, Member, Type};
 use crate::{
-    formats::walk::{Container, Limited, Misfit, Outlet, take, take_array, text, varint, zigzag},
+    formats::walk::{Container, Limited, Misfit, Outlet, decimal, take, take_array, text, varint, zigzag},
     number,
     row::Field,
 };
@@ -128,16 +128,7 @@ pub fn local_time(count: i64, unit_ns: i64) -> Result<String, Misfit> {
     Ok(jiff::tz::Offset::UTC.to_datetime(time).to_string())
 }
 
-/// With a scale they are the digits of a decimal number, in two's complement with the highest byte first.
+/// With a scale they are the digits of a decimal number.
 pub fn of_bytes(bytes: &[u8], scale: Option<u64>) -> Result<Field<'_>, Misfit> {
-    let Some(scale) = scale else { return Ok(Field::Bytes(bytes)) };
-    let mut digits: i128 = if bytes.first().is_some_and(|first| *first >= 0x80) { -1 } else { 0 };
-    for byte in bytes {
-        let shifted = digits.checked_mul(256).ok_or_else(|| Misfit::new("the decimal has more than 38 digits"))?;
-        digits = shifted | i128::from(*byte);
-    }
-    match i64::try_from(digits) {
-        Ok(whole) if scale == 0 => Ok(Field::Signed(whole)),
-        _ => format!("{digits}e-{scale}").parse().map(Field::Float).map_err(|_| Misfit::new("this is no decimal")),
-    }
+    scale.map_or(Ok(Field::Bytes(bytes)), |scale| decimal(bytes, scale.try_into().unwrap_or(i64::MAX)))
 }

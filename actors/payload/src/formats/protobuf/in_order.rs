@@ -48,7 +48,7 @@ impl Protobuf {
                 return Err(Leave);
             }
             chosen |= member.choice;
-            let key = Some(member.name.as_str());
+            let key = Some(member.key());
             match member.kind {
                 Kind::Message(at) if self.messages[at].form == Form::Time => {
                     row.value(key, time(&self.messages[at], &payload[range_of(bits)]).ok_or(Leave)?);

@@ -12,7 +12,7 @@ use super::{
     wire::{Wire, range_of, wire_of},
 };
 use crate::{
-    formats::walk::{Container, Limited, Misfit, Outlet, varint},
+    formats::walk::{Container, Limited, Misfit, Outlet, decimal, varint},
     row::Field,
 };
 
@@ -81,6 +81,7 @@ impl<'a, O: Outlet<'a>> Walk<'a, '_, O> {
         match message.form {
             Form::Object | Form::Entry => self.object(key, message, fields.clone())?,
             Form::Bare => self.bare(key, message, fields.clone())?,
+            Form::Decimal => self.decimal(key, message, fields.clone())?,
             Form::Time | Form::Duration => self.time(key, message.form, fields.clone())?,
         }
         self.found.truncate(fields.start);
@@ -153,7 +154,7 @@ impl<'a, O: Outlet<'a>> Walk<'a, '_, O> {
                 }
                 chosen |= member.choice;
             }
-            self.member(Some(&member.name), member, first..at).map_err(|misfit| misfit.within(&member.name))?;
+            self.member(Some(member.key()), member, first..at).map_err(|misfit| misfit.within(&member.name))?;
         }
         self.out.end();
         Ok(())
@@ -183,6 +184,26 @@ impl<'a, O: Outlet<'a>> Walk<'a, '_, O> {
             // The first moment of the year 1, which programs send for a time that is not set.
             _ if part(0) == -62_135_596_800 => Field::Null,
             _ => return Err(Misfit::new("the time is not between the years 1678 and 2262")),
+        };
+        self.out.value(key, value)
+    }
+
+    fn decimal(&mut self, key: Option<&'a str>, message: &Message, fields: Range<usize>) -> Result<(), Misfit> {
+        let part = |name: &str| {
+            let Some(position) = message.members.iter().position(|member| member.name == name) else {
+                return Ok(Field::Null);
+            };
+            let member = &message.members[position];
+            match self.found[fields.clone()].iter().rfind(|found| found.member as usize == position) {
+                Some(found) if found.wire != member.wire => Err(wrong_type(member, found.wire)),
+                found => self.scalar(member, found.map_or(0, |found| found.bits)),
+            }
+        };
+        let value = match part("value")? {
+            Field::Bytes(digits) => decimal(digits, part("scale")?.integer().unwrap_or(0))?,
+            Field::Text("") => Field::Signed(0),
+            Field::Text(digits) => Field::Float(digits.parse().map_err(|_| Misfit::new("this is no decimal"))?),
+            _ => return Err(Misfit::new("its type is no decimal")),
         };
         self.out.value(key, value)
     }

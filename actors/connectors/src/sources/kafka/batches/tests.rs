@@ -6,8 +6,11 @@ use super::*;
 
 const CHECKED_FROM: usize = 21;
 
+/// Each record has the header `line` with the value `7`.
+const HEADERS: Bytes = Bytes::from_static(b"\x02\x08line\x027");
+
 fn record(offset: i64) -> Record {
-    Record { offset, time_ms: 1000 + offset, key: None, value: Some(Bytes::from_static(b"1")) }
+    Record { offset, time_ms: 1000 + offset, key: None, value: Some(Bytes::from_static(b"1")), headers: HEADERS }
 }
 
 /// By the library of the sink.
@@ -80,6 +83,11 @@ fn markers_and_aborted_transactions_are_passed_over() {
 }
 
 #[test]
+fn a_record_has_its_headers() {
+    assert_eq!(Vec::from_iter(record(0).each_header()), [("line".into(), "7".into())]);
+}
+
+#[test]
 fn a_compacted_batch_keeps_its_end() {
     let mut bytes = batch(&[10, 14], 1, 0);
     bytes[23..27].copy_from_slice(&9i32.to_be_bytes());
@@ -116,7 +124,7 @@ fn log() -> impl Strategy<Value = Vec<Record>> {
         let mut offset = 0;
         let record = |(gap, time_ms, key, value)| {
             offset += gap;
-            Record { offset, time_ms, key, value }
+            Record { offset, time_ms, key, value, headers: HEADERS }
         };
         parts.into_iter().map(record).collect()
     })
