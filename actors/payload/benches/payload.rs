@@ -87,6 +87,10 @@ fn twins() {
     let head = r#""device_id":"press-17","region":"eu""#;
     let json = all(&|n| format!("{{{head},\"timestamp\":{},\"metrics\":{{{}}}}}", time(n), pairs(n).join(",")).into());
     measure("envelope in JSON", PayloadFormat::Unknown, None, &json, 1);
+    let item = |n: usize, i: usize| format!(r#"{{"name":"{}","value":{}}}"#, METRICS[i], value(n, i));
+    let items = |n: usize| Vec::from_iter((0..METRICS.len()).map(|i| item(n, i))).join(",");
+    let json = all(&|n| format!("{{{head},\"timestamp\":{},\"metrics\":[{}]}}", time(n), items(n)).into());
+    measure("named values in JSON", PayloadFormat::Unknown, None, &json, 1);
     let envelopes = all(&|n| {
         let mut envelope = b"\x0a\x08press-17\x12\x02eu\x18".to_vec();
         varint(time(n), &mut envelope);
@@ -98,6 +102,19 @@ fn twins() {
     });
     let fields = "string device_id = 1; string region = 2; int64 timestamp = 3; map<string, double> metrics = 4;";
     measure_protobuf("envelope in Protobuf", fields, None, &envelopes);
+    let fields = "message Metric { string name = 1; double value = 2; }
+        string device_id = 1; string region = 2; int64 timestamp = 3; repeated Metric metrics = 4;";
+    measure_protobuf("named values in Protobuf", fields, None, &envelopes);
+
+    let fields = METRICS.map(|name| format!(r#"{{"name":"{name}","type":"double"}}"#)).join(",");
+    let schema = format!(r#"{{"type":"record","name":"Reading","fields":[{{"name":"ts","type":"long"}},{fields}]}}"#);
+    let rows = all(&|n| {
+        let mut row = Vec::new();
+        varint((time(n) / 1_000_000) << 1, &mut row);
+        row.extend((0..METRICS.len()).flat_map(|i| value(n, i).to_le_bytes()));
+        row
+    });
+    measure_format("row in Avro", schema, Some("press-17"), &rows);
 }
 
 fn varint(mut number: u64, out: &mut Vec<u8>) {
@@ -109,8 +126,11 @@ fn varint(mut number: u64, out: &mut Vec<u8>) {
 }
 
 fn measure_protobuf(name: &str, fields: &str, device: Option<&str>, payloads: &[Bytes]) {
-    let files =
-        SchemaFiles { schema: format!("syntax = 'proto3'; message Reading {{ {fields} }}"), ..Default::default() };
+    measure_format(name, format!("syntax = 'proto3'; message Reading {{ {fields} }}"), device, payloads);
+}
+
+fn measure_format(name: &str, schema: String, device: Option<&str>, payloads: &[Bytes]) {
+    let files = SchemaFiles { schema, ..Default::default() };
     let formats = Formats::from([("press".to_owned(), Format::uploaded(&files, None).expect("the schema is good"))]);
     let conventions = Conventions::default().with_formats(Arc::new(formats));
     run(

@@ -40,6 +40,7 @@ pub struct Conventions {
     names: Arc<Names>,
     formats: Arc<Formats>,
     has_formats_of_types: bool,
+    declares_envelope: bool,
 }
 
 impl Conventions {
@@ -55,6 +56,7 @@ impl Conventions {
             zone: zone(&policy.time_zone),
             zones: plant.device_types().iter().map(|spec| zone(&spec.time_zone)).collect(),
             has_formats_of_types: plant.device_types().iter().any(|spec| spec.format.is_some()),
+            declares_envelope: declares_envelope(&plant),
             plant,
             ..Conventions::default()
         }
@@ -83,6 +85,12 @@ impl Conventions {
             return None;
         }
         self.plant.device_types()[self.plant.type_index().position(device)?].format.as_deref()
+    }
+
+    /// Whether some device declares a part of the usual envelope as a metric. Only the general path knows which device.
+    #[inline]
+    pub(super) fn declares_envelope(&self) -> bool {
+        self.declares_envelope
     }
 
     pub(super) fn names(&self) -> &Names {
@@ -180,6 +188,17 @@ impl Conventions {
         let is_listed = schema.metrics.contains_key(metric);
         (is_listed || !schema.additional).then_some(is_listed)
     }
+}
+
+fn declares_envelope(plant: &Plant) -> bool {
+    let of_types = (0..plant.device_types().len()).map(|position| plant.description_of_type(position));
+    let of_types = of_types.flat_map(|description| description.metrics.keys().map(String::as_str));
+    let of_machines = plant
+        .spec
+        .machines
+        .iter()
+        .flat_map(|machine| machine.metrics.keys().map(String::as_str).chain(machine.inputs()));
+    of_types.chain(of_machines).any(|name| name == "timestamp" || name.starts_with("metrics.0."))
 }
 
 fn hash(parts: &[&str]) -> u64 {

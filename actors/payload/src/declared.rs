@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     formats::decimal,
-    row::Field,
+    row::{Field, Role},
     tape::View,
     time::{self, Moment},
 };
@@ -47,7 +47,9 @@ impl Declared {
         }
         fields.retain(|_, of| *of != FieldType::Plain);
         let has_unnamed_time = fields.iter().any(|(name, of)| {
-            matches!(of, FieldType::Counted(_) | FieldType::Dated) && name != "ts" && !time::looks::is_other(name)
+            matches!(of, FieldType::Counted(_) | FieldType::Dated)
+                && Role::of(name.as_bytes()) == Role::Metric
+                && !time::looks::is_other(name)
         });
         Declared { fields, has_unnamed_time }
     }

@@ -30,8 +30,8 @@ use crate::{
     time::{self, Moment},
 };
 
-/// Keys of the formats that [`read`] recognizes, besides wrappers.
-const FORMS: [&str; 4] = ["Messages", "fields", "metrics", "measurements"];
+/// Keys of the groups by which [`read`] recognizes formats, besides wrappers.
+const FORMS: [&str; 3] = ["Messages", "fields", "measurements"];
 
 /// What the parts around an event determine about it.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,11 +4,10 @@ mod layout;
 
 use std::fmt;
 
-use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
-
-use crate::row::{Field, Leave, Rows};
+use serde::de::{self, Deserialize, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
 pub(super) use self::layout::Layouts;
+use crate::row::{Field, Leave, Rows};
 
 /// Reads an object or an array of objects, or one per line. `key` stores names that cannot be borrowed while their
 /// values are read.
@@ -133,6 +132,35 @@ impl<'de> Visitor<'de> for Key<'_> {
 /// Maximum depth of objects in plain rows; deeper ones take the general path.
 const LEVELS_MAX: u8 = 8;
 
+/// An item of the usual envelope.
+struct NamedValue<'de> {
+    name: &'de str,
+    value: serde_json::Number,
+}
+
+impl<'de> Deserialize<'de> for NamedValue<'de> {
+    fn deserialize<D: de::Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_map(NamedValueVisitor)
+    }
+}
+
+struct NamedValueVisitor;
+
+impl<'de> Visitor<'de> for NamedValueVisitor {
+    type Value = NamedValue<'de>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a name and then a number")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<NamedValue<'de>, M::Error> {
+        match (map.next_entry::<&str, &str>()?, map.next_entry::<&str, _>()?, map.next_key::<&str>()?) {
+            (Some(("name", name)), Some(("value", value)), None) => Ok(NamedValue { name, value }),
+            _ => Err(left(Leave)),
+        }
+    }
+}
+
 struct Cell<'x, 'a> {
     rows: &'x mut Rows<'a>,
     /// A key of the row itself, when it could be borrowed.
@@ -186,7 +214,6 @@ impl<'de> DeserializeSeed<'de> for Cell<'_, '_> {
     }
 }
 
-/// Plain rows cannot contain arrays: the visitor has no method for them, which is an error.
 impl<'de> Visitor<'de> for Cell<'_, '_> {
     type Value = ();
 
@@ -210,6 +237,21 @@ impl<'de> Visitor<'de> for Cell<'_, '_> {
         }
         // Only the key can tell what an object without values is, so the general path must read it.
         if rows.cells() == cells { Err(left(Leave)) } else { Ok(()) }
+    }
+
+    /// The only list of a plain row is that of the usual envelope.
+    fn visit_seq<S: SeqAccess<'de>>(self, mut items: S) -> Result<(), S::Error> {
+        if self.levels > 0 || self.key != Some("metrics") {
+            return Err(left(Leave));
+        }
+        self.rows.begin_named_values().map_err(left)?;
+        let cells = self.rows.cells();
+        while let Some(NamedValue { name, value }) = items.next_element()? {
+            let number = value.as_u64().map(Field::Unsigned).or(value.as_i64().map(Field::Signed));
+            let number = number.or(value.as_f64().map(Field::Float)).filter(|_| !name.is_empty());
+            self.rows.metric(name.as_bytes(), number.ok_or(Leave).map_err(left)?).map_err(left)?;
+        }
+        if self.rows.cells() == cells { Err(left(Leave)) } else { Ok(()) }
     }
 
     fn visit_f64<E: de::Error>(self, x: f64) -> Result<(), E> {

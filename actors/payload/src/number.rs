@@ -40,6 +40,12 @@ pub(super) fn may_be(text: &str) -> bool {
     matches!(text.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.' | b' ', ..])
 }
 
+/// Whether a text is a number in quotes.
+#[inline]
+pub(super) fn is_quoted(text: &str) -> bool {
+    may_be(text) && matches!(quoted(text), Quoted::Number(_))
+}
+
 /// Whether a text stands for a number that is missing, as programs write it: `NaN`, `-inf`.
 #[inline]
 pub(super) fn is_missing(text: &str) -> bool {

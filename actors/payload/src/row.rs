@@ -1,5 +1,5 @@
 //! The plain row, which the reference documents and most devices send: a map of metrics, or of groups of them, with
-//! `device`, `ts`, `seq` and `quality`.
+//! `device`, `ts`, `seq` and `quality`. The usual envelope is one too, with its `timestamp` and its `metrics`.
 //!
 //! It is written into the batch while it is read. Anything of another shape [leaves](Leave) this path:
 //! [`forms`](crate::forms) then reads the whole payload again.
@@ -13,7 +13,7 @@ use millpond_core::{
     value::{Quality, Value},
 };
 
-use crate::{Delivery, forms, name, number, series_keys::is_series_key, time};
+use crate::{Delivery, forms, name, number, series_keys::is_series_key, sheet::OF_ENVELOPE, time};
 
 /// The value of a key, with its type in the format.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -45,6 +45,8 @@ impl Field<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Time,
+    /// It is the time only if its value can be one, and the row has no `ts`.
+    Timestamp,
     Seq,
     Device,
     Quality,
@@ -56,6 +58,7 @@ impl Role {
     pub fn of(key: &[u8]) -> Role {
         match key {
             b"ts" => Role::Time,
+            b"timestamp" => Role::Timestamp,
             b"seq" => Role::Seq,
             b"device" | b"device_id" => Role::Device,
             b"quality" => Role::Quality,
@@ -87,6 +90,9 @@ struct Seen {
     ts: bool,
     seq: bool,
     quality: bool,
+    named_values: bool,
+    /// A text that is dropped beside named values.
+    other_text: bool,
     /// Such as `unit` or `meter`.
     series_key: bool,
     /// The value of a pair is null. Such a row belongs to no series.
@@ -139,7 +145,8 @@ impl<'a> Rows<'a> {
     #[inline]
     pub fn set(&mut self, role: Role, key: &[u8], field: Field<'_>) -> Result<(), Leave> {
         match role {
-            Role::Time => self.time(field),
+            Role::Time => self.time_of("ts", field),
+            Role::Timestamp => self.timestamp(field),
             Role::Seq => self.seq(field),
             Role::Device => self.device(field),
             Role::Quality => self.quality(field),
@@ -172,7 +179,8 @@ impl<'a> Rows<'a> {
     pub fn end(&mut self) -> Result<(), Leave> {
         let is_whole = (self.delivery.device.is_some() || self.seen.device) && self.builder.cells() > 0;
         let names_series = self.seen.series_key && !self.seen.absent_value;
-        if !is_whole || names_series || self.count == EVENTS_PER_BATCH_MAX {
+        let drops_text = self.seen.named_values && self.seen.other_text && self.delivery.declared.is_none();
+        if !is_whole || names_series || drops_text || self.count == EVENTS_PER_BATCH_MAX {
             return Err(Leave);
         }
         self.builder.end();
@@ -189,9 +197,11 @@ impl<'a> Rows<'a> {
         }
         let value = match field {
             Field::Null => return self.absent(name),
-            Field::Text(text) if number::may_be(text) || number::is_missing(text) => return Err(Leave),
+            Field::Text(text) if number::is_quoted(text) || number::is_missing(text) => return Err(Leave),
             field => number::value(field).ok_or(Leave)?,
         };
+        self.seen.other_text |=
+            matches!(value, Value::Text(_)) && !OF_ENVELOPE.iter().any(|kept| kept.as_bytes() == name);
         if self.builder.cell_as_before(name, value, "") { Ok(()) } else { self.other_metric(name, field, value) }
     }
 
@@ -229,20 +239,39 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
-    fn time(&mut self, field: Field<'_>) -> Result<(), Leave> {
+    fn time_of(&mut self, key: &str, field: Field<'_>) -> Result<(), Leave> {
         first(&mut self.seen.ts)?;
         let time = match field {
             Field::Null => return Ok(()),
             Field::Time(at) => Some(at),
             Field::Text(text) if self.is_local && !text.ends_with('Z') => None,
             Field::Text(text) => text.parse().ok(),
-            number => match self.delivery.declared.and_then(|declared| declared.time("ts", number)) {
+            number => match self.delivery.declared.and_then(|declared| declared.time(key, number)) {
                 Some(moment) => moment.at(|| None),
                 None => time::of_number(number),
             },
         };
         self.builder.time(time.filter(|time| *time != UNTIMED).ok_or(Leave)?);
         Ok(())
+    }
+
+    fn timestamp(&mut self, field: Field<'_>) -> Result<(), Leave> {
+        let is_time = match field {
+            Field::Text(text) => text.ends_with('Z'),
+            Field::Time(_) => true,
+            number => time::of_number(number).is_some_and(time::is_plausible),
+        };
+        if !is_time || self.delivery.conventions.declares_envelope() {
+            return Err(Leave);
+        }
+        self.time_of("timestamp", field)
+    }
+
+    /// Announces that the row has a list of named values. Such a row has no sequence number.
+    pub fn begin_named_values(&mut self) -> Result<(), Leave> {
+        first(&mut self.seen.seq)?;
+        self.seen.named_values = true;
+        if self.delivery.conventions.declares_envelope() { Err(Leave) } else { Ok(()) }
     }
 
     fn seq(&mut self, field: Field<'_>) -> Result<(), Leave> {

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// The texts of the usual envelope that stay metrics when it has a list of named values.
-const OF_ENVELOPE: [&str; 2] = ["region", INTEGRITY_HASH];
+pub(super) const OF_ENVELOPE: [&str; 2] = ["region", INTEGRITY_HASH];
 
 static NO_METRICS: BTreeMap<String, MetricDescription> = BTreeMap::new();
 

@@ -63,10 +63,13 @@ pub(super) fn of(key: &str, value: View<'_>) -> Option<Moment> {
         Field::Text(text) => parse(text),
         field => {
             let at = of_number(field)?;
-            let seconds = at.0 as f64 / 1e9;
-            (PLAUSIBLE_S.contains(&seconds) || is_certain && seconds >= 0.0).then_some(Moment::At(at))
+            (is_plausible(at) || is_certain && at.0 >= 0).then_some(Moment::At(at))
         }
     }
+}
+
+pub(super) fn is_plausible(at: Timestamp) -> bool {
+    PLAUSIBLE_S.contains(&(at.0 as f64 / 1e9))
 }
 
 /// A time as `{"timeInSeconds":…,"offsetInNanos":…}` (AWS), or `{"seconds":…,"nanos":…}` (Protocol Buffers in JSON).

@@ -14,7 +14,17 @@ pub struct PlainRow<'r, 'a> {
     around: [(usize, usize); LEVELS_MAX],
     /// With the row itself.
     depth: usize,
+    /// Within `metrics` as a list of named values, which part of an item comes next. `path` then has the name.
+    listed: Option<Listed>,
     outcome: Result<(), Leave>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Listed {
+    Item,
+    Name,
+    Value,
+    End,
 }
 
 /// As in JSON.
@@ -23,11 +33,32 @@ const LEVELS_MAX: usize = 8;
 impl<'r, 'a> PlainRow<'r, 'a> {
     pub fn new(rows: &'r mut Rows<'a>, path: &'r mut String) -> PlainRow<'r, 'a> {
         path.clear();
-        PlainRow { rows, path, around: [(0, 0); LEVELS_MAX], depth: 0, outcome: Ok(()) }
+        PlainRow { rows, path, around: [(0, 0); LEVELS_MAX], depth: 0, listed: None, outcome: Ok(()) }
     }
 
     pub fn outcome(&self) -> Result<(), Leave> {
         self.outcome
+    }
+
+    /// Other items than a name and a number need the general path.
+    fn listed_value(&mut self, next: Listed, key: Option<&str>, value: Field<'_>) -> Result<(), Leave> {
+        match (next, key, value) {
+            (Listed::Name, Some("name" | "key"), Field::Text(name)) if !name.is_empty() => {
+                self.path.push_str(name);
+                self.listed = Some(Listed::Value);
+            }
+            (
+                Listed::Value,
+                Some("value"),
+                Field::Float(_) | Field::Signed(_) | Field::Unsigned(_) | Field::Bool(_),
+            ) => {
+                self.rows.metric(self.path.as_bytes(), value)?;
+                self.path.clear();
+                self.listed = Some(Listed::End);
+            }
+            _ => return Err(Leave),
+        }
+        Ok(())
     }
 
     fn nested(&mut self, key: &str, value: Field<'_>) -> Result<(), Leave> {
@@ -55,9 +86,13 @@ impl Outlet<'_> for PlainRow<'_, '_> {
         {
             return;
         }
+        if let Some(next) = self.listed {
+            self.outcome = self.listed_value(next, key, value);
+            return;
+        }
         self.outcome = match (key, value) {
             // Any other time is a text.
-            (Some(key), Field::Time(_)) if self.depth > 1 || key != "ts" => Err(Leave),
+            (Some(key), Field::Time(_)) if self.depth > 1 || !matches!(key, "ts" | "timestamp") => Err(Leave),
             (Some(key), _) if self.depth == 1 => self.rows.field(key.as_bytes(), value),
             (Some(key), _) => self.nested(key, value),
             (None, _) => Err(Leave),
@@ -66,9 +101,22 @@ impl Outlet<'_> for PlainRow<'_, '_> {
 
     #[inline]
     fn begin(&mut self, key: Option<&str>, container: Container) {
-        if self.outcome.is_err() || container == Container::List || self.depth > LEVELS_MAX {
-            self.outcome = Err(Leave);
-            return;
+        match (self.outcome, self.listed, container) {
+            (Ok(()), None, Container::Object) if self.depth <= LEVELS_MAX => {}
+            (Ok(()), None, Container::List) if self.depth == 1 && key == Some("metrics") => {
+                self.outcome = self.rows.begin_named_values();
+                self.listed = Some(Listed::Item);
+                self.depth += 1;
+                return;
+            }
+            (Ok(()), Some(Listed::Item), Container::Object) => {
+                self.listed = Some(Listed::Name);
+                return;
+            }
+            _ => {
+                self.outcome = Err(Leave);
+                return;
+            }
         }
         match key {
             None => self.rows.begin(),
@@ -84,6 +132,14 @@ impl Outlet<'_> for PlainRow<'_, '_> {
     #[inline]
     fn end(&mut self) {
         if self.outcome.is_err() {
+            return;
+        }
+        if let Some(next) = self.listed {
+            match next {
+                Listed::End => self.listed = Some(Listed::Item),
+                Listed::Item => (self.listed, self.depth) = (None, 1),
+                Listed::Name | Listed::Value => self.outcome = Err(Leave),
+            }
             return;
         }
         self.depth -= 1;

@@ -34,6 +34,8 @@ struct Layout {
     slots: Box<[(u16, Role)]>,
     shape: Arc<Shape>,
     has_text: bool,
+    /// It is the usual envelope with named values. Their names are part of the text.
+    has_list: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,18 +75,25 @@ impl Layout {
     fn of(payload: &[u8], shape: &Arc<Shape>) -> Option<Layout> {
         let (mut text, mut slots) = (Vec::with_capacity(payload.len()), Vec::new());
         let (mut at, mut copied, mut depth, mut key) = (0, 0, 0, &payload[..0]);
+        let mut is_in_list = false;
+        let mut has_list = false;
         while let Some(byte) = payload.get(at) {
             at += 1;
             match byte {
                 b'{' => depth += 1,
                 b'}' => depth -= 1,
+                b'[' | b']' if depth > 0 => {
+                    is_in_list = *byte == b'[';
+                    has_list = true;
+                }
                 b'"' => {
                     key = payload[at..].split(|byte| *byte == b'"').next()?;
                     at += key.len() + 1;
                 }
                 b':' => {
                     at = payload.len() - payload[at..].trim_ascii_start().len();
-                    if !matches!(payload.get(at)?, b'{' | b'n') {
+                    let is_name = is_in_list && key == b"name";
+                    if !is_name && !matches!(payload.get(at)?, b'{' | b'[' | b'n') {
                         text.extend_from_slice(&payload[copied..at]);
                         slots.push(((at - copied) as u16, if depth == 1 { Role::of(key) } else { Role::Metric }));
                         scalar(payload, &mut at)?;
@@ -96,7 +105,7 @@ impl Layout {
         }
         text.extend_from_slice(&payload[copied..]);
         let has_text = shape.metrics().iter().any(|metric| metric.value_type == ValueType::Text);
-        Some(Layout { text: text.into(), slots: slots.into(), shape: shape.clone(), has_text })
+        Some(Layout { text: text.into(), slots: slots.into(), shape: shape.clone(), has_text, has_list })
     }
 
     /// `None` when the payload has another layout.
@@ -118,6 +127,9 @@ impl Layout {
     #[inline]
     fn write(&self, rows: &mut Rows<'_>, payload: &[u8], values: &[Scalar]) -> Result<(), Leave> {
         rows.begin();
+        if self.has_list {
+            rows.begin_named_values()?;
+        }
         // A change of the shape is when `Rows` notes which metrics are text, so it must see that change.
         let is_expected = !self.has_text || rows.shape().is_some_and(|last| Arc::ptr_eq(last, &self.shape));
         if is_expected {
@@ -134,6 +146,10 @@ impl Layout {
                 continue;
             }
             let metric = metrics.next().ok_or(Leave)?;
+            // A named value in quotes has other rules than a key.
+            if self.has_list && metric.value_type != ValueType::Text && matches!(field, Field::Text(_)) {
+                return Err(Leave);
+            }
             if !(is_expected && metric.value_type == ValueType::F64 && rows.expected_number(field)) {
                 rows.metric(metric.name.as_bytes(), field)?;
             }
@@ -216,7 +232,8 @@ mod tests {
     use super::*;
     use crate::{Conventions, Delivery, PayloadDecoder};
 
-    const TEMPLATES: [&str; 6] = [
+    const TEMPLATES: [&str; 7] = [
+        r#"{"timestamp":1795162500,"region":"eu","metrics":[{"name":"a","value":@},{"name":"b","value":@}],"n":@}"#,
         r#"{"ts":@,"seq":@,"temperature":@}"#,
         r#"{"a":@,"b":@}"#,
         r#"{"b":@,"ts":null,"a":@,"off":null}"#,

@@ -74,6 +74,17 @@ fn named_values_may_have_one_of_several_types() {
 }
 
 #[test]
+fn the_usual_envelope_is_read_alike_on_both_paths() {
+    let item = |name: &[u8], value: u8| sized(2, &[sized(1, name), vec![0x10, value]].concat());
+    let payload = [vec![0x08], varint(HOUR_AGO_MS as u64), item(b"parts", 7), item(b"oil", 0)].concat();
+    let listed = proto("message M { string name = 1; int32 value = 2; } int64 timestamp = 1; repeated M metrics = 2;");
+    let head = format!(r#""timestamp":{HOUR_AGO_MS}"#);
+    check_twin(&listed, &payload, &format!(r#"{{{head},"parts":7,"oil":0}}"#));
+    let mapped = proto("int64 timestamp = 1; map<string, int32> metrics = 2;");
+    check_twin(&mapped, &payload, &format!(r#"{{{head},"metrics":{{"oil":0,"parts":7}}}}"#));
+}
+
+#[test]
 fn an_enum_gives_the_quality() {
     let format = proto("enum Quality { QUALITY_UNSPECIFIED = 0; QUALITY_BAD = 1; } Quality quality = 1; int32 n = 2;");
     assert_eq!(read(&format, b"\x08\x01\x10\x05").unwrap(), ["press - - Bad n=F64(5.0)"]);
