@@ -251,7 +251,8 @@ impl Survey {
         tallies: &mut BTreeMap<String, Tally>,
         repeats: &mut Repeats,
     ) -> Result<(), Problem> {
-        if reading.columns.is_note(row) {
+        let is_total = reading.columns.position(&Role::Time).is_some_and(|at| row.is_no_item(at));
+        if is_total || reading.columns.is_note(row) {
             self.empty += 1;
             return Ok(());
         }

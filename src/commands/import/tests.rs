@@ -177,7 +177,7 @@ fn a_bad_row_is_listed_and_the_others_count() {
     let text = "time,device,temp\n2026-03-13 08:15Z,a,1\nsoon,a,2\n2026-03-13 08:16Z,,3\n2026-03-13 08:17Z,a,4,5\nTotal,,9\n2026-03-13 08:18Z,a,\n";
     let survey = Survey::of(open(text), Asked::default(), &Form::default()).unwrap();
     let lines: Vec<u64> = survey.unreadable.first.iter().filter_map(|at| at.line).collect();
-    assert_eq!((survey.rows.count, survey.empty, survey.unreadable.count, lines), (1, 1, 4, vec![3, 4, 5, 6]));
+    assert_eq!((survey.rows.count, survey.empty, survey.unreadable.count, lines), (1, 2, 3, vec![3, 4, 5]));
 }
 
 #[test]
