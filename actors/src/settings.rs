@@ -81,7 +81,12 @@ impl Current {
 
     /// The same, with the names that the site has reserved, and with its guesses.
     pub(crate) fn of_site(self, rows: &SharedRows) -> Current {
-        let conventions = self.now().conventions().with_names(rows.names.clone()).with_guesses(rows.guesses.clone());
+        let conventions = self
+            .now()
+            .conventions()
+            .with_names(rows.names.clone())
+            .with_guesses(rows.guesses.clone())
+            .with_streaks(rows.streaks.clone());
         self.0.write().1 = Arc::new(conventions);
         self
     }

@@ -260,6 +260,13 @@ export type Clients = {
   clients: Client[];
   warnings?: Warnings;
 }
+export type ClockGuess = {
+  device: string;
+  is_time: boolean;
+  path: string;
+  since: number;
+  version: number;
+}
 export type ClockSynchronization = {
   error_max_ms: number | null;
   offset_ms: number;
@@ -485,6 +492,7 @@ export type Deleted = {
   device_id: string;
 }
 export type DescribedDevice = {
+  clock_guesses?: ClockGuess[];
   description: DeviceDescription;
   device_id: string;
   guesses: PayloadGuess[];
@@ -1468,6 +1476,7 @@ export type PastEdit = {
 export type PayloadFormat = ('json' | 'ndjson' | 'msgpack') | 'unknown' | 'block';
 export type PayloadGuess = {
   device: string;
+  has_decimals?: boolean;
   metric: string;
   type: QuotedDigits;
 }

@@ -89,6 +89,7 @@ def opcua(port: int) -> None:
         await server.init()
         server.set_endpoint(f"opc.tcp://127.0.0.1:{port}")
         variable = await server.nodes.objects.add_variable(2, "n", 0)
+        await server.nodes.objects.add_variable(2, "batch", 500.0)
         listed = await server.nodes.objects.add_variable(2, "faults", ua.Variant(faults(), ua.VariantType.Int32))
         async with server:
             while True:

@@ -11,7 +11,8 @@ from google.protobuf import descriptor_pb2, descriptor_pool, json_format, messag
 from support import START, run
 
 NAMES = ["oil", "amps", "flow", "level", "count", "mode", "door", "speed", "load", "cycle"]
-WORDS = ["", "running", "Öl", "12", "a,b"]
+# Digits are missing, because they are text in a format and a number in its JSON twin.
+WORDS = ["", "running", "Öl", "A12", "a,b"]
 BITS = {"int32": 31, "int64": 63, "sint32": 31, "sint64": 63, "sfixed32": 31, "sfixed64": 63, "int": 31, "long": 63}
 UNSIGNED_BITS = {"uint32": 32, "uint64": 63, "fixed32": 32, "fixed64": 63}
 STATES = ["IDLE", "RUNNING", "FAULT"]

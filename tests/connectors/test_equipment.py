@@ -70,8 +70,10 @@ class Equipment(Case):
         self.wait("the note on the clock", lambda: "1h ahead" in self.node.cli("sources", "press"))
         self.arrive("values with a wrong clock")
 
-    def is_rejected(self) -> None:
-        self.wait("the alert for the clock", lambda: self.fires(DOWN))
+    def is_redated(self) -> None:
+        newest = f"/v1/query?device_id={self.device}&metric=*&order=desc&limit=1"
+        self.wait("the time that was sent", lambda: "sent_time_ns" in self.node.call(newest)["points"][0][1])
+        assert not self.fires(DOWN)
 
     def machine(self, protocol: str) -> Process:
         port = free_port()
@@ -110,14 +112,14 @@ class Equipment(Case):
         self.start("http", f'url = "http://127.0.0.1:{server.port}/"\nevery = "1s"')
         self.end("faults.0", is_marked=False)
         self.suffer(server, "broken")
-        self.is_rejected()
+        self.is_redated()
 
     def test_prometheus(self) -> None:
         server = self.machine("web")
         self.start("prometheus", f'url = "http://127.0.0.1:{server.port}/metrics"\nevery = "1s"')
         self.end("fault", is_marked=False)
         self.suffer(server, "not samples")
-        self.is_rejected()
+        self.is_redated()
 
     def test_mqtt(self) -> None:
         broker = Mosquitto(self)
@@ -125,14 +127,14 @@ class Equipment(Case):
         self.script("machine.py", None, "mqtt", broker.port)
         self.end("faults.0", is_marked=False)
         self.suffer(broker, "broken", goes_stale=False)
-        self.is_rejected()
+        self.is_redated()
 
     def test_kafka(self) -> None:
         broker = self.machine("kafka")
         self.start("kafka", f'url = "kafka://127.0.0.1:{broker.port}"\ntopics = [{{ pattern = "hall/{{device}}" }}]')
         self.end("faults.0", is_marked=False)
         self.suffer(broker, "broken", goes_stale=False)
-        self.is_rejected()
+        self.is_redated()
 
     def test_sparkplug(self) -> None:
         broker = Mosquitto(self)
@@ -149,7 +151,7 @@ class Equipment(Case):
         machine = self.script("machine.py", None, "coap", port)
         self.end("faults.0", is_marked=False)
         self.suffer(machine, "broken", silence="mute", goes_stale=False)
-        self.is_rejected()
+        self.is_redated()
 
     def test_the_node_that_takes_over_marks_what_a_dead_one_has_read(self) -> None:
         self.fail_over("s7", "s7", 'variables=[{name="n", address="DB1.DBD0", type="dint"}]')

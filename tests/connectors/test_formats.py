@@ -182,7 +182,7 @@ class Formats(Case):
         north.cli("topic", "add", "plant/{device}", "format=erp")
         self.publish(north, "plant/p", messages["p", 0])
         self.publish(north, "plant/p", b"\0\0\0\0\x09\0")
-        assert "the registry has no schemas/ids/9" in letters(north)[0]["detail"]
+        assert "the registry at this `url` has no schemas/ids/9" in letters(north)[0]["detail"]
 
         registry.is_down = True
         north.restart()

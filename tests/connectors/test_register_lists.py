@@ -39,7 +39,7 @@ class RegisterLists(Case):
             (gzip.compress(HEADER + b"flow,100\n" * 3_000_000), "text is larger than 4194304 bytes"),
             (gzip.compress(HEADER + b"\n" * 30_000_000), "text is larger than 4194304 bytes"),
             (zipped(b" " * (33 << 20)), "workbook is larger than 33554432 bytes"),
-            (registers(20_000), "more than 20000 rows"),
+            (registers(20_001), "more than 20000 rows"),
             (gzip.compress((b"," * 1_000_000 + b"x\n") * 4), "more than 500000 cells"),
         ]:
             expected = f"(?s)too large for a list of registers: .*{reason}.*is this the right file"

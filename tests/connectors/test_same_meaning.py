@@ -6,6 +6,7 @@ Needs the program of the last release in MILLPOND_EARLIER, and Python.
 import collections
 import concurrent.futures
 import datetime
+import itertools
 import json
 import os
 import random
@@ -25,8 +26,31 @@ OPEN_NAMES = ["zeit", "heartbeat", "mode_changed"]
 WORDS = ["running", "", "8.5", "8,5", "0012", "NaN", "unavailable", "true", "ON", "21 °C", "<b>"]
 AGGREGATES = [None, "count", "sum", "mean", "min", "max", "first", "last", "increase", "integral"]
 RECEIPT = "the time of receipt"
-# How an event may differ, by the words with which the changelog gives the reason.
-DIFFERENCES: dict[str, Callable[[dict, dict], bool]] = {}
+# How a reading may differ, by the words with which the changelog gives the reason. One that a program has not stored is `{}`.
+DIFFERENCES: dict[str, Callable[[dict, dict], bool]] = {
+    "turned the numbers in quotes after it into text": lambda before, after: (
+        before.get("value") == "NaN" and not after or is_text(before) and after == before | {"value": number_in(before["value"])}
+    ),
+    "a word among decimals is a bad reading": lambda before, after: (
+        is_text(before) and after | {"seq": None} == before | {"quality": "bad", "seq": None}
+    ),
+    "An event beyond `future_limit` gets the time of receipt": lambda before, after: not before and after["ts"] == RECEIPT,
+    "One time before 2010 gave the time of receipt to the correct rows after it": lambda before, after: (
+        before.get("ts") == RECEIPT and after | {"ts": RECEIPT} == before
+    ),
+    "An event was dropped for its `seq` alone": lambda before, after: not before and after.get("seq") is not None,
+}
+
+
+def is_text(reading):
+    return isinstance(reading.get("value"), str)
+
+
+def number_in(text):
+    try:
+        return json.loads(text.replace(",", "."))
+    except ValueError:
+        return None
 
 
 def value_of(dice):
@@ -62,6 +86,38 @@ def payload_of(device, number, now_ms):
     return text[: len(text) // 2 if dice.random() < 0.02 else None].encode(habits.choice(["utf-8", "utf-8", "utf-8-sig", "cp1252"]))
 
 
+def corrected_payloads(now_ms):
+    """By device. The generated ones have no wrong clocks, and restart no numbering."""
+    year = 365 * 86_400_000
+    rows = {
+        "fast": [{"ts": now_ms + 420_000, "n": 1}],
+        "logger": [{"ts": 12_000, "n": 1}, {"ts": now_ms - year, "n": 2}],
+        "restarted": [{"ts": now_ms - 60_000, "seq": 1, "n": 1}, {"ts": now_ms - 120_000, "seq": 1, "n": 2}],
+        "oven": [{"n": "21.5"}, {"n": "Init"}, {"n": "22.5"}],
+    }
+    return {device: [json.dumps(row).encode() for row in some] for device, some in rows.items()}
+
+
+def differences(earlier, now):
+    """Pairs of readings of one metric, which only one of two lists of events has."""
+
+    def readings(events):
+        heads = ("device", "ts", "seq", "quality")
+        cells = ((event, name) for event in events for name in event if name not in heads)
+        return [{key: event.get(key) for key in heads} | {"metric": name, "value": event[name]} for event, name in cells]
+
+    gone, new = readings(earlier), []
+    for reading in readings(now):
+        gone.remove(reading) if reading in gone else new.append(reading)
+    for name in sorted({reading["metric"] for reading in gone + new}):
+        absent = [reading for reading in gone if reading["metric"] == name and reading["value"] == "NaN"]
+        afters = [reading for reading in new if reading["metric"] == name]
+        absent = [reading for reading in absent if all(after["value"] != "NaN" for after in afters)]
+        yield from ((before, {}) for before in absent)
+        befores = [reading for reading in gone if reading["metric"] == name and reading not in absent]
+        yield from itertools.zip_longest(befores, afters, fillvalue={})
+
+
 def response_of(node, path, body=None):
     try:
         return json.loads(request(node.url + path, body, headers={"Content-Type": "text/plain"}))
@@ -90,26 +146,30 @@ class SameMeaning(Case):
     def test_payloads_become_the_same_events(self):
         def send(device):
             begun = time.time()
-            for number in range(PAYLOADS_EACH):
-                payload = payload_of(device, number, int(begun * 1000))
-                sent[device].append(payload)
-                earlier, now = (response_of(node, f"/v1/telemetry?device={device}", payload) for node in self.nodes)
-                self.assertEqual(earlier, now, payload)
+            generated = (payload_of(device, number, int(begun * 1000)) for number in range(PAYLOADS_EACH))
+            sent[device] = corrected.get(device) or list(generated)
+            for payload in sent[device]:
+                responses[device].append([response_of(node, f"/v1/telemetry?device={device}", payload) for node in self.nodes])
             return device, (begun, time.time())
 
-        sent = collections.defaultdict(list)
+        corrected = corrected_payloads(int(time.time() * 1000))
+        sent = {}
+        responses = collections.defaultdict(list)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            periods = dict(pool.map(send, (f"d{number}" for number in range(DEVICES))))
+            periods = dict(pool.map(send, [*corrected, *(f"d{number}" for number in range(DEVICES))]))
         earlier, now = (stored_at(node, periods) for node in self.nodes)
         self.assertGreater(len(earlier), DEVICES * 0.8)
         seen = set()
         for device, payloads in sent.items():
-            self.assertEqual(len(earlier[device]), len(now[device]), payloads)
-            for before, after in zip(earlier[device], now[device], strict=True):
-                if before != after:
-                    reasons = {reason for reason, explains in DIFFERENCES.items() if explains(before, after)}
-                    self.assertTrue(reasons, f"{payloads}: {before} has become {after}")
-                    seen |= reasons
+            pairs = list(differences(earlier[device], now[device]))
+            if not pairs:
+                self.assertEqual(earlier[device], now[device], payloads)
+                for before, after in responses[device]:
+                    self.assertEqual(before, after, payloads)
+            for before, after in pairs:
+                reasons = {reason for reason, explains in DIFFERENCES.items() if explains(before, after)}
+                self.assertTrue(reasons, f"{payloads}: {before} has become {after}")
+                seen |= reasons
         self.assertEqual(seen, set(DIFFERENCES))
         newest_changes = " ".join((ROOT / "CHANGELOG.md").read_text().split("\n## ")[1].split())
         for reason in DIFFERENCES:

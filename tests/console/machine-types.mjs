@@ -277,7 +277,7 @@ async function past() {
 
 async function guess() {
   await open('devices/press');
-  await page.getByText('How tags in quotes are read (2)').click();
+  await page.getByText('How tags are read (2)').click();
   await sees('“order” is read as text: a guess');
   await sees('Digits in quotes of “batch” are read as numbers: a guess');
   await button('Read as text').click();

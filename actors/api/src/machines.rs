@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use millpond_core::{
     admission::trial::TrialCounts,
-    description::{Description, rows::Guess},
+    description::{
+        Description,
+        rows::{ClockGuess, Guess},
+    },
 };
 use millpond_macros::boxed_async;
 use millpond_query::{ApiError, scope::Scope, warnings::Warnings};
@@ -31,6 +34,9 @@ pub struct Described {
     pub description: Description,
     /// How the site reads digits in quotes where nothing is declared. `type` in a machine's `metrics` overrides that.
     pub guesses: Vec<Guess>,
+    /// Which values the site takes for the time of an event, or no longer does, although their names do not say so.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clock_guesses: Vec<ClockGuess>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]

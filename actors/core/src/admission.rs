@@ -4,15 +4,14 @@
 //! # Checks, in this order
 //! 1. **Device.** It must be known, or the policy must allow its registration, and it must not be quarantined. A device
 //!    gets a dense index, which never changes, and the first type whose pattern matches its name.
-//! 2. **Time.** An event without a time gets the time of receipt. If the time is too far ahead of the node's clock, it
-//!    is clamped to the time of receipt or the event is rejected; events that are too old are rejected. While the node's
-//!    clock is known to be wrong, events are accepted in doubt ([`Gate::set_dates`]). The times of a device whose clock
-//!    was never set count as missing (`clock`).
+//! 2. **Time.** An event without a time gets the time of receipt. So does one whose time is too far ahead of the node's
+//!    clock, or is that of a clock that was never set (`clock`), unless its marks or the policy forbid that: then it is
+//!    rejected, like one that is too old. While the node's clock is known to be wrong, events are accepted in doubt
+//!    ([`Gate::set_dates`]).
 //! 3. **Content.** The schema of the device's type, and the limits on lengths and names for all events.
 //! 4. **Duplicates** among the remaining events:
-//!    - *Numbered and timed by the device*: an event whose sequence number was accepted before is a duplicate, unless
-//!      it is newer than all of the device's events: then the device has restarted its numbering. Events from before
-//!      that moment are compared with the numbers accepted before it.
+//!    - *Numbered and timed by the device*: an event is a duplicate when one with its number, time and content is stored.
+//!      The gate remembers only the numbers, which tell it when to look. Two polls of one slot need not have the same content.
 //!    - *Numbered by the device, timed by the node*: an event is a duplicate when number and content equal those of one
 //!      of the last 32 such events, and the sender may have resent it (`resend.rs`).
 //!    - *Only timed by the device*: the same with time and content, and all such events.
@@ -20,7 +19,7 @@
 //!
 //!    An event with an [`INTEGRITY_HASH`] always counts as one that the sender may have resent.
 //!
-//!    Of the events that the device has timed, the gate remembers the last 64, or 16 ranges of numbers. Earlier ones are
+//!    Of the events that the device has timed, the gate remembers the last 64, or 16 ranges of numbers. The others are
 //!    looked up by the caller (`stored.rs`). So are those that the site may have lost with a node.
 //!
 //! # Invariants
@@ -34,7 +33,7 @@
 //! The gate's clock is the caller's `received`. Each device takes about 120 bytes plus its name, and up to 560 more
 //! when its events have no sequence numbers.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use crate::{
     age::Dates,
@@ -42,6 +41,7 @@ use crate::{
     clock::judge::TOLERANCE,
     dead_letter::Reason,
     limits::DEVICE_NAME_BYTES_MAX,
+    marks::Marks,
     planted::{self, Bug},
     problem::SpecProblem,
     schema::{DeviceTypeSpec, SchemaSpec, TypeIndex},
@@ -68,6 +68,9 @@ pub mod trial;
 
 pub use admitted::{Admitted, RowVerdict};
 use check::{NO_SCHEMA, SchemaIndex, Schemas};
+pub use clock::WrongClock;
+use clock::WrongClocks;
+pub use dedup::is_slot;
 pub use known::Known;
 use names::Names;
 pub use policy::{OnFuture, Policy, UnknownDevices};
@@ -126,8 +129,7 @@ pub struct Gate {
     /// Content hashes of the current batch.
     hashes: Vec<u64>,
     turns: Turns,
-    /// A device without a clock has occurred: from then on every device is checked.
-    met_clockless: bool,
+    clocks: WrongClocks,
     /// When the time of receipt may be wrong.
     dates: Option<Dates>,
 }
@@ -181,7 +183,6 @@ struct Slot {
     /// [`NO_TYPE`] when it has none.
     device_type: u16,
     quarantined: bool,
-    is_clockless: bool,
 }
 
 const NO_TYPE: u16 = u16::MAX;
@@ -192,8 +193,6 @@ struct Cold {
     first_seen: Timestamp,
     /// Number of accepted events when the device was deleted.
     deleted: Option<u64>,
-    /// The last time that a device without a clock sent.
-    said: Timestamp,
     duplicates: u64,
     rejected: u64,
 }
@@ -226,7 +225,7 @@ impl Gate {
             cold,
             hashes,
             turns,
-            met_clockless: false,
+            clocks: WrongClocks::default(),
             dates: None,
         })
     }
@@ -306,7 +305,7 @@ impl Gate {
             device_type: (slot.device_type != NO_TYPE).then_some(u32::from(slot.device_type)),
             quarantined: slot.quarantined,
             deleted: cold.deleted.is_some_and(|accepted| slot.accepted <= accepted),
-            has_clock: !slot.is_clockless,
+            has_clock: self.clocks.is_set(index),
             first_seen: cold.first_seen,
             last_seen: slot.last_seen,
             last_time: (slot.last_time != Timestamp::MIN).then_some(slot.last_time),
@@ -372,6 +371,19 @@ impl Gate {
         saved::load(self, saved)
     }
 
+    /// The devices whose clocks are wrong, which [`save`](Self::save) leaves out.
+    pub fn wrong_clocks(&self) -> Vec<(u32, WrongClock)> {
+        let indexes = if self.clocks.is_empty() { 0..0 } else { 0..self.len() };
+        indexes.filter_map(|index| Some((index, self.clocks.of(index)?))).collect()
+    }
+
+    /// Restores them after [`load`](Self::load).
+    pub fn load_wrong_clocks(&mut self, clocks: &[(u32, WrongClock)]) {
+        for (index, clock) in clocks {
+            self.clocks.set(*index, *clock);
+        }
+    }
+
     /// Whether some events must be compared with earlier ones.
     fn remembers(&self) -> bool {
         self.policy.dedup != Dedup::Never
@@ -383,6 +395,7 @@ impl Gate {
         self.names = Names::default();
         self.slots.clear();
         self.cold.clear();
+        self.clocks = WrongClocks::default();
     }
 
     fn type_of(&self, name: &str) -> u16 {
@@ -400,9 +413,8 @@ impl Gate {
             skew_ms: f32::NAN,
             device_type: self.type_of(name),
             quarantined: false,
-            is_clockless: false,
         });
-        self.cold.push(Cold { first_seen: received, deleted: None, said: received, duplicates: 0, rejected: 0 });
+        self.cold.push(Cold { first_seen: received, deleted: None, duplicates: 0, rejected: 0 });
         Some(index)
     }
 
@@ -457,25 +469,28 @@ impl Gate {
         let oldest = self.policy.max_age.map_or(Timestamp::MIN, |age| from.saturating_sub(age));
         let earliest = self.policy.earliest;
         let (min, max) = batch.time_range();
-        let is_plain = min > UNTIMED && min >= oldest.max(earliest) && max <= latest && !self.met_clockless;
+        let is_plain = min > UNTIMED && min >= oldest.max(earliest) && max <= latest && self.clocks.is_empty();
         if batch.rows() == 0 || is_plain {
             return;
         }
         out.said.extend_from_slice(&batch.times);
-        let clockless = self.clockless_rows(received, batch, out);
-        for row in 0..batch.rows() {
-            let time = batch.times[row];
-            let clamped = time > latest && self.policy.on_future == OnFuture::Clamp;
-            if time == UNTIMED || clamped || clockless.get(row) == Some(&true) {
-                batch.times[row] = received;
-                out.altered = true;
-            } else if time > latest && out.is_accepted(row) {
-                let ahead = Span::from_secs(time.since(received).as_secs_f64().ceil() as i64);
-                let detail = format!("its time {time} is {ahead} ahead of the node's clock{}", clock::hint(ahead));
-                out.set(batch, row, RowVerdict::Reject(Reason::FutureTime, detail.into()));
-            } else if time < oldest && out.is_accepted(row) {
-                let detail = format!("its time {time} is before {oldest}, the oldest accepted");
-                out.set(batch, row, RowVerdict::Reject(Reason::AncientTime, detail.into()));
+        for (at, run) in batch.runs().to_vec().iter().enumerate() {
+            let device = out.devices[at].index;
+            for row in run.rows() {
+                let time = batch.times[row];
+                let is_replaced = match time {
+                    UNTIMED => Ok(true),
+                    _ if !out.is_accepted(row) => Ok(false),
+                    _ => self.judge_time(device, time, batch.marks_of(row), received, oldest..=latest),
+                };
+                match is_replaced {
+                    Ok(false) => {}
+                    Ok(true) => {
+                        batch.times[row] = received;
+                        out.altered = true;
+                    }
+                    Err((reason, detail)) => out.set(batch, row, RowVerdict::Reject(reason, detail.into())),
+                }
             }
         }
         if !out.altered {
@@ -483,23 +498,42 @@ impl Gate {
         }
     }
 
-    /// Marks rows of devices without a clock; empty when there are none.
-    fn clockless_rows(&mut self, received: Timestamp, batch: &Batch, out: &Admitted) -> Vec<bool> {
+    /// Whether the time of receipt replaces the time of an event.
+    ///
+    /// # Errors
+    /// Why the event is rejected.
+    fn judge_time(
+        &mut self,
+        device: u32,
+        time: Timestamp,
+        marks: Marks,
+        received: Timestamp,
+        accepted: RangeInclusive<Timestamp>,
+    ) -> Result<bool, (Reason, String)> {
         let earliest = self.policy.earliest;
-        let is_early = |time: &Timestamp| *time < earliest && *time != UNTIMED;
-        if !self.met_clockless && !batch.times.iter().any(is_early) {
-            return Vec::new();
+        if marks.has_fixed_time() && time < earliest {
+            return Err((Reason::AncientTime, format!("its time {time} is before `ingest.earliest`, {earliest}")));
         }
-        self.met_clockless = true;
-        let mut clockless = vec![false; batch.rows()];
-        for (run, device) in batch.runs().iter().zip(&out.devices) {
-            let index = device.index as usize;
-            let (Some(slot), Some(cold)) = (self.slots.get_mut(index), self.cold.get_mut(index)) else { continue };
-            for row in run.rows().filter(|row| batch.times[*row] != UNTIMED) {
-                clockless[row] = clock::is_unset(slot, cold, batch.times[row], received, earliest);
-            }
+        if !marks.has_fixed_time() && self.clocks.is_unset(device, time, received, earliest) {
+            return Ok(true);
         }
-        clockless
+        if time < *accepted.start() {
+            let detail = format!("its time {time} is before {}, the oldest accepted", accepted.start());
+            return Err((Reason::AncientTime, detail));
+        }
+        if time <= *accepted.end() {
+            return Ok(false);
+        }
+        let is_replaced = match self.policy.on_future {
+            Some(on_future) => on_future == OnFuture::Clamp,
+            None => !marks.is_zoneless(),
+        };
+        if is_replaced && !marks.has_fixed_time() {
+            self.clocks.replaced(device, time, received);
+            return Ok(true);
+        }
+        let ahead = Span::from_secs(time.since(received).as_secs_f64().ceil() as i64);
+        Err((Reason::FutureTime, format!("its time {time} is {ahead} ahead of the node's clock{}", clock::hint(ahead))))
     }
 
     fn check_content(&mut self, batch: &Batch, out: &mut Admitted) {

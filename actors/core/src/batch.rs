@@ -10,6 +10,7 @@ use foldhash::quality::FixedState;
 
 use crate::{
     map::{FixedMap, FixedSet},
+    marks::Marks,
     time::Timestamp,
     value::{Quality, Value, ValueType},
 };
@@ -277,8 +278,8 @@ pub struct Batch {
     pub times: Vec<Timestamp>,
     /// The device's own sequence number of each row; empty when none of the rows has one.
     pub seqs: Vec<Option<u64>>,
-    /// Empty when every row is good.
-    pub quality: Vec<Quality>,
+    /// Empty when no row has any.
+    pub marks: Vec<Marks>,
     pub columns: Vec<Column>,
 }
 
@@ -295,7 +296,7 @@ impl Batch {
             runs: Vec::new(),
             times: Vec::new(),
             seqs: Vec::new(),
-            quality: Vec::new(),
+            marks: Vec::new(),
             columns,
         }
     }
@@ -346,7 +347,41 @@ impl Batch {
     }
 
     pub fn quality_of(&self, row: usize) -> Quality {
-        self.quality.get(row).copied().unwrap_or_default()
+        self.marks_of(row).quality()
+    }
+
+    #[inline]
+    pub fn marks_of(&self, row: usize) -> Marks {
+        self.marks.get(row).copied().unwrap_or_default()
+    }
+
+    /// Changes the marks of each row. Returns whether any differ from before.
+    pub fn change_marks(&mut self, mut change: impl FnMut(usize, Marks) -> Marks) -> bool {
+        let mut changed = Vec::from_iter((0..self.rows()).map(|row| change(row, self.marks_of(row))));
+        let differs = changed.iter().enumerate().any(|(row, marks)| *marks != self.marks_of(row));
+        if changed.iter().all(|marks| *marks == Marks::NONE) {
+            changed.clear();
+        }
+        self.marks = changed;
+        differs
+    }
+
+    /// Gives `time` to those of the last `rows` rows that have none from `earliest` on. Returns whether there are any.
+    pub fn date_last(&mut self, rows: usize, earliest: Timestamp, time: Timestamp) -> bool {
+        let mut has_dated = false;
+        for row in self.rows().saturating_sub(rows)..self.rows() {
+            let sent = self.times[row];
+            if sent >= earliest {
+                continue;
+            }
+            if sent != UNTIMED {
+                self.marks.resize(self.times.len(), Marks::NONE);
+                self.marks[row] = self.marks[row].redated_from(sent);
+            }
+            self.times[row] = time;
+            has_dated = true;
+        }
+        has_dated
     }
 
     /// Starts a run for `device` with the next `rows` rows. The decoder must then fill the columns itself.
@@ -362,7 +397,7 @@ impl Batch {
         debug_assert_eq!(self.shape.fingerprint(), from.shape.fingerprint());
         self.extend_last_run(device, 1);
         let seq = from.seq(row);
-        self.push_head(from.times[row], seq, from.quality_of(row));
+        self.push_head(from.times[row], seq, from.marks_of(row));
         for (to, column) in self.columns.iter_mut().zip(&from.columns) {
             to.push(column.value(row));
         }
@@ -370,7 +405,7 @@ impl Batch {
 
     pub(crate) fn push_empty_row(&mut self, device: &str, time: Timestamp) {
         self.extend_last_run(device, 1);
-        self.push_head(time, None, Quality::Good);
+        self.push_head(time, None, Marks::NONE);
         self.columns.iter_mut().for_each(|column| column.push(None));
     }
 
@@ -389,7 +424,7 @@ impl Batch {
             for run in part.runs() {
                 for row in run.rows() {
                     all.extend_last_run(part.device(run), 1);
-                    all.push_head(part.times[row], part.seq(row), part.quality_of(row));
+                    all.push_head(part.times[row], part.seq(row), part.marks_of(row));
                     for (to, column) in all.columns.iter_mut().zip(&columns) {
                         to.push(column.and_then(|column| part.columns[column].value(row)));
                     }
@@ -410,7 +445,7 @@ impl Batch {
         self.names.truncate(self.runs.last().map_or(0, |run| run.name.1 as usize));
         self.times.truncate(rows);
         self.seqs.truncate(rows);
-        self.quality.truncate(rows);
+        self.marks.truncate(rows);
         for column in &mut self.columns {
             column.values.truncate(rows);
             if let Some(present) = &mut column.present {
@@ -466,7 +501,7 @@ impl Batch {
         let ranges: Vec<Range<usize>> = order.iter().map(|(_, run)| run.rows()).collect();
         grouped.times = gather(&self.times, &ranges);
         grouped.seqs = gather(&self.seqs, &ranges);
-        grouped.quality = gather(&self.quality, &ranges);
+        grouped.marks = gather(&self.marks, &ranges);
         grouped.columns = self.columns.iter().map(|column| column.gather(&ranges)).collect();
         grouped
     }
@@ -491,7 +526,7 @@ impl Batch {
         }
         self.times.extend_from_slice(&other.times);
         extend_optional(&mut self.seqs, &other.seqs, None, before, other.rows());
-        extend_optional(&mut self.quality, &other.quality, Quality::Good, before, other.rows());
+        extend_optional(&mut self.marks, &other.marks, Marks::NONE, before, other.rows());
         for (column, more) in self.columns.iter_mut().zip(&other.columns) {
             column.extend(more);
         }
@@ -518,7 +553,7 @@ impl Batch {
         }
     }
 
-    fn push_head(&mut self, time: Timestamp, seq: Option<u64>, quality: Quality) {
+    fn push_head(&mut self, time: Timestamp, seq: Option<u64>, marks: Marks) {
         let row = self.times.len();
         self.times.push(time);
         if seq.is_some() || !self.seqs.is_empty() {
@@ -528,9 +563,9 @@ impl Batch {
             self.seqs.resize(row, None);
             self.seqs.push(seq);
         }
-        if quality != Quality::Good || !self.quality.is_empty() {
-            self.quality.resize(row, Quality::Good);
-            self.quality.push(quality);
+        if marks != Marks::NONE || !self.marks.is_empty() {
+            self.marks.resize(row, Marks::NONE);
+            self.marks.push(marks);
         }
     }
 }
@@ -572,7 +607,7 @@ impl PartialEq for Batch {
             && self.times == other.times
             && (0..self.rows()).all(|row| {
                 self.seq(row) == other.seq(row)
-                    && self.quality_of(row) == other.quality_of(row)
+                    && self.marks_of(row) == other.marks_of(row)
                     && self.columns.iter().zip(&other.columns).all(|(a, b)| same_cell(a.value(row), b.value(row)))
             })
     }

@@ -6,7 +6,7 @@
 //! header, 40 bytes
 //!      0  4  magic     C1 'M' 'P' 'B' (no JSON text and no MessagePack value starts with C1)
 //!      4  1  version   1
-//!      5  1  flags     1 has sequence numbers, 2 has qualities
+//!      5  1  flags     1 has sequence numbers, 2 has marks
 //!      6  2  columns
 //!      8  4  length    of the whole block
 //!     12  4  crc       CRC-32 (IEEE) of the whole block without these four bytes
@@ -19,7 +19,7 @@
 //! devices   names and rows of each          described in names.rs
 //! times     unit u8 (times are keys × 10^unit nanoseconds, up to 9), keys      described in keys.rs
 //! [seqs]    stream of all rows: 1 present, 0 absent; keys
-//! [quality] stream of all rows: 0 good, 1 uncertain, 2 bad      described in stream.rs
+//! [marks]   stream of all rows, with the codes of marks.rs      described in stream.rs
 //! columns   one after another               described in column.rs
 //! ```
 //!
@@ -32,11 +32,7 @@
 //! every length and count against the available bytes and [`crate::limits`] before it allocates memory. No input makes
 //! it panic. Statistics are not verified.
 
-use crate::{
-    batch::Batch,
-    time::Timestamp,
-    value::{Quality, Value},
-};
+use crate::{batch::Batch, marks::Marks, time::Timestamp, value::Value};
 
 mod column;
 mod decode;
@@ -107,6 +103,11 @@ pub fn fits(batch: &Batch) -> bool {
     encode::check_limits(batch, 0..batch.rows()).is_ok()
 }
 
+/// Whether any event of a block has marks.
+pub fn has_marks(block: &[u8]) -> bool {
+    header::Header::read(block).is_ok_and(|header| header.has_marks)
+}
+
 /// Whether `bytes` start like a block of any version.
 pub fn is_block(bytes: &[u8]) -> bool {
     bytes.starts_with(&header::MAGIC)
@@ -130,7 +131,7 @@ pub fn read_series(
     block: &[u8],
     device: &str,
     metric: &str,
-    point: &mut dyn FnMut(Timestamp, Quality, Value<'_>),
+    point: &mut dyn FnMut(Timestamp, Marks, Value<'_>),
 ) -> Result<bool, BlockError> {
     read::series(block, device, metric, point)
 }

@@ -36,6 +36,7 @@ pub const LEVELS: [Described; 2] = [
             "alarms for the receivers in the files of peers",
             "limiting a cloud's viewers and operators without `tenant` to the default tenant",
             "the list of admitted nodes in clouds and other sites",
+            "marks for repeated values and replaced times, and stored guesses about clocks",
         ],
     },
 ];
@@ -63,6 +64,9 @@ impl Level {
 
     /// From it on, clouds and other sites get the list of admitted nodes. Earlier releases would not add new nodes to it.
     pub const ADMITTED_NODES: Level = Level(6);
+
+    /// From it on, events have [marks](crate::marks) besides their quality, and the site stores all its guesses.
+    pub const MARKS: Level = Level(6);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

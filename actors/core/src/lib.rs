@@ -33,6 +33,7 @@ pub mod level;
 pub mod limits;
 pub mod losses;
 pub mod map;
+pub mod marks;
 pub mod noise;
 pub mod packing;
 pub mod plant;

@@ -23,7 +23,7 @@ impl Qualities {
 
     /// Marks the selected rows in `mask`. Returns false and marks nothing when all are selected.
     pub fn mask(self, batch: &Batch, mask: &mut Vec<bool>) -> bool {
-        let all_good = batch.quality.is_empty() && self.has(Quality::Good);
+        let all_good = batch.marks.is_empty() && self.has(Quality::Good);
         let is_in = (0..batch.rows()).map(|row| self.has(batch.quality_of(row)));
         if all_good || is_in.clone().all(|is_in| is_in) {
             return false;

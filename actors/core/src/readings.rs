@@ -7,11 +7,12 @@ mod trail;
 use std::ops::Range;
 
 pub use self::{
-    aggregate::{Aggregate, Part, add_exactly},
+    aggregate::{Aggregate, Part, Repeats, add_exactly},
     names::NameRange,
     trail::{Tail, Trail},
 };
 use crate::{
+    marks::Marks,
     signal::Sample,
     time::Timestamp,
     value::{Quality, Value},
@@ -52,8 +53,8 @@ pub struct Run<'a> {
     /// In ns and ascending. Equal ones are in order of arrival.
     pub times: &'a [i64],
     pub values: Values<'a>,
-    /// Empty when all are good.
-    pub quality: &'a [Quality],
+    /// Empty when none has any. They may lack the time that was sent.
+    pub marks: &'a [Marks],
     /// Of equal times in different runs, the one with the lower order arrived first, or else the one that comes first.
     pub order: u64,
 }
@@ -77,7 +78,12 @@ impl<'a> Run<'a> {
 
     #[inline]
     pub fn quality_of(&self, row: usize) -> Quality {
-        self.quality.get(row).copied().unwrap_or_default()
+        self.marks_of(row).quality()
+    }
+
+    #[inline]
+    pub fn marks_of(&self, row: usize) -> Marks {
+        self.marks.get(row).copied().unwrap_or_default()
     }
 
     /// The value, if it counts in aggregates.
@@ -99,7 +105,7 @@ impl<'a> Run<'a> {
             Values::I64(values) => Values::I64(&values[rows.clone()]),
             Values::Any(values) => Values::Any(&values[rows.clone()]),
         };
-        Run { times: &self.times[rows.clone()], values, quality: self.quality.get(rows).unwrap_or_default(), ..*self }
+        Run { times: &self.times[rows.clone()], values, marks: self.marks.get(rows).unwrap_or_default(), ..*self }
     }
 
     #[inline]
@@ -119,7 +125,7 @@ pub struct Event<'a> {
     pub time: Timestamp,
     /// The device's own sequence number.
     pub seq: Option<u64>,
-    pub quality: Quality,
+    pub marks: Marks,
     /// Its metrics, by name.
     pub cells: &'a [(&'a str, Value<'a>)],
     /// As in a [`Run`].

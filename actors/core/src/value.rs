@@ -106,10 +106,6 @@ impl Quality {
     pub fn name(self) -> &'static str {
         ["good", "uncertain", "bad"][self as usize]
     }
-
-    pub fn from_u8(code: u8) -> Option<Quality> {
-        [Quality::Good, Quality::Uncertain, Quality::Bad].get(usize::from(code)).copied()
-    }
 }
 
 #[cfg(test)]

@@ -231,6 +231,7 @@ fn data() -> Vec<Route> {
                     param("metric", "The metric, when the body is a single value."),
                     param("tz", "Time zone of times without an offset, such as Europe/Berlin."),
                     param("format", "The format by which a body in Protobuf or Avro is read."),
+                    param("keep_times", "true rejects an event whose time cannot be right, instead of replacing it."),
                 ]
             },
         ),

@@ -44,6 +44,9 @@ pub(super) struct Telemetry {
     tz: Option<String>,
     /// The format by which the body is read.
     format: Option<String>,
+    /// The events are records of the past: one whose time cannot be right is rejected, and gets no other time.
+    #[serde(default)]
+    keep_times: bool,
 }
 
 pub(super) async fn post(
@@ -73,6 +76,7 @@ pub(super) async fn post(
         metric: params.metric.as_deref(),
         zone: zone.as_ref(),
         received: server.env.wall(),
+        keeps_times: params.keep_times,
         ..named
     };
     let sent = send(&server, (&who, sender), &delivery, received).await?;
@@ -126,6 +130,9 @@ pub(super) async fn send(
             });
         }
         (decoded, batches) = checked(decoder.decode(delivery, &received.bytes), decoder.finish())?;
+    }
+    if delivery.keeps_times {
+        batches.iter_mut().for_each(Inbound::fix_times);
     }
     server.metrics.malformed.inc_by(u64::from(!decoded.rejected.is_empty()));
     let rejected = decoded.rejected.iter().map(|rejected| rejected.error.clone()).collect();

@@ -3,30 +3,17 @@
 //! This is used only where a payload is ambiguous: local times, digits in quotes, and [names](crate::names) that two
 //! senders could have.
 
-use std::{hash::BuildHasher, sync::Arc};
+use std::sync::Arc;
 
 use millpond_core::{
     admission::Policy,
     description::{Description, Quoted},
-    map::FixedMap,
     plant::{Plant, PlantSpec},
     schema::{DeviceTypeSpec, SchemaSpec},
     time::Timestamp,
 };
-use parking_lot::Mutex;
 
-use crate::{
-    formats::Formats,
-    guesses::Guesses,
-    names::Names,
-    time::{
-        Zone,
-        pace::{Form, Pace, Sighting},
-    },
-};
-
-/// Maximum number of remembered decisions. Further ones are made again each time.
-const REMEMBERED_MAX: usize = 65_536;
+use crate::{formats::Formats, guesses::Guesses, names::Names, number, streaks::Streaks, time::Zone};
 
 #[derive(Debug, Default)]
 pub struct Conventions {
@@ -34,9 +21,8 @@ pub struct Conventions {
     plant: Arc<Plant>,
     /// By position of the device type.
     zones: Vec<Option<Zone>>,
-    /// What earlier payloads have shown since the start, by hashes of device and path.
-    times: Arc<Mutex<FixedMap<u64, Pace>>>,
     guesses: Arc<Guesses>,
+    streaks: Arc<Streaks>,
     names: Arc<Names>,
     formats: Arc<Formats>,
     has_formats_of_types: bool,
@@ -70,6 +56,18 @@ impl Conventions {
         Conventions { guesses, ..self }
     }
 
+    pub fn with_streaks(self, streaks: Arc<Streaks>) -> Conventions {
+        Conventions { streaks, ..self }
+    }
+
+    pub fn streaks(&self) -> &Streaks {
+        &self.streaks
+    }
+
+    pub(super) fn guesses(&self) -> &Guesses {
+        &self.guesses
+    }
+
     pub fn with_formats(self, formats: Arc<Formats>) -> Conventions {
         Conventions { formats, ..self }
     }
@@ -100,7 +98,7 @@ impl Conventions {
     /// Takes the remembered decisions over from the conventions that these replace.
     pub fn remembering(self, before: &Conventions) -> Conventions {
         Conventions {
-            times: before.times.clone(),
+            streaks: before.streaks.clone(),
             guesses: before.guesses.clone(),
             names: before.names.clone(),
             formats: before.formats.clone(),
@@ -132,7 +130,7 @@ impl Conventions {
         }
     }
 
-    /// Whether a metric is text: it is declared so, or it was text before.
+    /// Whether a metric is text: it is declared so, or guessed to be.
     pub(super) fn is_text(&self, device: &str, metric: &str) -> bool {
         self.declared(device, metric).map_or_else(|| self.guesses.is_text(device, metric), |of| of == Quoted::Text)
     }
@@ -165,21 +163,9 @@ impl Conventions {
         units.into_iter().any(|known| known != unit)
     }
 
-    /// Remembers that a metric of a device is text, so that digits in quotes also count as text.
-    pub(super) fn met_text(&self, device: &str, metric: &str, text: &str) {
-        self.guesses.met_text(device, metric, text);
-    }
-
-    /// Notes a value that looks like a time, and returns whether it is that of its event.
-    pub(super) fn gives_time(&self, device: &str, path: &str, seen: Sighting, form: Form) -> bool {
-        let name = hash(&[device, path]);
-        let mut times = self.times.lock();
-        let mut pace = times.get(&name).copied().unwrap_or(Pace::new(seen));
-        let gives_time = pace.gives_time(seen, form);
-        if times.len() < REMEMBERED_MAX || times.contains_key(&name) {
-            times.insert(name, pace);
-        }
-        gives_time
+    /// Whether a text is a word in the place of the decimals that its metric is guessed to have.
+    pub(super) fn is_odd(&self, device: &str, metric: &str, text: &str) -> bool {
+        self.guesses.has_decimals(device, metric) && !number::is_quoted(text) && self.declared(device, metric).is_none()
     }
 
     /// Whether the schema of a device lists a metric, or rejects it. `None` when it does neither.
@@ -199,8 +185,4 @@ fn declares_envelope(plant: &Plant) -> bool {
         .iter()
         .flat_map(|machine| machine.metrics.keys().map(String::as_str).chain(machine.inputs()));
     of_types.chain(of_machines).any(|name| name == "timestamp" || name.starts_with("metrics.0."))
-}
-
-fn hash(parts: &[&str]) -> u64 {
-    FixedMap::<u64, ()>::default().hasher().hash_one(parts)
 }

@@ -44,6 +44,7 @@ mod series_keys;
 mod sheet;
 mod shown;
 mod single;
+pub mod streaks;
 pub mod tables;
 pub mod tap;
 mod tape;
@@ -113,6 +114,10 @@ pub struct Delivery<'a> {
     pub zone: Option<&'a Zone>,
     pub paths: Option<&'a Paths>,
     pub received: Timestamp,
+    /// When a log such as Kafka's has got the payload. That is the same each time it is read.
+    pub logged: Option<Timestamp>,
+    /// The sender asks that its events [keep their times](Inbound::fix_times).
+    pub keeps_times: bool,
     /// The payload must be read as InfluxDB's line protocol.
     pub is_lines: bool,
     /// Unit of the times in line protocol. Otherwise it is guessed from their size.
@@ -135,6 +140,8 @@ impl<'a> Delivery<'a> {
             zone: None,
             paths: None,
             received,
+            logged: None,
+            keeps_times: false,
             is_lines: false,
             precision: None,
             database: None,
@@ -243,18 +250,15 @@ impl PayloadDecoder {
     /// Gives `time` to the events of the last payload that have none, or one before `earliest`. Call it after each payload,
     /// with the number of its events. Returns whether there were any.
     pub fn date_last(&mut self, rows: usize, earliest: Timestamp, time: Timestamp) -> bool {
-        let is_unset = |own: &&mut Timestamp| **own < earliest;
         let mut has_dated = false;
-        for own in self.builder.last_times(rows).filter(is_unset) {
-            *own = time;
-            has_dated = true;
+        for batch in self.builder.open_batches() {
+            has_dated |= batch.date_last(rows, earliest, time);
         }
-        if let Some(Inbound { batch, block }) = self.blocks.last().filter(|last| last.batch.rows() == rows) {
-            for own in batch.times.iter_mut().filter(is_unset) {
-                *own = time;
-                *block = None;
-                has_dated = true;
-            }
+        if let Some(Inbound { batch, block }) = self.blocks.last().filter(|last| last.batch.rows() == rows)
+            && batch.date_last(rows, earliest, time)
+        {
+            *block = None;
+            has_dated = true;
         }
         has_dated
     }
@@ -437,4 +441,11 @@ pub struct Inbound {
     /// The block that `batch` was decoded from. It is journaled unchanged when all its events are accepted and belong
     /// to one shard.
     pub block: Option<Bytes>,
+}
+
+impl Inbound {
+    /// Marks the events as records of the past: one whose time cannot be right is rejected, and gets no other time.
+    pub fn fix_times(&mut self) {
+        self.batch.change_marks(|_, marks| marks.with_fixed_time());
+    }
 }

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 
 use millpond_core::{
-    batch::UNTIMED, dead_letter::PayloadFormat, ids::device_hash, limits::METRIC_NAME_BYTES_MAX, time::Timestamp,
-    value::Quality,
+    batch::UNTIMED, dead_letter::PayloadFormat, ids::device_hash, limits::METRIC_NAME_BYTES_MAX, marks::Marks,
+    time::Timestamp, value::Quality,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -37,11 +37,29 @@ pub struct Reading {
     /// [`UNTIMED`] stands for the time of receipt.
     pub time: Timestamp,
     pub quality: Quality,
+    /// The source repeats the last value, which its device has not sent again.
+    pub is_repeat: bool,
+    /// The time that the device sent, if the source has replaced it because it cannot be right.
+    pub sent_time: Option<Timestamp>,
 }
 
 impl Reading {
     pub fn new(name: impl Into<String>, value: Datum) -> Reading {
-        Reading { name: name.into(), value, unit: String::new(), time: UNTIMED, quality: Quality::Good }
+        Reading {
+            name: name.into(),
+            value,
+            unit: String::new(),
+            time: UNTIMED,
+            quality: Quality::Good,
+            is_repeat: false,
+            sent_time: None,
+        }
+    }
+
+    fn marks(&self) -> Marks {
+        let marks = Marks::from(self.quality);
+        let marks = if self.is_repeat { marks.repeated() } else { marks };
+        self.sent_time.map_or(marks, |sent| marks.redated_from(sent))
     }
 
     /// The metric for a name. One that is too long keeps its beginning, and a hash of the whole.
@@ -68,7 +86,7 @@ impl Reading {
 
     /// A payload that can be replayed.
     fn payload(&self) -> Vec<u8> {
-        let Reading { name, value, unit, time, quality } = self;
+        let Reading { name, value, unit, time, quality, .. } = self;
         let mut sample = json!({ "name": name, "value": value, "unit": unit, "quality": quality });
         if matches!(value, Datum::Text(_)) {
             sample["type"] = "string".into();
@@ -101,7 +119,7 @@ fn write(delivery: &Delivery<'_>, readings: &[Reading], out: &mut Output<'_>) ->
     sheet.begin(None)?;
     for reading in readings {
         let Some(field) = reading.field() else { continue };
-        sheet.own = Own { time: reading.time, quality: reading.quality, is_sample: true };
+        sheet.own = Own { time: reading.time, marks: reading.marks(), is_sample: true };
         sheet.unit = &reading.unit;
         match field {
             Field::Text(text) => sheet.push_declared(&Reading::metric(&reading.name), text),

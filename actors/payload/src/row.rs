@@ -198,6 +198,7 @@ impl<'a> Rows<'a> {
         let value = match field {
             Field::Null => return self.absent(name),
             Field::Text(text) if number::is_quoted(text) || number::is_missing(text) => return Err(Leave),
+            Field::Text(_) if self.delivery.conventions.guesses().may_have_decimals(name) => return Err(Leave),
             field => number::value(field).ok_or(Leave)?,
         };
         self.seen.other_text |=
@@ -217,7 +218,7 @@ impl<'a> Rows<'a> {
         }
         self.seen.series_key |= name.split('.').any(is_series_key);
         if let (Value::Text(text), Some(device)) = (value, self.delivery.device) {
-            self.delivery.conventions.met_text(device, name, text);
+            self.delivery.conventions.guesses().met_text(device, name, text);
         }
         if self.builder.cell(name, value) { Ok(()) } else { Err(Leave) }
     }
@@ -245,7 +246,10 @@ impl<'a> Rows<'a> {
             Field::Null => return Ok(()),
             Field::Time(at) => Some(at),
             Field::Text(text) if self.is_local && !text.ends_with('Z') => None,
-            Field::Text(text) => text.parse().ok(),
+            // The general path marks a local time in the future.
+            Field::Text(text) => {
+                text.parse().ok().filter(|time| *time <= self.delivery.received || text.ends_with('Z'))
+            }
             number => match self.delivery.declared.and_then(|declared| declared.time(key, number)) {
                 Some(moment) => moment.at(|| None),
                 None => time::of_number(number),

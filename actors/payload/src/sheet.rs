@@ -15,6 +15,7 @@ use millpond_core::{
     dead_letter::Reason,
     description::{self, MetricDescription},
     limits::{EVENTS_PER_BATCH_MAX, METRICS_PER_EVENT_MAX, SHAPES_PER_PAYLOAD_MAX, VALUE_BYTES_MAX},
+    marks::Marks,
     time::Timestamp,
     value::{Quality, Value},
 };
@@ -69,6 +70,8 @@ pub(super) struct Sheet<'t> {
     delivery: &'t Delivery<'t>,
     device: Cow<'t, str>,
     zone: Option<Option<Zone>>,
+    /// The record has a local time in the future, and no zone is known for it.
+    is_zoneless: bool,
     /// The metrics that the schema or the machine of the device declares.
     declared: &'t BTreeMap<String, MetricDescription>,
     /// The time of cells without their own.
@@ -102,7 +105,7 @@ pub(super) struct Sheet<'t> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Own {
     pub time: Timestamp,
-    pub quality: Quality,
+    pub marks: Marks,
     /// The value comes from a list of named values, which may contain several of one metric. Elsewhere two values with
     /// one name are two metrics.
     pub is_sample: bool,
@@ -110,7 +113,7 @@ pub(super) struct Own {
 
 impl Default for Own {
     fn default() -> Own {
-        Own { time: UNTIMED, quality: Quality::Good, is_sample: false }
+        Own { time: UNTIMED, marks: Marks::NONE, is_sample: false }
     }
 }
 
@@ -137,6 +140,7 @@ impl<'t> Sheet<'t> {
             delivery,
             device: Cow::Borrowed(""),
             zone: None,
+            is_zoneless: false,
             declared: &NO_METRICS,
             time: UNTIMED,
             quality: Quality::Good,
@@ -167,6 +171,7 @@ impl<'t> Sheet<'t> {
         (self.scope, self.own) = (Cow::Borrowed(""), Own::default());
         (self.unit, self.units) = ("", None);
         (self.is_mixed, self.has_samples) = (false, false);
+        self.is_zoneless = false;
         let before = std::mem::take(&mut self.device);
         self.device = match self.delivery.device.map(Cow::Borrowed).or(device) {
             Some(device) => name::device(device, self.delivery.conventions, &mut self.undecided)?,
@@ -214,11 +219,16 @@ impl<'t> Sheet<'t> {
     /// Converts a time of the device to a point in time. An ambiguous one counts as missing.
     pub fn at(&mut self, moment: Moment) -> Timestamp {
         let Sheet { delivery, device, zone, .. } = self;
+        let mut lacks_zone = false;
         let zone = || {
             let of_device = || delivery.zone.cloned().or_else(|| delivery.conventions.zone_of(device));
-            zone.get_or_insert_with(of_device).clone()
+            let zone = zone.get_or_insert_with(of_device).clone();
+            lacks_zone = zone.is_none();
+            zone
         };
-        moment.at(zone).unwrap_or(UNTIMED)
+        let time = moment.at(zone).unwrap_or(UNTIMED);
+        self.is_zoneless |= lacks_zone && time > delivery.received;
+        time
     }
 
     /// Adds a metric, unless its value is null.
@@ -254,9 +264,14 @@ impl<'t> Sheet<'t> {
         }
         let apart = || self.units?.path(name)?.get("unit")?.text();
         let unit = if self.unit.is_empty() { apart().unwrap_or_default() } else { self.unit };
-        self.is_mixed |= (self.own.time, self.own.quality) != (UNTIMED, Quality::Good);
-        self.has_samples |= self.own.is_sample;
-        self.cells.push(Cell { name: start..self.names.len() as u32, value, unit: unit::of_text(unit), own: self.own });
+        let unit = unit::of_text(unit);
+        let mut own = self.own;
+        if self.is_odd(start as usize, &value) {
+            own.marks = own.marks.with_quality(Quality::Bad);
+        }
+        self.is_mixed |= (own.time, own.marks) != (UNTIMED, Marks::NONE);
+        self.has_samples |= own.is_sample;
+        self.cells.push(Cell { name: start..self.names.len() as u32, value, unit, own });
     }
 
     /// Only one sender has the plain name. Without a prefix, the values of another one would be in the same series.
@@ -276,13 +291,25 @@ impl<'t> Sheet<'t> {
 
     /// Whether the value is a number that is missing, in quotes. `start` is where the metric's name begins.
     fn is_missing(&self, start: usize, value: &Held<'t>) -> bool {
-        let text = match value {
-            Held::Field(Field::Text(text)) => text,
-            Held::Copied(range) => &self.names[range.start as usize..range.end as usize],
-            Held::Field(_) | Held::Declared(_) => return false,
-        };
+        let Some(text) = self.quoted(value) else { return false };
         let name = &self.names[start..];
         number::is_missing(text) && !self.has_typed_text(name) && !self.delivery.conventions.is_text(&self.device, name)
+    }
+
+    /// The same for a word in the place of a number.
+    fn is_odd(&self, start: usize, value: &Held<'t>) -> bool {
+        let Some(text) = self.quoted(value) else { return false };
+        let name = &self.names[start..];
+        self.delivery.conventions.is_odd(&self.device, name, text) && !self.has_typed_text(name)
+    }
+
+    /// The text of a value that may stand for a number.
+    fn quoted<'v>(&'v self, value: &Held<'v>) -> Option<&'v str> {
+        match value {
+            Held::Field(Field::Text(text)) => Some(text),
+            Held::Copied(range) => Some(&self.names[range.start as usize..range.end as usize]),
+            Held::Field(_) | Held::Declared(_) => None,
+        }
     }
 
     /// The value in the unit of the schema, if that is another one and the value can be converted.
@@ -373,9 +400,9 @@ impl<'t> Sheet<'t> {
         if self.is_mixed {
             for Cell { own, .. } in &mut self.cells {
                 own.time = if own.time == UNTIMED { self.time } else { own.time };
-                own.quality = own.quality.max(self.quality);
+                own.marks = own.marks.with_quality(own.marks.quality().max(self.quality));
             }
-            self.cells.sort_by_key(|cell| (cell.own.time, cell.own.quality));
+            self.cells.sort_by_key(|cell| (cell.own.time, cell.own.marks));
         }
         let rows = out.rows;
         let mut event = Event { sheet: self, out, seq: self.seq, hash: hash.as_ref(), is_marked: false };
@@ -421,8 +448,8 @@ impl Event<'_, '_, '_> {
     fn write_all(&mut self) -> Result<(), PayloadError> {
         let sheet = self.sheet;
         let head = |cell: &Cell<'_>| match sheet.is_mixed {
-            true => (cell.own.time, cell.own.quality),
-            false => (sheet.time, sheet.quality),
+            true => (cell.own.time, cell.own.marks),
+            false => (sheet.time, sheet.quality.into()),
         };
         let mut current = head(&sheet.cells[0]);
         self.begin(current)?;
@@ -437,18 +464,18 @@ impl Event<'_, '_, '_> {
         self.end()
     }
 
-    fn begin(&mut self, (time, quality): (Timestamp, Quality)) -> Result<(), PayloadError> {
+    fn begin(&mut self, (time, marks): (Timestamp, Marks)) -> Result<(), PayloadError> {
         let builder = &mut self.out.builder;
         builder.begin(&self.sheet.device);
         builder.time(time);
-        builder.quality(quality);
+        builder.marks(if self.sheet.is_zoneless { marks.zoneless() } else { marks });
         if let Some(seq) = self.seq.take() {
             builder.seq(seq);
         }
-        self.hash.map_or(Ok(()), |hash| self.write(hash, (time, quality)))
+        self.hash.map_or(Ok(()), |hash| self.write(hash, (time, marks)))
     }
 
-    fn write(&mut self, cell: &Cell<'_>, head: (Timestamp, Quality)) -> Result<(), PayloadError> {
+    fn write(&mut self, cell: &Cell<'_>, head: (Timestamp, Marks)) -> Result<(), PayloadError> {
         let text = |range: &Range<u32>| &self.sheet.names[range.start as usize..range.end as usize];
         let name = text(&cell.name);
         let field = match &cell.value {
@@ -470,7 +497,7 @@ impl Event<'_, '_, '_> {
         }
         name::check_metric(name)?;
         if let Value::Text(text) = value {
-            self.sheet.delivery.conventions.met_text(&self.sheet.device, name, text);
+            self.sheet.delivery.conventions.guesses().met_text(&self.sheet.device, name, text);
         }
         let is_full = self.out.builder.cells() == METRICS_PER_EVENT_MAX;
         if !is_full && self.out.builder.cell_in(name, value, unit) {

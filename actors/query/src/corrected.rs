@@ -147,7 +147,7 @@ pub fn own_values(selected: &Selected, query: &Query) -> Result<Option<PartialRe
         for row in rows.take_while(|_| query.metric == WHOLE_EVENTS) {
             let cells = &[(run.metric, run.value(row))];
             let time = Timestamp(run.times[row]);
-            let event = Event { device: run.device, time, seq: None, quality: Quality::Good, cells, order: 0 };
+            let event = Event { device: run.device, time, seq: None, marks: Default::default(), cells, order: 0 };
             collector.add_event(&event)?;
         }
         Ok::<_, ApiError>(collector.range())

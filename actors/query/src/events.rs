@@ -14,8 +14,14 @@ pub(crate) fn json(event: &Event<'_>) -> Json {
     if let Some(seq) = event.seq {
         json["seq"] = json!(seq);
     }
-    if event.quality != Quality::Good {
-        json["quality"] = json!(event.quality);
+    if event.marks.quality() != Quality::Good {
+        json["quality"] = json!(event.marks.quality());
+    }
+    if event.marks.is_repeat() {
+        json["repeated"] = true.into();
+    }
+    if let Some(sent) = event.marks.sent_time() {
+        json["sent_time_ns"] = sent.0.into();
     }
     json
 }

@@ -11,6 +11,7 @@ mod error;
 mod events;
 pub mod historian;
 mod newest;
+mod notes;
 mod points;
 pub mod present;
 pub mod promql;
@@ -34,6 +35,7 @@ pub use self::{
     collector::Collector,
     error::ApiError,
     newest::join_units,
+    notes::Notes,
     request::{
         DEFAULT_TENANT, Json, MetricUnits, NEWEST_VALUES, Query, QueryAggregate, QueryAnswer, Resolution, Summarized,
         WHOLE_EVENTS,
@@ -64,15 +66,21 @@ pub enum PartialResult {
     Samples(SamplePage),
     /// For a query of the `present`.
     Present(present::Presence),
+    /// Points of which some, between these times, were redated.
+    Redated(Box<PartialResult>, notes::Times),
 }
 
 impl PartialResult {
-    /// The values, and where they come from summaries.
-    pub fn split(self) -> (PartialResult, Coarse) {
-        match self {
-            PartialResult::Coarse(found, coarse) => (*found, coarse),
-            found => (found, Coarse::new()),
-        }
+    /// The values, and what is noted about them.
+    pub fn split(self) -> (PartialResult, Notes) {
+        let (inner, outer) = match self {
+            PartialResult::Coarse(found, coarse) => (found, Notes::from(coarse)),
+            PartialResult::Redated(found, times) => (found, Notes { redated: Some(times), ..Notes::default() }),
+            found => return (found, Notes::default()),
+        };
+        let (found, mut notes) = inner.split();
+        notes.add(outer);
+        (found, notes)
     }
 
     pub fn of_points(points: Points, next: Option<i64>) -> PartialResult {
@@ -103,7 +111,7 @@ impl PartialResult {
             PartialResult::Rows(rows) => rows.bytes(),
             PartialResult::Samples(page) => page.bytes(),
             PartialResult::Present(presence) => presence.bytes(),
-            PartialResult::Coarse(found, _) => found.bytes(),
+            PartialResult::Coarse(found, _) | PartialResult::Redated(found, _) => found.bytes(),
         }
     }
 
@@ -116,24 +124,28 @@ impl PartialResult {
             PartialResult::Rows(rows) => rows.is_empty(),
             PartialResult::Samples(page) => page.bytes() == 0,
             PartialResult::Present(presence) => presence.bytes() == 0,
-            PartialResult::Coarse(found, _) => found.is_empty(),
+            PartialResult::Coarse(found, _) | PartialResult::Redated(found, _) => found.is_empty(),
         }
     }
 
     /// The reverse of [`split`](Self::split).
     #[must_use]
-    pub fn with(self, coarse: Coarse) -> PartialResult {
-        if coarse.is_empty() { self } else { PartialResult::Coarse(Box::new(self), coarse) }
+    pub fn with(self, Notes { coarse, redated }: Notes) -> PartialResult {
+        let found = match redated {
+            Some(times) => PartialResult::Redated(Box::new(self), times),
+            None => self,
+        };
+        if coarse.is_empty() { found } else { PartialResult::Coarse(Box::new(found), coarse) }
     }
 }
 
 /// Adds the results of other nodes. Those that do not match the query are ignored.
 pub fn join(found: &mut PartialResult, more: PartialResult) {
-    let (values, mut coarse) = std::mem::replace(found, PartialResult::Points(Vec::new())).split();
-    let (more, more_coarse) = more.split();
-    more_coarse.into_iter().for_each(|(resolution, times)| widen(&mut coarse, resolution, times));
+    let (values, mut notes) = std::mem::replace(found, PartialResult::Points(Vec::new())).split();
+    let (more, more_notes) = more.split();
+    notes.add(more_notes);
     if [&values, &more].iter().any(|result| matches!(result, PartialResult::Samples(_))) {
-        *found = PartialResult::Samples(SamplePage::of(values).join(SamplePage::of(more))).with(coarse);
+        *found = PartialResult::Samples(SamplePage::of(values).join(SamplePage::of(more))).with(notes);
         return;
     }
     if [&values, &more].iter().any(|result| matches!(result, PartialResult::Present(_))) {
@@ -157,7 +169,7 @@ pub fn join(found: &mut PartialResult, more: PartialResult) {
             values
         }
     };
-    *found = values.with(coarse);
+    *found = values.with(notes);
 }
 
 /// Joins the results of sites.
@@ -174,20 +186,21 @@ pub fn join_sites(query: &Query, found: Vec<(String, PartialResult)>) -> Result<
 /// Adds the result from later records of the same journal. Their values are no duplicates of the earlier ones.
 pub fn append(found: &mut PartialResult, later: PartialResult) {
     join(found, later);
-    let values = if let PartialResult::Coarse(values, _) = found { &mut **values } else { found };
-    if let PartialResult::Samples(page) = values {
+    let (mut values, notes) = std::mem::replace(found, PartialResult::Points(Vec::new())).split();
+    if let PartialResult::Samples(page) = &mut values {
         page.make_one_journal();
     } else if let PartialResult::Points(parts) | PartialResult::Page(parts, _) | PartialResult::LastPage(parts, _) =
-        values
+        &mut values
         && let Some((first, others)) = parts.split_first_mut()
     {
         others.iter_mut().for_each(|points| first.append(points));
     }
+    *found = values.with(notes);
 }
 
 /// Sorts and limits the result.
 pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
-    let (found, coarse) = found.split();
+    let (found, Notes { coarse, redated }) = found.split();
     let mut samples = Vec::new();
     let mut warnings = Warnings::default();
     let (mut points, next) = match found.into_points() {
@@ -220,6 +233,7 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
             (rows.cells().iter().take(count.saturating_add(usize::from(next.is_none()))).map(point).collect(), next)
         }
     };
+    warnings.add_redated(&query.device_id, &query.metric, redated);
     let truncated = points.len().max(samples.len()) > query.limit;
     let next = next.filter(|_| !truncated).map(Timestamp);
     points.truncate(query.limit);

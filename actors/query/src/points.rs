@@ -10,9 +10,9 @@ use millpond_core::{
 use serde_json::json;
 
 use crate::{
-    ApiError, Json, PartialResult, Query, SamplePage,
+    ApiError, Json, Notes, PartialResult, Query, SamplePage,
     budget::{ALLOCATION_BYTES, Gauge, bytes_of},
-    json_of,
+    json_of, notes,
 };
 
 /// The memory of a point on its way to the response, without what its value has allocated.
@@ -74,6 +74,7 @@ pub(crate) struct FirstPoints<V> {
     trim_at: usize,
     /// Points beyond this time were dropped because the page is full.
     next: Option<i64>,
+    redated: Option<notes::Times>,
     gauge: Gauge,
 }
 
@@ -90,6 +91,7 @@ impl<V: Item> FirstPoints<V> {
             bytes: 0,
             trim_at: page_bytes,
             next: None,
+            redated: None,
             gauge: query.meter.gauge(),
         }
     }
@@ -100,7 +102,8 @@ impl<V: Item> FirstPoints<V> {
         let first = if self.newest_first { run.times.len() - count } else { 0 };
         let unit = unit_hash(run.unit);
         self.points.reserve(count);
-        if run.quality.is_empty() && count == run.times.len() {
+        self.redated = notes::covering(self.redated, notes::redated_in(&run.slice(first..first + count)));
+        if run.marks.is_empty() && count == run.times.len() {
             let text = |row| match run.value(row) {
                 Value::Text(text) => ALLOCATION_BYTES + text.len(),
                 Value::Bytes(bytes) => ALLOCATION_BYTES + 2 * bytes.len(),
@@ -173,10 +176,12 @@ impl FirstPoints<Json> {
     pub fn finish(mut self) -> PartialResult {
         self.trim();
         let points = vec![self.points.into_iter().map(|((time, _), value)| (time, value)).collect()];
-        match self.next {
+        let found = match self.next {
             Some(next) if self.newest_first => PartialResult::LastPage(points, next),
             next => PartialResult::of_points(points, next),
-        }
+        };
+        let redated = self.redated.filter(|(first, last)| *first < self.range.end && *last >= self.range.start);
+        found.with(Notes { redated, ..Notes::default() })
     }
 }
 

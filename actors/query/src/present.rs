@@ -184,7 +184,7 @@ mod tests {
         let mut seen = Seen::default();
         for (metric, time, value) in readings {
             let values = Values::F64(&[*value]);
-            seen.add(&wish, &Run { device: "", metric, unit: "", times: &[*time], values, quality: &[], order: 0 });
+            seen.add(&wish, &Run { device: "", metric, unit: "", times: &[*time], values, marks: &[], order: 0 });
         }
         PartialResult::Present(Presence(vec![Some(seen)]))
     }

@@ -56,6 +56,9 @@ pub struct Query {
     /// The readings add up, so sums serve best in the place of deleted ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_amount: bool,
+    /// A count or a sum includes repeats, as the parts of a mean do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub counts_repeats: bool,
     /// Single values and whole events come in reverse order. [`QueryAnswer::next`] is then the end of the next page.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub newest_first: bool,

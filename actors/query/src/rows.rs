@@ -12,7 +12,7 @@ use millpond_core::{
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
-    ApiError, Query, QueryAggregate,
+    ApiError, Query, QueryAggregate, notes,
     series::{Series, too_many},
     step_length,
     warnings::Warnings,
@@ -44,6 +44,7 @@ pub(crate) struct Row {
     pub units: Vec<UnitUse>,
     /// The first and the last time of aggregates that are left out, because a correction cuts them.
     pub omitted: Option<(i64, i64)>,
+    pub redated: Option<notes::Times>,
 }
 
 /// The first and the last time at which values had a unit.
@@ -79,9 +80,12 @@ impl Cell {
     }
 
     #[inline(always)]
-    pub fn of_aggregate(aggregate: QueryAggregate, of: &Aggregate) -> Cell {
+    pub fn of_aggregate(aggregate: QueryAggregate, of: &Aggregate, skips_repeats: bool) -> Cell {
         let ((count_or_time, value), rest) = match aggregate {
-            QueryAggregate::Count | QueryAggregate::Sum | QueryAggregate::Mean => ((of.count as i64, of.sum), of.lost),
+            _ if skips_repeats => ((of.count as i64, of.sum), of.lost),
+            QueryAggregate::Count | QueryAggregate::Sum | QueryAggregate::Mean => {
+                ((of.count_with_repeats() as i64, of.sum), of.lost + of.repeats.sum)
+            }
             QueryAggregate::Min => ((1, of.min), 0.0),
             QueryAggregate::Max => ((1, of.max), 0.0),
             QueryAggregate::First => (of.first, 0.0),
@@ -146,7 +150,11 @@ impl Row {
     }
 
     pub fn omit(&mut self, times: Option<(i64, i64)>) {
-        self.omitted = self.omitted.into_iter().chain(times).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        self.omitted = notes::covering(self.omitted, times);
+    }
+
+    pub fn note_redated(&mut self, times: Option<notes::Times>) {
+        self.redated = notes::covering(self.redated, times);
     }
 
     /// The time in which its units change, if it has several.
@@ -193,6 +201,7 @@ impl Row {
         self.merge(aggregate, &more.cells, usize::MAX);
         self.cut_at(more.cut);
         self.omit(more.omitted);
+        self.note_redated(more.redated);
         more.units.iter().for_each(|unit| self.add_unit(&unit.name, (unit.first, unit.last)));
     }
 
@@ -253,14 +262,15 @@ impl Rows {
         }
     }
 
-    /// Names the series that have several units, or lack aggregates.
+    /// Names the series that have several units, redated readings, or lack aggregates.
     pub fn warnings(&self, query: &Query) -> Warnings {
         let mut warnings = Warnings::default();
         for row in &self.rows {
             let of_units = row.mixed_units().filter(|_| self.aggregate != QueryAggregate::Count);
             let omitted = |(first, last)| Doubt::new(Reason::Correction, Timestamp(first), Timestamp(last), None);
+            let series = if query.many.is_some() { &row.name } else { &query.device_id };
+            warnings.add_redated(series, &query.metric, row.redated);
             for doubt in of_units.into_iter().chain(row.omitted.map(omitted)) {
-                let series = if query.many.is_some() { &row.name } else { &query.device_id };
                 warnings.add_doubts(series, &query.metric, &Doubts::of(doubt));
             }
         }
@@ -314,6 +324,8 @@ struct SentRow {
     units: Vec<UnitUse>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     omitted: Option<(i64, i64)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    redated: Option<notes::Times>,
 }
 
 /// Numbers that are mostly small, or have few digits.
@@ -373,6 +385,7 @@ impl Serialize for Rows {
             cut: row.cut,
             units: row.units.clone(),
             omitted: row.omitted,
+            redated: row.redated,
         };
         SentRows { aggregate: self.aggregate, rows: self.rows.iter().map(sent).collect() }.serialize(serializer)
     }
@@ -382,9 +395,9 @@ impl TryFrom<SentRows> for Rows {
     type Error = &'static str;
 
     fn try_from(sent: SentRows) -> Result<Rows, &'static str> {
-        let row = |SentRow { name, packed, cut, units, omitted, .. }| {
+        let row = |SentRow { name, packed, cut, units, omitted, redated, .. }| {
             let cells = unpack(packed)?;
-            cells.is_sorted_by(|a, b| a.step < b.step).then_some(Row { name, cells, cut, units, omitted })
+            cells.is_sorted_by(|a, b| a.step < b.step).then_some(Row { name, cells, cut, units, omitted, redated })
         };
         let rows =
             sent.rows.into_iter().map(row).collect::<Option<_>>().ok_or("the steps of a series are malformed")?;

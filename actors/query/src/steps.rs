@@ -11,6 +11,7 @@ use millpond_core::{
 use crate::{
     ApiError, Query, QueryAggregate,
     budget::Gauge,
+    notes,
     rows::{CELL_BYTES, Cell, ROW_BYTES, Row, Rows},
     series::{Classes, Sought, too_many},
     step_length, steps_max,
@@ -22,6 +23,7 @@ const DEVICE_BYTES: usize = 96;
 pub(crate) struct Steps {
     pub range: Range<i64>,
     aggregate: QueryAggregate,
+    skips_repeats: bool,
     grid: Grid,
     classes: Classes,
     is_single: bool,
@@ -94,6 +96,7 @@ impl Steps {
         Steps {
             range,
             aggregate,
+            skips_repeats: matches!(aggregate, QueryAggregate::Count | QueryAggregate::Sum) && !query.counts_repeats,
             grid,
             ranks_devices: query.is_ordered() && sought.is_some() && !classes.is_by_device(),
             classes,
@@ -133,11 +136,28 @@ impl Steps {
             self.rows[row].add_unit(run.unit, (run.times[0], run.times[run.times.len() - 1]));
         }
         match run.values {
-            Values::F64(values) if run.quality.is_empty() => self.fold(&run, values.iter().copied()),
-            Values::I64(values) if run.quality.is_empty() => self.fold(&run, values.iter().map(|value| *value as f64)),
-            _ => self.fold(&run, (0..run.times.len()).map(|at| run.number(at).unwrap_or(f64::NAN))),
+            Values::F64(values) if run.marks.is_empty() => self.fold(&run, values.iter().copied()),
+            Values::I64(values) if run.marks.is_empty() => self.fold(&run, values.iter().map(|value| *value as f64)),
+            _ => {
+                self.rows[row].note_redated(notes::redated_in(&run));
+                self.fold_marked(&run);
+            }
         }
         self.store(row, run.device)
+    }
+
+    fn fold_marked(&mut self, run: &Run<'_>) {
+        let aggregate = self.aggregate;
+        let skips_repeats = self.skips_repeats;
+        let cell = |at: usize| {
+            let (time, number) = (run.times[at], run.number(at)?);
+            match skips_repeats && run.marks_of(at).is_repeat() {
+                // The step stays in the result, because the value is known.
+                true => Some((time, Cell::default())),
+                false => Some((time, Cell::of(aggregate, time, number, run.order))),
+            }
+        };
+        self.combine(aggregate, (0..run.times.len()).filter_map(cell));
     }
 
     #[inline(always)]
@@ -162,7 +182,8 @@ impl Steps {
             return Ok(());
         }
         let Some(row) = self.row(device)? else { return Ok(()) };
-        self.combine(aggregate, within.map(|one| (one.first.0, Cell::of_aggregate(aggregate, one))));
+        let skips_repeats = self.skips_repeats;
+        self.combine(aggregate, within.map(|one| (one.first.0, Cell::of_aggregate(aggregate, one, skips_repeats))));
         self.store(row, device)
     }
 
@@ -261,5 +282,39 @@ impl Steps {
 
     pub fn finish(self) -> Rows {
         Rows::of(self.aggregate, self.rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millpond_core::{marks::Marks, time::Timestamp};
+
+    use super::*;
+
+    /// Of 500, which is repeated twice, and then 200.
+    fn figures(aggregate: QueryAggregate, counts_repeats: bool) -> [f64; 2] {
+        let (times, values) = ([1, 2, 3, 4], [500.0, 500.0, 500.0, 200.0]);
+        let marks = [Marks::NONE, Marks::NONE.repeated(), Marks::NONE.repeated(), Marks::NONE];
+        let query = Query { end: Timestamp(10), limit: 1, counts_repeats, ..Query::default() };
+        let mut of_readings = Steps::new(&query, aggregate, None);
+        let values = Values::F64(&values);
+        of_readings
+            .add(&Run { device: "", metric: "", unit: "", times: &times, values, marks: &marks, order: 0 })
+            .unwrap();
+        let mut rolled_up = Aggregate::of(1, 500.0);
+        for more in [Aggregate::of_repeat(2, 500.0), Aggregate::of_repeat(3, 500.0), Aggregate::of(4, 200.0)] {
+            rolled_up.merge(&more);
+        }
+        let mut of_rollup = Steps::new(&query, aggregate, None);
+        of_rollup.add_aggregates("", &[rolled_up]).unwrap();
+        [of_readings, of_rollup].map(|steps| steps.finish().cells()[0].value(aggregate))
+    }
+
+    #[test]
+    fn counts_and_sums_skip_repeats_and_means_have_them() {
+        assert_eq!(figures(QueryAggregate::Count, false), [2.0; 2]);
+        assert_eq!(figures(QueryAggregate::Sum, false), [700.0; 2]);
+        assert_eq!(figures(QueryAggregate::Mean, false), [425.0; 2]);
+        assert_eq!(figures(QueryAggregate::Sum, true), [1700.0; 2]);
     }
 }

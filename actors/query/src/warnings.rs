@@ -9,6 +9,8 @@ use millpond_core::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::notes;
+
 /// So many warnings of a response name doubts, because each can become a header.
 const DOUBTS_MAX: usize = 20;
 
@@ -124,6 +126,20 @@ impl Warnings {
                 self.0.push(warning);
             }
         }
+    }
+
+    /// Adds one for the readings between two times that a node has redated. `series` may be empty.
+    pub(crate) fn add_redated(&mut self, series: &str, metric: &str, times: Option<notes::Times>) {
+        let Some([first, last]) = times.map(notes::timestamps) else { return };
+        let subject = if series.is_empty() { format!("`{metric}`") } else { format!("`{metric}` of {series}") };
+        let why = "the device's clock was wrong, so readings have the time of their receipt";
+        let message = format!("{subject} is doubted between {first} and {last}: {why}");
+        self.add([Warning {
+            after: Some(first.as_millis()),
+            before: Some(last.as_millis()),
+            doubt: Some(Reason::Clock),
+            ..Warning::new(String::new(), Missing::Events, message)
+        }]);
     }
 
     /// Adds one for each reason. `series` may be empty.

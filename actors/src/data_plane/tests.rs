@@ -390,7 +390,7 @@ async fn a_crash_between_checkpoints_gives_the_same_panes() {
 async fn dead_letters_are_replayed_when_they_pass() {
     let node = start(&Memory::default(), 1).await;
     let mut decoder = PayloadDecoder::new();
-    let payload = Bytes::from_static(br#"{"ts":"2200-01-01T00:00:00Z","v":1}"#);
+    let payload = Bytes::from_static(br#"{"ts":"2200-01-01 00:00:00","v":1}"#);
     let conventions = Conventions::default();
     let decoded = decoder.decode(&Delivery { device: Some("d"), ..Delivery::new(&conventions, BASE) }, &payload);
     assert_eq!(decoded.rows, 1);

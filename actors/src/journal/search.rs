@@ -122,7 +122,7 @@ fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError>
         let steps = query.aggregate.map(|aggregate| Steps { length, part: part_of(aggregate) });
         search.metric(&query.metric, steps, &mut collector).map_err(unreadable)?;
     }
-    Ok(collector.outcome()?.with(coarse))
+    Ok(collector.outcome()?.with(coarse.into()))
 }
 
 fn part_of(aggregate: QueryAggregate) -> Part {

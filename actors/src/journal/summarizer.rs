@@ -177,8 +177,7 @@ fn build(reader: &Reader, cursor: u64, bytes_max: u64, importances: &Importances
         let Ok(mut batch) = decoder.decode(record.payload) else { return ControlFlow::Continue(()) };
         let excluded = exclusions.rows(record.seq.0, &batch);
         if !excluded.is_empty() {
-            let quality = |row| if excluded.has(row) { Quality::Bad } else { batch.quality_of(row) };
-            batch.quality = (0..batch.rows()).map(quality).collect();
+            batch.change_marks(|row, marks| if excluded.has(row) { Quality::Bad.into() } else { marks });
         }
         builder.add(record.seq.0, record.stored_bytes(), record.written_ms, &batch);
         ControlFlow::Continue(())

@@ -367,6 +367,7 @@ impl State {
     ) -> Result<Option<(Part, Vec<Admitted>)>, ActorProcessingErr> {
         self.args.core.gate.set_dates(self.args.ages.dates());
         stored.set_kept_since(self.args.site.kept_since());
+        stored.are_polled = part.ticket.is_polled;
         let mut admissions = Vec::with_capacity(part.batches.len());
         let mut doubted = Vec::new();
         for at in 0..part.batches.len() {
@@ -391,6 +392,11 @@ impl State {
         if !stored.asked().is_empty() {
             admitted.for_each(|(inbound, admitted)| stored.add_admitted(&inbound.batch, admitted));
         }
+        for (inbound, admitted) in part.batches.iter_mut().zip(&admissions) {
+            if admitted.mark(&mut inbound.batch, || self.args.site.level()) {
+                inbound.block = None;
+            }
+        }
         Ok(Some((part, admissions)))
     }
 
@@ -400,7 +406,9 @@ impl State {
         let now = self.args.env.now();
         let mut judge = self.args.env.judge.lock();
         if is_of_devices {
-            part.batches.iter().for_each(|inbound| judge.devices.sample(now, part.received, &inbound.batch));
+            for (Inbound { batch, .. }, admitted) in part.batches.iter().zip(admissions) {
+                judge.devices.sample(now, part.received, batch, admitted.sent_times(batch));
+            }
         }
         if !is_of_devices || admissions.iter().any(|admitted| admitted.altered) {
             judge.datings.date(now, part.received);
@@ -433,7 +441,7 @@ impl State {
     fn events(&mut self, part: Part, admissions: Vec<Admitted>) {
         let Part { batches, dead_letters, source, received, ticket, traces } = part;
         for (inbound, admitted) in batches.iter().zip(&admissions) {
-            self.observer.look_at(&inbound.batch, admitted, received, &mut self.args);
+            self.observer.look_at(&inbound.batch, admitted, &source, received, &mut self.args);
         }
         let devices = batches.iter().flat_map(|Inbound { batch, .. }| batch.runs().iter().map(|run| batch.device(run)));
         let traces = if traces.is_empty() { Vec::new() } else { Traced::all(&traces, devices) };

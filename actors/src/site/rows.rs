@@ -17,7 +17,7 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_link::{sites, uplink::wishes};
 use millpond_mesh::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
-use millpond_payload::{guesses::Guesses, names::Names};
+use millpond_payload::{guesses::Guesses, names::Names, streaks::Streaks};
 use millpond_plant::{ledger, ledger::Ledger};
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
@@ -50,6 +50,8 @@ pub struct SharedRows {
     catalog: RwLock<Catalog>,
     pub names: Arc<Names>,
     pub guesses: Arc<Guesses>,
+    /// They are only in memory, but all decoders of the node share them like the guesses.
+    pub streaks: Arc<Streaks>,
     /// What clouds and other sites do not take, and why. By their names and the kind of rows.
     refusals: Mutex<BTreeMap<(String, sites::rows::Kind), String>>,
     changed: Notify,
@@ -94,6 +96,7 @@ impl SharedRows {
             names,
             catalog: RwLock::default(),
             guesses: Arc::default(),
+            streaks: Arc::default(),
             env: env.clone(),
             table: Mutex::new(table),
             corrections: RwLock::new(corrections),
@@ -111,9 +114,7 @@ impl SharedRows {
     }
 
     fn add_description(&self, row: descriptions::Row) {
-        if let descriptions::Row::Guess(guess) = &row {
-            self.guesses.saved(guess);
-        }
+        self.guesses.saved(&row);
         self.catalog.write().add(row);
     }
 

@@ -63,7 +63,8 @@ fn inputs(expr: &Expr, device: &str, time: Timestamp, event: &Json) -> Batch {
         |name: &str| Some(Metric { name: name.into(), value_type: value(name)?.value_type(), unit: "".into() });
     let mut batch = Batch::empty(Arc::new(Shape::new(expr.metrics().filter_map(metric).collect())));
     batch.push_run(device, 1);
-    (batch.times, batch.quality) = (vec![time], vec![Quality::deserialize(&event["quality"]).unwrap_or_default()]);
+    batch.times = vec![time];
+    batch.marks = vec![Quality::deserialize(&event["quality"]).unwrap_or_default().into()];
     batch.columns.iter_mut().zip(batch.shape.metrics()).for_each(|(column, metric)| column.push(value(&metric.name)));
     batch
 }

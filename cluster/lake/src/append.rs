@@ -22,7 +22,7 @@ use crate::{
     lake::{ATTEMPTS, Lake, hash_of},
     names,
     rows::Head,
-    shape::{Columns, KnownShapes},
+    shape::{Columns, KnownShapes, OptionalColumns, marks_code},
     upload,
     write::{FileWriter, Finished, is_finer},
 };
@@ -156,7 +156,7 @@ impl Piece {
         let batch = &self.batch;
         let time = batch.times[row].0;
         let record = self.record.seq.0;
-        let head = Head { device, time, source, record, seq: batch.seq(row), quality: batch.quality_of(row) };
+        let head = Head { device, time, source, record, seq: batch.seq(row), marks: batch.marks_of(row) };
         let cells = batch.shape.metrics().iter().zip(&batch.columns);
         let cells = cells.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?)));
         stone.covers(&head, || crate::results::definition(cells))
@@ -263,8 +263,13 @@ impl<'a> Sorted<'a> {
         rows: &[Row],
         options: &Options,
     ) -> parquet::errors::Result<(Finished, Bytes)> {
-        let finer = rows.iter().any(|row| is_finer(row.time));
-        let mut writer = FileWriter::new(columns.clone(), finer, options.zstd_warm, options.cut)?;
+        let optional = OptionalColumns {
+            has_nanosecond: rows.iter().any(|row| is_finer(row.time)),
+            has_marks: rows
+                .iter()
+                .any(|row| marks_code(self.pieces[row.piece as usize].batch.marks_of(row.row as usize)).is_some()),
+        };
+        let mut writer = FileWriter::new(columns.clone(), optional, options.zstd_warm, options.cut)?;
         // By shape: the index of each of its metrics in the file.
         let mut places = FixedMap::<&str, Vec<usize>>::default();
         for row in rows {
@@ -279,7 +284,7 @@ impl<'a> Sorted<'a> {
                 seq: piece.batch.seq(at),
                 source: &self.sources[row.piece as usize],
                 record: piece.record.seq.0,
-                quality: piece.batch.quality_of(at),
+                marks: piece.batch.marks_of(at),
             };
             let cell = |(place, own): (&usize, &usize)| Some((*place, piece.batch.columns[*own].value(at)?));
             writer.push(&head, places.iter().zip(order.iter()).filter_map(cell))?;

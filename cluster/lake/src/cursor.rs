@@ -44,6 +44,7 @@ struct OpenGroup {
     pieces: Arc<Pieces>,
     fixed: Vec<ChunkReader>,
     nanosecond: Option<ChunkReader>,
+    marks: Option<ChunkReader>,
     /// By column. A reader exists only between two batches.
     metrics: Vec<(usize, Option<ChunkReader>)>,
     left: usize,
@@ -97,6 +98,10 @@ impl Cursor {
     /// Whether the file can have times that are not whole numbers of microseconds.
     pub fn may_be_finer(&self) -> bool {
         self.footer.unit == Unit::Ns || self.footer.nanosecond.is_some()
+    }
+
+    pub fn may_have_marks(&self) -> bool {
+        self.footer.marks.is_some()
     }
 
     /// The next row. `None` at the end.
@@ -177,7 +182,7 @@ impl Cursor {
     async fn fetch(&mut self, number: usize) -> Result<OpenGroup> {
         let footer = &*self.footer;
         let left = footer.rows(number);
-        let columns = (0..METRICS).chain(footer.filled(number)).chain(footer.nanosecond);
+        let columns = (0..METRICS).chain(footer.filled(number)).chain(footer.nanosecond).chain(footer.marks);
         let parts = Vec::from_iter(columns.flat_map(|column| footer.parts(number, column, &(0..left))));
         let pieces = self.lake.read(&self.file, footer, &parts).await?;
         let open = |column| ChunkReader::open(footer, number, column, &pieces);
@@ -185,6 +190,7 @@ impl Cursor {
             number,
             fixed: (0..METRICS).map(open).collect::<Result<_>>()?,
             nanosecond: footer.nanosecond.map(open).transpose()?,
+            marks: footer.marks.map(open).transpose()?,
             metrics: footer.filled(number).map(|column| (column, None)).collect(),
             pieces,
             left,
@@ -192,7 +198,7 @@ impl Cursor {
         })
     }
 
-    fn decode_heads(&mut self, OpenGroup { fixed, nanosecond, .. }: &mut OpenGroup, rows: usize) -> Result<()> {
+    fn decode_heads(&mut self, OpenGroup { fixed, nanosecond, marks, .. }: &mut OpenGroup, rows: usize) -> Result<()> {
         let footer = &self.footer;
         let into = &mut self.rows;
         let wrong = || LakeError::damaged(&footer.path, "a column has the wrong type");
@@ -210,11 +216,11 @@ impl Cursor {
             devices = Some(name);
         }
         into.time = group::read_times(footer, &mut fixed[shape::TIME], nanosecond.as_mut(), rows)?;
-        into.seq = group::read_seqs(&mut fixed[shape::SEQ], rows)?;
+        into.seq = group::read_numbers(&mut fixed[shape::SEQ], rows)?;
         let sources = fixed.get_disjoint_mut(shape::SOURCE).map_err(|_| wrong())?;
         into.source = group::read_sources(sources, rows, |source| Ok::<_, LakeError>(into.place_of_source(source)))?;
         into.record = group::read_records(&mut fixed[shape::RECORD], rows)?;
-        into.quality = group::read_qualities(&mut fixed[shape::QUALITY], rows)?;
+        into.marks = group::read_marks(&mut fixed[shape::QUALITY], marks.as_mut(), rows)?;
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use crate::{
     File, MetricOf, Unit,
     directory::Directory,
     error::{LakeError, Result},
-    names::NANOSECOND_COLUMN,
+    names::{MARKS_COLUMN, NANOSECOND_COLUMN},
     partial::Sums,
     shape::{Columns, METRICS},
     write::{BLOCK, KEY_BLOCKS, KEY_DEVICES, KEY_HOURS, KEY_METRICS, KEY_SUMS},
@@ -29,6 +29,8 @@ pub struct Footer {
     pub unit: Unit,
     /// The column with the remaining nanoseconds of `time`, if the file has such times.
     pub nanosecond: Option<usize>,
+    /// The column with the marks of events, if the file has such events.
+    pub marks: Option<usize>,
     pub bytes: u64,
     pub sums: Sums,
     pub directory: Directory,
@@ -80,13 +82,16 @@ impl Footer {
         blocks.extend(tail.chunks(BLOCK).map(crc32fast::hash));
         let columns = Arc::new(Columns::new(metrics));
         let (known, schema) = (METRICS + columns.metrics.len(), meta.file_metadata().schema_descr());
-        let nanosecond =
-            (schema.num_columns() == known + 1 && schema.column(known).name() == NANOSECOND_COLUMN).then_some(known);
-        if schema.num_columns() != known + usize::from(nanosecond.is_some()) {
+        let named =
+            |at: usize, name: &str| (at < schema.num_columns() && schema.column(at).name() == name).then_some(at);
+        let nanosecond = named(known, NANOSECOND_COLUMN);
+        let known = known + usize::from(nanosecond.is_some());
+        let marks = named(known, MARKS_COLUMN);
+        if schema.num_columns() != known + usize::from(marks.is_some()) {
             return Err(damaged("it has unexpected columns"));
         }
         let (path, unit, bytes) = (file.path.clone(), file.unit, file.bytes);
-        Ok(Footer { path, meta, columns, unit, nanosecond, bytes, sums, directory, hours, blocks })
+        Ok(Footer { path, meta, columns, unit, nanosecond, marks, bytes, sums, directory, hours, blocks })
     }
 
     /// The latest time that a value of the column `time` can stand for, both in nanoseconds.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use millpond_core::{
     ids::{Incarnation, Origin},
-    value::Quality,
+    marks::Marks,
 };
 use parquet::{data_type::ByteArray, file::page_index::column_index::ColumnIndexMetaData};
 
@@ -102,7 +102,8 @@ pub(crate) fn read_times(
     Ok(times)
 }
 
-pub(crate) fn read_seqs(chunk: &mut ChunkReader, rows: usize) -> Result<Vec<Option<u64>>> {
+/// Reads an optional column of integers.
+pub(crate) fn read_numbers(chunk: &mut ChunkReader, rows: usize) -> Result<Vec<Option<u64>>> {
     let wrong = chunk.wrong_type();
     let (cells, levels) = chunk.read(rows)?;
     let numbers = cells.as_i64().ok_or_else(wrong)?;
@@ -113,15 +114,27 @@ pub(crate) fn read_seqs(chunk: &mut ChunkReader, rows: usize) -> Result<Vec<Opti
     })
 }
 
-pub(crate) fn read_qualities(chunk: &mut ChunkReader, rows: usize) -> Result<Vec<Quality>> {
-    let wrong = chunk.wrong_type();
-    let (cells, levels) = chunk.read(rows)?;
+/// `others` reads the column of marks, if the file has one.
+pub(crate) fn read_marks(
+    quality: &mut ChunkReader,
+    others: Option<&mut ChunkReader>,
+    rows: usize,
+) -> Result<Vec<Marks>> {
+    let wrong = quality.wrong_type();
+    let (cells, levels) = quality.read(rows)?;
     let mut texts = cells.as_bytes().ok_or_else(&wrong)?.iter();
     let of_row = |row: usize| match levels.is_none_or(|levels| levels[row] > 0) {
-        true => texts.next().and_then(|text| quality_of(text.data())).ok_or_else(&wrong),
-        false => Ok(Quality::Good),
+        true => texts.next().and_then(|text| quality_of(text.data())).map(Marks::from).ok_or_else(&wrong),
+        false => Ok(Marks::NONE),
     };
-    (0..rows).map(of_row).collect()
+    let mut all: Vec<Marks> = (0..rows).map(of_row).collect::<Result<_>>()?;
+    let Some(others) = others else { return Ok(all) };
+    for (marks, code) in all.iter_mut().zip(read_numbers(others, rows)?) {
+        if let Some(code) = code {
+            *marks = Marks::from_code(code as i64).ok_or_else(others.wrong_type())?;
+        }
+    }
+    Ok(all)
 }
 
 pub(crate) fn read_records(chunk: &mut ChunkReader, rows: usize) -> Result<Vec<u64>> {

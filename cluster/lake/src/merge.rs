@@ -11,7 +11,7 @@ use crate::{
     lake::{Lake, hash_of},
     names,
     rows::Head,
-    shape::Columns,
+    shape::{Columns, OptionalColumns},
     upload::Upload,
     write::{FileWriter, LAYOUT},
 };
@@ -58,7 +58,10 @@ impl Lake {
         let mut output = Output {
             lake: self,
             plan,
-            finer: cursors.iter().any(Cursor::may_be_finer),
+            optional: OptionalColumns {
+                has_nanosecond: cursors.iter().any(Cursor::may_be_finer),
+                has_marks: cursors.iter().any(Cursor::may_have_marks),
+            },
             day: first.file.day,
             places: cursors.iter().map(places_of).collect(),
             columns,
@@ -118,8 +121,7 @@ async fn run(
 struct Output<'a> {
     lake: &'a Lake,
     plan: &'a Plan<'a>,
-    /// Whether a time can have remaining nanoseconds.
-    finer: bool,
+    optional: OptionalColumns,
     day: i32,
     columns: Arc<Columns>,
     /// By source and metric: its index among the columns.
@@ -175,7 +177,7 @@ impl Output<'_> {
         let columns = self.columns.clone();
         let id = hash_of(made_of.as_bytes());
         let path = names::data_path(top, &plan.tenant, self.day, &columns.id, plan.number, &id);
-        let writer = FileWriter::new(columns, self.finer, zstd, options.cut).map_err(unwritable(&path))?;
+        let writer = FileWriter::new(columns, self.optional, zstd, options.cut).map_err(unwritable(&path))?;
         let upload = Upload::new(self.lake.store_of(plan.tier).clone(), path.clone(), options.cut.part);
         Ok(Open { writer, upload, path, device: String::new() })
     }

@@ -8,8 +8,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The columns of every file. No metric can have one of these names, or those in the folder names.
 pub const FIXED_COLUMNS: [&str; 8] = ["device", "time", "seq", "site", "origin", "incarnation", "record", "quality"];
-/// The column with the remaining nanoseconds of a time. It is the last one, in files with such times.
+/// The column with the remaining nanoseconds of a time. It follows the metrics, in files with such times.
 pub const NANOSECOND_COLUMN: &str = "time_nanosecond";
+/// The column with the marks of events besides their quality. It is the last one, in files with such events.
+pub const MARKS_COLUMN: &str = "millpond_marks";
 const FOLDER_COLUMNS: [&str; 2] = ["tenant", "day"];
 const ESCAPE: &str = "metric:";
 
@@ -55,7 +57,8 @@ pub fn day_text(day: i32) -> String {
 /// The column name of a metric. Query engines ignore the case of names, and so does this.
 pub fn column_of(metric: &str) -> String {
     let lower = metric.to_ascii_lowercase();
-    let taken = [&FIXED_COLUMNS[..], &FOLDER_COLUMNS, &[NANOSECOND_COLUMN]].concat().contains(&lower.as_str());
+    let taken =
+        [&FIXED_COLUMNS[..], &FOLDER_COLUMNS, &[NANOSECOND_COLUMN, MARKS_COLUMN]].concat().contains(&lower.as_str());
     if taken || lower.starts_with(ESCAPE) { format!("{ESCAPE}{metric}") } else { metric.to_owned() }
 }
 

@@ -51,7 +51,7 @@ impl Partial {
     /// `None` without values.
     pub fn aggregate(&self) -> Option<Aggregate> {
         let ((sum, lost), (min, max), (first, last)) = (self.sum.pair(), self.range?, self.ends?);
-        Some(Aggregate { count: self.count, sum, lost, min, max, first, last })
+        Some(Aggregate { count: self.count, sum, lost, min, max, first, last, ..Aggregate::default() })
     }
 }
 

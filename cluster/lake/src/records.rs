@@ -4,13 +4,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{Commit, File, Filter, Lake, Result, Row, Source};
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     ids::Seq,
     record::Class,
     time::Timestamp,
 };
+
+use crate::{Commit, File, Filter, Lake, Result, Row, Source};
 
 const BYTES_MAX: usize = 64 << 20;
 /// Estimates of the memory for a record, a row and a value.
@@ -125,7 +126,7 @@ impl Gathered {
             let builder = &mut self.events;
             builder.begin(row.device);
             builder.time(row.time);
-            builder.quality(row.quality);
+            builder.marks(row.marks);
             row.seq.inspect(|seq| builder.seq(*seq));
             row.cells().for_each(|(metric, value)| _ = builder.cell_in(&metric.name, value, &metric.unit));
             bytes += builder.cells() * BYTES_OF[2];

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use millpond_core::{
     batch::{Column, ColumnValues},
-    value::{Quality, Value},
+    marks::Marks,
+    value::Value,
 };
 
 use crate::{Source, shape::Columns};
@@ -18,7 +19,7 @@ pub struct Head<'a> {
     pub source: &'a Source,
     pub record: u64,
     pub seq: Option<u64>,
-    pub quality: Quality,
+    pub marks: Marks,
 }
 
 /// The values of a metric, without those that rows lack.
@@ -38,7 +39,7 @@ pub struct Rows {
     pub seq: Vec<Option<u64>>,
     pub source: Vec<u32>,
     pub record: Vec<u64>,
-    pub quality: Vec<Quality>,
+    pub marks: Vec<Marks>,
     pub metrics: Vec<Sparse>,
     /// The number of values of all metrics.
     pub values: usize,
@@ -66,7 +67,7 @@ impl Rows {
             seq: self.seq[row],
             source: self.source_of(row),
             record: self.record[row],
-            quality: self.quality[row],
+            marks: self.marks[row],
         }
     }
 
@@ -87,7 +88,7 @@ impl Rows {
         let source = self.place_of_source(head.source);
         self.source.push(source);
         self.record.push(head.record);
-        self.quality.push(head.quality);
+        self.marks.push(head.marks);
     }
 
     /// Adds the value of a row that is after all others with this metric.
@@ -135,7 +136,7 @@ impl Rows {
         self.seq.clear();
         self.source.clear();
         self.record.clear();
-        self.quality.clear();
+        self.marks.clear();
         self.values = 0;
         self.heap = 0;
         for Sparse { column, rows } in &mut self.metrics {

@@ -5,10 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use millpond_core::{
-    time::Timestamp,
-    value::{Quality, Value},
-};
+use millpond_core::{marks::Marks, time::Timestamp, value::Value};
 
 use crate::{
     Commit, File, MetricOf, Period, Source, cursor::Cursor, error::Result, file::Names, footer::Footer, group,
@@ -35,7 +32,7 @@ pub struct Row<'a> {
     pub seq: Option<u64>,
     pub source: &'a Source,
     pub record: u64,
-    pub quality: Quality,
+    pub marks: Marks,
     cursor: &'a Cursor,
 }
 
@@ -87,7 +84,7 @@ impl Scan {
                     seq: head.seq,
                     source: head.source,
                     record: head.record,
-                    quality: head.quality,
+                    marks: head.marks,
                     cursor,
                 });
             }

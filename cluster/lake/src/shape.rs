@@ -11,6 +11,7 @@
 //! quality      string      optional   `uncertain` or `bad`; null when good
 //! …            a column for each metric, sorted by name: double, i64, boolean, string or bytes; null where a row lacks it
 //! time_nanosecond  i32     required   0 to 999: the remaining nanoseconds of `time`; only in files with such times
+//! millpond_marks   i64     optional   the code of `core::marks`, for events with more than a quality; only in files with such
 //! ```
 //!
 //! Files of earlier versions have no `time_nanosecond`. Their `time` has the coarsest unit in which all times of the
@@ -23,6 +24,7 @@ use std::{
 
 use millpond_core::{
     batch::Shape,
+    marks::Marks,
     value::{Quality, ValueType},
 };
 use parquet::{
@@ -47,6 +49,13 @@ pub const METRICS: usize = names::FIXED_COLUMNS.len();
 
 /// A larger dictionary would not save space.
 const DICTIONARY_BYTES: usize = 512 << 10;
+
+/// The columns after the metrics, which only some files have.
+#[derive(Clone, Copy, Debug)]
+pub struct OptionalColumns {
+    pub has_nanosecond: bool,
+    pub has_marks: bool,
+}
 
 /// The metrics in the order of their columns.
 #[derive(Debug, PartialEq)]
@@ -94,8 +103,7 @@ impl Columns {
         self.metrics.binary_search(metric).ok()
     }
 
-    /// `finer` says whether the file has a column for remaining nanoseconds.
-    pub fn schema(&self, finer: bool) -> Result<TypePtr, parquet::errors::ParquetError> {
+    pub fn schema(&self, optional_columns: OptionalColumns) -> Result<TypePtr, parquet::errors::ParquetError> {
         let ids =
             BTreeMap::from_iter(self.names.iter().map(String::as_str).zip(self.metrics.iter().map(iceberg::metric_id)));
         let column = |name: &str, physical, repetition, logical: Option<LogicalType>| {
@@ -127,8 +135,11 @@ impl Columns {
                 ValueType::Bytes => column(name, Physical::BYTE_ARRAY, optional, None)?,
             });
         }
-        if finer {
+        if optional_columns.has_nanosecond {
             fields.push(column(names::NANOSECOND_COLUMN, Physical::INT32, required, None)?);
+        }
+        if optional_columns.has_marks {
+            fields.push(column(names::MARKS_COLUMN, Physical::INT64, optional, None)?);
         }
         Type::group_type_builder("event").with_fields(fields).build().map(Arc::new)
     }
@@ -176,6 +187,12 @@ impl Columns {
         }
         Ok(Arc::new(properties.build()))
     }
+}
+
+/// The value of the column of marks.
+pub fn marks_code(marks: Marks) -> Option<i64> {
+    let archived = marks.archived();
+    (archived != marks.only_quality()).then_some(archived.code())
 }
 
 pub fn quality_text(quality: Quality) -> Option<&'static str> {

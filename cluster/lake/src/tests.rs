@@ -6,6 +6,7 @@ use futures_util::TryStreamExt;
 use millpond_core::{
     batch::{Batch, BatchBuilder},
     ids::{Incarnation, Origin, RecordId, Seq},
+    marks::Marks,
     time::{Span, Timestamp},
     value::{Quality, Value},
 };
@@ -91,7 +92,12 @@ pub fn batches(events: &[Event]) -> Vec<Batch> {
         builder.begin(&event.device);
         builder.time(Timestamp::from_millis(event.ms));
         event.seq.into_iter().for_each(|seq| builder.seq(seq));
-        builder.quality(if is_bad(event.ms) { Quality::Bad } else { Quality::Good });
+        let marks = Marks::from(if is_bad(event.ms) { Quality::Bad } else { Quality::Good });
+        builder.marks(match event.ms % 53 {
+            3 => marks.repeated(),
+            5 => marks.redated_from(Timestamp::from_millis(event.ms % 1000)),
+            _ => marks,
+        });
         for (name, cell) in &event.cells {
             assert!(builder.cell(name, *cell), "{name} twice");
         }
@@ -126,7 +132,7 @@ pub fn records(first: u64, last: u64) -> Vec<Piece> {
 }
 
 /// The content of a row, without its position.
-pub type Said = (String, String, i64, Option<u64>, u64, Quality, Vec<(String, String)>);
+pub type Said = (String, String, i64, Option<u64>, u64, Marks, Vec<(String, String)>);
 
 pub fn said(pieces: &[Piece]) -> Vec<Said> {
     let mut rows = Vec::new();
@@ -145,7 +151,7 @@ pub fn said(pieces: &[Piece]) -> Vec<Said> {
                     batch.times[row].0,
                     batch.seq(row),
                     piece.record.seq.0,
-                    batch.quality_of(row),
+                    batch.marks_of(row),
                     cells,
                 ));
             }
@@ -161,7 +167,7 @@ pub async fn rows(lake: &Lake) -> Vec<Said> {
         let mut cells: Vec<(String, String)> =
             row.cells().map(|(metric, value): (_, Value<'_>)| (metric.name.clone(), format!("{value:?}"))).collect();
         cells.sort();
-        rows.push((row.tenant.to_owned(), row.device.to_owned(), row.time.0, row.seq, row.record, row.quality, cells));
+        rows.push((row.tenant.to_owned(), row.device.to_owned(), row.time.0, row.seq, row.record, row.marks, cells));
     };
     lake.scan(&lake.newest(), &Filter::default(), &mut see).await.expect("every file is read");
     rows.sort();

@@ -82,10 +82,7 @@ impl Tombstone {
 
 #[cfg(test)]
 mod tests {
-    use millpond_core::{
-        ids::{Incarnation, Origin},
-        value::Quality,
-    };
+    use millpond_core::ids::{Incarnation, Origin};
 
     use super::*;
 
@@ -99,7 +96,8 @@ mod tests {
     }
 
     fn covers(stone: &Tombstone, node: u8, record: u64, time: i64, definition: Option<&str>) -> bool {
-        let head = Head { device: "reader", time, source: &journal(node), record, seq: None, quality: Quality::Good };
+        let head =
+            Head { device: "reader", time, source: &journal(node), record, seq: None, marks: Default::default() };
         stone.covers(&head, || definition)
     }
 

@@ -28,7 +28,7 @@ use crate::{
     hours::{self, hours_of, sums_of},
     partial::Sums,
     rows::{Head, Rows, Sparse},
-    shape::{self, Columns, METRICS},
+    shape::{self, Columns, METRICS, OptionalColumns},
 };
 
 /// Keys in the footer. The first is for people and other programs, the others are for this crate.
@@ -72,8 +72,7 @@ pub const BLOCK: usize = 64 << 10;
 
 pub struct FileWriter {
     columns: Arc<Columns>,
-    /// Whether the file has a column for remaining nanoseconds.
-    finer: bool,
+    optional: OptionalColumns,
     cut: Cut,
     zstd: i32,
     /// Created with the first row group, whose rows determine the encodings.
@@ -107,12 +106,11 @@ pub struct Finished {
 }
 
 impl FileWriter {
-    /// `finer` says whether times can have remaining nanoseconds.
-    pub fn new(columns: Arc<Columns>, finer: bool, zstd: i32, cut: Cut) -> Result<FileWriter> {
+    pub fn new(columns: Arc<Columns>, optional: OptionalColumns, zstd: i32, cut: Cut) -> Result<FileWriter> {
         Ok(FileWriter {
             rows: Rows::of(&columns),
             columns,
-            finer,
+            optional,
             cut,
             zstd,
             parquet: None,
@@ -190,7 +188,10 @@ impl FileWriter {
                 0..METRICS => self.values.write_fixed(column, rows, writer.untyped())?,
                 _ => match rows.metrics.get(column - METRICS) {
                     Some(metric) => self.values.write_metric(metric, rows.len(), writer.untyped())?,
-                    None => write_nanoseconds(rows, writer.untyped())?,
+                    None if self.optional.has_nanosecond && column == METRICS + rows.metrics.len() => {
+                        write_nanoseconds(rows, writer.untyped())?;
+                    }
+                    None => write_marks(rows, writer.untyped())?,
                 },
             }
             writer.close()?;
@@ -216,7 +217,7 @@ impl FileWriter {
         }
         let repeats: Vec<bool> = self.rows.metrics.iter().map(repeats).collect();
         let properties = self.columns.properties(self.zstd, self.cut.page_rows, &repeats)?;
-        SerializedFileWriter::new(self.sink.clone(), self.columns.schema(self.finer)?, properties)
+        SerializedFileWriter::new(self.sink.clone(), self.columns.schema(self.optional)?, properties)
     }
 }
 
@@ -360,7 +361,7 @@ impl Scratch {
                 write_i64(writer, &self.numbers, None)
             }
             _ => {
-                let texts = || rows.quality.iter().map(|quality| shape::quality_text(*quality));
+                let texts = || rows.marks.iter().map(|marks| shape::quality_text(marks.quality()));
                 self.levels.extend(texts().map(|text| i16::from(text.is_some())));
                 let values: Vec<ByteArray> = texts().flatten().map(text).collect();
                 write_bytes(writer, &values, Some(&self.levels))
@@ -399,6 +400,12 @@ fn shared(arena: &Arena) -> Vec<ByteArray> {
 fn write_nanoseconds(rows: &Rows, writer: &mut ColumnWriter<'_>) -> Result<()> {
     let rests: Vec<i32> = rows.time.iter().map(|time| time.rem_euclid(Unit::Us.nanos()) as i32).collect();
     write_i32(writer, &rests)
+}
+
+fn write_marks(rows: &Rows, writer: &mut ColumnWriter<'_>) -> Result<()> {
+    let codes = || rows.marks.iter().map(|marks| shape::marks_code(*marks));
+    let levels: Vec<i16> = codes().map(|code| i16::from(code.is_some())).collect();
+    write_i64(writer, &Vec::from_iter(codes().flatten()), Some(&levels))
 }
 
 fn write_i32(writer: &mut ColumnWriter<'_>, values: &[i32]) -> Result<()> {

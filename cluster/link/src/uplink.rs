@@ -48,6 +48,7 @@ use millpond_core::{
     clock::judge::ClockReading,
     epoch::EpochId,
     ids::{Incarnation, Origin, Seq},
+    level::Level,
     packing::Reach,
     ranges::RangeSet,
     record::{Track, Undecodable},
@@ -166,6 +167,9 @@ pub struct Brought {
     /// That of the cloud, in the first entry of a ledger.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockReading>,
+    /// The format level of the receiver, in the same entry. Version 0.5 does not tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<Level>,
 }
 
 impl Brought {

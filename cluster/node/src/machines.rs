@@ -61,7 +61,9 @@ impl MachineApi for Machines {
         let description = Description::clone(&found[0]);
         let mut guesses = self.configuration.plane.site.rows.catalog().guesses(device);
         guesses.retain(|guess| is_own && description.metrics.get(&guess.metric).is_none_or(|of| of.quoted.is_none()));
-        Ok(Described { device_id: device.to_owned(), description, guesses })
+        let mut clock_guesses = self.configuration.plane.site.rows.catalog().clock_guesses(device);
+        clock_guesses.retain(|_| is_own);
+        Ok(Described { device_id: device.to_owned(), description, guesses, clock_guesses })
     }
 
     async fn import(&self, file: Bytes, options: Import, by: Author) -> Result<Applied, ApiError> {

@@ -1,4 +1,5 @@
-//! Notices the metrics that rules, models and machines read, but that nothing has ever sent.
+//! Notices the metrics that rules, models and machines read, but that nothing has ever sent. It also reports the
+//! [streaks](millpond_payload::streaks) of what arrives, but cannot be used.
 //!
 //! A new plant is described before its devices send. So a name is reported soon only if a similar one has arrived, and
 //! never while no device has sent anything.
@@ -77,7 +78,7 @@ impl Unheard {
             needs.retain(|need| !heard.contains(need));
             let is_old = |need: &Need| missing_since.get(need).is_some_and(|since| env.now().since(*since) > RARELY);
             let is_unchanged = needs.len() == missing_since.len() && needs.iter().all(is_old);
-            let idle = self.idle_rules();
+            let idle = [self.idle_rules(), self.streaks().await].concat();
             if is_unchanged && idle == reported_idle && env.now().since(looked) < RARELY {
                 continue;
             }
@@ -99,6 +100,25 @@ impl Unheard {
         let plant = settings.plant.now();
         let problem = |rule: &RuleSpec| Some(format!("rule {}: {}", rule.name, without_machines(rule, &plant)?));
         settings.rules.iter().filter_map(problem).take(REPORTED_MAX).collect()
+    }
+
+    async fn streaks(&self) -> Vec<String> {
+        let settings = self.plane.settings.now();
+        let mut problems = Vec::new();
+        for streak in self.plane.site.rows.streaks.lasting(self.plane.env.wall()) {
+            if problems.len() == REPORTED_MAX {
+                break;
+            }
+            let has_rule = streak.rule.is_none_or(|name| settings.rules.iter().any(|rule| rule.name == name));
+            let has_worked = match &streak.if_known {
+                Some(device) => matches!(self.names(Some(device)).await, Ok(Some(names)) if !names.is_empty()),
+                None => true,
+            };
+            if has_rule && has_worked {
+                problems.push(streak.message);
+            }
+        }
+        problems
     }
 
     fn needs(&self) -> BTreeSet<Need> {

@@ -189,7 +189,7 @@ fn read(
     each_event(journal, &wanted, |event| {
         for (metric, value) in event.cells() {
             if has(&bounds.metrics, metric) && has(&bounds.devices, event.device) {
-                let (time, device, quality) = (event.time, event.device, event.quality);
+                let (time, device, quality) = (event.time, event.device, event.marks.quality());
                 if let Some(reading) = corrections.apply(Reading { time, device, metric, value, quality, site }) {
                     rows.push(&reading);
                 }
@@ -235,8 +235,14 @@ impl Flow {
                 for (metric, value) in row.cells() {
                     if has(only, &metric.name) {
                         let (time, device, metric) = (row.time, row.device, &*metric.name);
-                        let stored =
-                            Reading { time, device, metric, value, quality: row.quality, site: &row.source.site };
+                        let stored = Reading {
+                            time,
+                            device,
+                            metric,
+                            value,
+                            quality: row.marks.quality(),
+                            site: &row.source.site,
+                        };
                         if let Some(reading) = corrections.apply(stored) {
                             rows.push(&reading);
                         }

@@ -60,6 +60,7 @@ impl Intake {
         self.receiver().note(site, Happened::Heard { node: *node, is_delivering });
         if let Some(first) = ledger.first_mut() {
             first.clock = Some(self.shared.env.time().reading());
+            first.level = Some(self.shared.plane.site.level());
         }
         Some(Answer::Ledger(ledger))
     }

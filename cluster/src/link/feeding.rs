@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millpond_core::{
     ids::Seq,
+    level::Level,
     packing::Reach,
     ranges::RangeSet,
     record::{Class, Track},
@@ -64,6 +65,8 @@ pub(super) struct Feeding {
     pub beat: Arc<Mutex<Beat>>,
     /// What the receiver unpacks.
     pub reach: Arc<Mutex<Option<Reach>>>,
+    /// The format level of the receiver.
+    pub level: Arc<Mutex<Level>>,
     /// The records on this node, by track. For the own journal, its head is used instead.
     pub here: Mutex<[RangeSet; 2]>,
     pub ended: CancellationToken,
@@ -316,7 +319,8 @@ impl Feeding {
         let source = Source { journal_id: self.part.journal_id, track, reads_columns: false };
         let settings = self.line.sites.settings.now();
         let filter =
-            Filter::new(&self.line.trusted.terms, self.classes(), ByDevice::of(&settings.windows, &settings.rules));
+            Filter::new(&self.line.trusted.terms, self.classes(), ByDevice::of(&settings.windows, &settings.rules))
+                .for_level(*self.level.lock());
         let reader = self.reader.clone();
         let next = if self.line.recipient == Recipient::Site { read::next_stored } else { read::next };
         let read = self.line.sites.env.unblock(move || next(&reader, source, (first, last), bytes_max, filter));

@@ -11,7 +11,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use millpond_core::{ids::Seq, packing::Reach, ranges::RangeSet, record::Track, time::Span};
+use millpond_core::{ids::Seq, level::Level, packing::Reach, ranges::RangeSet, record::Track, time::Span};
 use millpond_env::Env;
 use millpond_link::{
     sites::{Answer, Question, VERSION},
@@ -60,6 +60,7 @@ pub(crate) struct Deliveries<'a> {
     meter: Arc<Meter>,
     beat: Arc<Mutex<Beat>>,
     reach: Arc<Mutex<Option<Reach>>>,
+    level: Arc<Mutex<Level>>,
     broken: Arc<Mutex<Option<String>>>,
     feeding: BTreeMap<Route, Arc<Feeding>>,
     dry: BTreeMap<Route, Finished>,
@@ -85,6 +86,7 @@ impl<'a> Deliveries<'a> {
             meter: Arc::new(Meter::new(sites.clone(), trusted.clone(), link.clone())),
             beat: Arc::new(Mutex::new(Beat { since: sites.env.now(), pause_ms: 0 })),
             reach: Arc::default(),
+            level: Arc::new(Mutex::new(Level::LOWEST)),
             broken: Arc::default(),
             feeding: BTreeMap::new(),
             dry: BTreeMap::new(),
@@ -125,6 +127,7 @@ impl<'a> Deliveries<'a> {
         let pause_ms = ledger.iter().find_map(|brought| brought.pause_ms).unwrap_or(0);
         self.beat.lock().pause_ms = pause_ms.max(u32::try_from(linger.as_millis()).unwrap_or(0));
         *self.reach.lock() = ledger.iter().find_map(|brought| brought.unpacks);
+        *self.level.lock() = self.placement.level;
         self.review_feeds(&placed, ledger);
         for one in &placed {
             self.feed(env, one, row_of(ledger, one.part.journal_id));
@@ -229,6 +232,7 @@ impl<'a> Deliveries<'a> {
             latency: (is_own && !is_invited).then(|| UplinkLatency::new(&sites.own.node.latencies, &trusted.site)),
             beat: self.beat.clone(),
             reach: self.reach.clone(),
+            level: self.level.clone(),
             book: Mutex::new(Feed::new(held, head)),
             here: Mutex::new(offer.ranges.clone()),
             ended: self.session.child_token(),

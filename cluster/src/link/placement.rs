@@ -3,6 +3,7 @@
 use millpond_core::{
     epoch::Timeline,
     ids::{Incarnation, Seq},
+    level::Level,
     planted::{self, Bug},
     ranges::RangeSet,
     record::{Class, Track},
@@ -43,6 +44,8 @@ pub(crate) struct Placement<'a> {
     asked_at: Option<Mono>,
     /// The cloud's journal for new records that was compared with this node's.
     compared: Option<JournalId>,
+    /// The format level of the receiver.
+    pub level: Level,
 }
 
 /// Records on this node that go to one journal of the cloud.
@@ -59,7 +62,7 @@ impl Placed {
 
 impl<'a> Placement<'a> {
     pub fn new(sites: &'a Inner, receiver: &'a str, link: &'a SiteLink) -> Placement<'a> {
-        Placement { sites, receiver, link, kept: Vec::new(), asked_at: None, compared: None }
+        Placement { sites, receiver, link, kept: Vec::new(), asked_at: None, compared: None, level: Level::LOWEST }
     }
 
     pub fn kept(&self) -> &[InCloud] {
@@ -72,6 +75,7 @@ impl<'a> Placement<'a> {
             self.exchange(None).await?;
             self.place_earlier_records(on_offer).await?;
         }
+        self.level = brought.iter().filter_map(|brought| brought.level).fold(self.level, Level::max);
         for InCloud { timeline, .. } in &mut self.kept {
             if let Some(brought) = brought.iter().find(|brought| is_of(timeline, brought)) {
                 timeline.raise(ends_of(brought));
@@ -151,6 +155,7 @@ impl<'a> Placement<'a> {
                     }
                     _ => break,
                 };
+            self.level = kept.iter().filter_map(|kept| kept.level).fold(self.level, Level::max);
             let completed = kept.iter().map(|kept| {
                 let timeline = kept.timeline.complete(here.iter().chain(self.timelines()))?;
                 Some(InCloud { timeline, offered: Default::default(), heard_ms: kept.heard_ms })

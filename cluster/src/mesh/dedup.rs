@@ -13,7 +13,6 @@ use millpond_actors::{
 use millpond_core::{
     admission::Known,
     ids::{Incarnation, Origin, Seq},
-    plant::Plant,
     planted::{self, Bug},
     record::{self, Class, LeftOut, RecordKind, Track},
     time::Span,
@@ -48,7 +47,7 @@ const SETTLED: Rows<(Incarnation, Seq)> = Rows::new(RowKind::Settled);
 
 /// A round of deduplication, with what it needs of the node.
 struct Task {
-    plant: Arc<Plant>,
+    as_sent: scan::AsSent,
     env: Env,
     actor: ActorRef<MeshMsg>,
     reader: Reader,
@@ -105,7 +104,7 @@ impl Mesh {
         let peers: Vec<_> = plan.peers.iter().filter_map(with_link).collect();
         let finality = plan.peers.iter().map(|(query, finality)| (query.peer, *finality));
         let task = Task {
-            plant: node.settings.now().plant.now(),
+            as_sent: self.as_sent(),
             env: self.context.env.clone(),
             actor: self.context.actor.clone(),
             reader: node.reader.clone(),
@@ -206,15 +205,20 @@ impl Mesh {
         // Read before the exclusions, so that an event which is excluded meanwhile is not reported as final.
         let finality = self.core.dedup().finality_with(from, finality_of(&self.context.node.progress));
         let (reader, arrivals) = (self.context.node.reader.clone(), self.core.dedup().arrivals());
-        let plant = self.context.node.settings.now().plant.now();
-        self.respond_with(replies, move || scan::compare(&reader, &arrivals, &plant, finality, &request));
+        let as_sent = self.as_sent();
+        self.respond_with(replies, move || scan::compare(&reader, &arrivals, &as_sent, finality, &request));
     }
 
     /// The same for the replicas of these journals.
     pub(super) fn report_doubles_in(&self, journals: &[JournalId], request: Request, replies: Replies) {
         let readers: Vec<Reader> = journals.iter().filter_map(|id| self.replicas.reader(*id)).cloned().collect();
-        let plant = self.context.node.settings.now().plant.now();
-        self.respond_with(replies, move || scan::compare_replicas(&readers, &plant, Finality::default(), &request));
+        let as_sent = self.as_sent();
+        self.respond_with(replies, move || scan::compare_replicas(&readers, &as_sent, Finality::default(), &request));
+    }
+
+    fn as_sent(&self) -> scan::AsSent {
+        let node = &self.context.node;
+        scan::AsSent { plant: node.settings.now().plant.now(), level: node.site.level() }
     }
 
     fn respond_with(&self, replies: Replies, read: impl FnOnce() -> Option<Reply> + Send + 'static) {
@@ -266,8 +270,8 @@ impl Task {
                     round.numbers(&self.env.unblock(read).await.and_then(Result::ok).ok_or(Outcome::Failed)?);
                 }
                 Step::ReadEvents(wanted) => {
-                    let (arrivals, plant) = (self.arrivals.clone(), self.plant.clone());
-                    let read = move || scan::events(&reader, records, &wanted, &arrivals, &plant);
+                    let (arrivals, as_sent) = (self.arrivals.clone(), self.as_sent.clone());
+                    let read = move || scan::events(&reader, records, &wanted, &arrivals, &as_sent);
                     round.events(&self.env.unblock(read).await.and_then(Result::ok).ok_or(Outcome::Failed)?);
                 }
                 Step::Ask { peer: REPLICAS, request } => {
@@ -293,12 +297,12 @@ impl Task {
             let all = self.absent.in_branches.iter().chain([&known]);
             return Ok(Reply::Known(all.flat_map(|known| events::known_claims(known, claims)).collect()));
         }
-        let (plant, readers, here) = (self.plant.clone(), self.absent.readers.clone(), request.clone());
+        let (as_sent, readers, here) = (self.as_sent.clone(), self.absent.readers.clone(), request.clone());
         let branches = self.absent.branches.clone();
         let compare = move || {
             // These do not exclude anything in favor of this node.
-            let in_branches = scan::compare_replicas(&branches, &plant, Finality::through(Seq::END), &here)?;
-            Some(round::joined(in_branches, scan::compare_replicas(&readers, &plant, Finality::default(), &here)?))
+            let in_branches = scan::compare_replicas(&branches, &as_sent, Finality::through(Seq::END), &here)?;
+            Some(round::joined(in_branches, scan::compare_replicas(&readers, &as_sent, Finality::default(), &here)?))
         };
         let mut found = self.env.unblock(compare).await.flatten().ok_or(Outcome::Failed)?;
         let request = Request::InReplicas { journals: self.absent.journals.clone(), request: Box::new(request) };

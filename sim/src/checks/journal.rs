@@ -316,7 +316,9 @@ fn is_as_sent(batch: &Batch, row: usize, sent: &Sent, node: &NodeEvidence) -> bo
         return true;
     }
     // A future timestamp may have been replaced by an earlier one, if the configuration requests that.
-    node.config.ingest.on_future == OnFuture::Clamp && sent.stamp > time && digest(sent.stamp, metrics()) == sent.digest
+    node.config.ingest.on_future != Some(OnFuture::DeadLetter)
+        && sent.stamp > time
+        && digest(sent.stamp, metrics()) == sent.digest
 }
 
 fn said(error: millpond_store::ReadError) -> String {

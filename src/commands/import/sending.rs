@@ -65,7 +65,8 @@ pub async fn send_batches(env: &Env, client: &HttpClient, batches: &[Batch]) -> 
 async fn send_block(env: &Env, client: &HttpClient, block: bytes::Bytes) -> Result<Counts, HttpError> {
     let mut retries = env.retries(Backoff::PATIENT);
     loop {
-        let answer = client.post_bytes("/v1/telemetry", "application/x-millpond-block", block.clone()).await;
+        let answer =
+            client.post_bytes("/v1/telemetry?keep_times=true", "application/x-millpond-block", block.clone()).await;
         let counts = match answer {
             Ok(counts) => counts,
             Err(HttpError::Refused { status: StatusCode::UNPROCESSABLE_ENTITY, problem })
@@ -127,7 +128,7 @@ fn batch(metrics: &Metrics, part: &[usize], events: &[Event]) -> Batch {
         batch.push_run(&event.device, 1);
         batch.times.push(event.time);
         if has_quality {
-            batch.quality.push(event.quality);
+            batch.marks.push(event.quality.into());
         }
         for (column, value) in batch.columns.iter_mut().zip(&row) {
             column.values.push(*value);

@@ -32,7 +32,8 @@ export function Guesses({ described }: { described: Loaded<Api.DescribedDevice> 
     type ? [{ metric, type, isGuess: false }] : [],
   );
   const all = [...data.guesses.map((guess) => ({ ...guess, isGuess: true })), ...declared];
-  if (all.length === 0) return null;
+  const clocks = data.clock_guesses ?? [];
+  if (all.length + clocks.length === 0) return null;
   all.sort((a, b) => a.metric.localeCompare(b.metric));
   const declare = async (metric: string, type: Api.QuotedDigits) => {
     const base = await storedValue('machines', data.device_id);
@@ -43,8 +44,15 @@ export function Guesses({ described }: { described: Loaded<Api.DescribedDevice> 
   };
   return (
     <details>
-      <summary>{t.types.guesses(all.length)}</summary>
+      <summary>{t.types.guesses(all.length + clocks.length)}</summary>
       <ul class="rows">
+        {clocks.map(({ path, is_time }) => (
+          <li key={`time ${path}`}>
+            <span class="what">
+              <Name text={t.types.readAs[is_time ? 'time' : 'notTime'](path) + t.types.guess} />
+            </span>
+          </li>
+        ))}
         {all.map(({ metric, type, isGuess }) => {
           const other = type === 'text' ? 'number' : 'text';
           return (

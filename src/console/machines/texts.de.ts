@@ -60,10 +60,12 @@ export const types: typeof english.types = {
   changedMeanwhile:
     'Ein anderer Benutzer hat diese Definition seit dem Laden geändert oder gelöscht, daher wurde nichts geändert. Kopieren Sie, was Sie brauchen, laden Sie die Seite neu und wiederholen Sie Ihre Änderung.',
 
-  guesses: (count) => `Wie Tags in Anführungszeichen gelesen werden (${count})`,
+  guesses: (count) => `Wie Tags gelesen werden (${count})`,
   readAs: {
     text: (tag) => `„${tag}“ wird als Text gelesen`,
     number: (tag) => `Ziffern in Anführungszeichen von „${tag}“ werden als Zahlen gelesen`,
+    time: (tag) => `„${tag}“ wird als Zeit des Ereignisses gelesen`,
+    notTime: (tag) => `„${tag}“ wird nicht als Zeit des Ereignisses gelesen`,
   },
   looksLike: {
     lifetime_counter: 'Das sieht aus wie ein Zähler, der nie neu beginnt.',

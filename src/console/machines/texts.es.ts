@@ -59,10 +59,12 @@ export const types: typeof english.types = {
   changedMeanwhile:
     'Otro usuario cambió o eliminó esta definición desde que usted la cargó, así que no se cambió nada. Copie lo que necesite, vuelva a cargar la página y repita su cambio.',
 
-  guesses: (count) => `Cómo se leen los tags entre comillas (${count})`,
+  guesses: (count) => `Cómo se leen los tags (${count})`,
   readAs: {
     text: (tag) => `“${tag}” se lee como texto`,
     number: (tag) => `Los dígitos entre comillas de “${tag}” se leen como números`,
+    time: (tag) => `“${tag}” se lee como la hora del evento`,
+    notTime: (tag) => `“${tag}” no se lee como la hora del evento`,
   },
   looksLike: {
     lifetime_counter: 'Parece un contador que nunca se reinicia.',

@@ -58,10 +58,12 @@ export const types = {
   changedMeanwhile:
     'Another user has changed or deleted this definition since you loaded it, so nothing was changed. Copy what you need, load the page again, and repeat your edit.',
 
-  guesses: (count: number) => `How tags in quotes are read (${count})`,
+  guesses: (count: number) => `How tags are read (${count})`,
   readAs: {
     text: (tag: string) => `“${tag}” is read as text`,
     number: (tag: string) => `Digits in quotes of “${tag}” are read as numbers`,
+    time: (tag: string) => `“${tag}” is read as the time of the event`,
+    notTime: (tag: string) => `“${tag}” is not read as the time of the event`,
   },
   looksLike: {
     lifetime_counter: 'This looks like a counter that never restarts.',

@@ -62,6 +62,7 @@ fn loads(setup: &Setup, encode: Encode, events: usize) -> Vec<Load> {
             time: start.saturating_add(Span::from_millis(round as i64)),
             seq: None,
             quality: Quality::Good,
+            is_repeat: false,
             cells: &[(&metric, Value::F64((6500 + n % 997) as f64 / 100.0))],
             document: None,
             units: setup.spec.selection.units,

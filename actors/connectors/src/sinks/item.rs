@@ -18,6 +18,8 @@ pub struct Item<'a> {
     pub time: Timestamp,
     pub seq: Option<u64>,
     pub quality: Quality,
+    /// A source has repeated the values of an event, which were not measured again.
+    pub is_repeat: bool,
     /// The values of an event, by name.
     pub cells: &'a [(&'a Metric, Value<'a>)],
     /// A pane or an alert, as in the HTTP API.

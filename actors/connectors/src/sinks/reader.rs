@@ -465,6 +465,7 @@ impl Items {
             time: Timestamp::from_millis(at_ms),
             seq: None,
             quality: Quality::Good,
+            is_repeat: false,
             cells: &[],
             document: Some(document),
             units: self.selection.units,
@@ -522,6 +523,7 @@ impl Items {
                     time,
                     seq,
                     quality,
+                    is_repeat: batch.marks_of(row).is_repeat(),
                     cells: &cells,
                     units: selection.units,
                     document: None,
@@ -539,8 +541,10 @@ fn by_row(key: &mut String, _device: &str, row: usize) -> std::fmt::Result {
 
 #[cfg(test)]
 mod tests {
-    use millpond_core::batch::BatchBuilder;
-    use millpond_core::forgotten::{Forgotten, Tombstone};
+    use millpond_core::{
+        batch::BatchBuilder,
+        forgotten::{Forgotten, Tombstone},
+    };
 
     use super::*;
 

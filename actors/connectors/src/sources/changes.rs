@@ -156,6 +156,8 @@ impl Changes {
         }
         let (present, last) = (now.wall.saturating_sub(self.lag), self.last.get_mut(&name));
         reading.time = if now.accepts(own) { own } else { present };
+        reading.is_repeat = false;
+        reading.sent_time = Some(own).filter(|own| *own != UNTIMED && !now.accepts(*own));
         if let Some(last) = last {
             let is_old = arrival == Arrival::First && own <= last.stored.time || own != UNTIMED && own == last.own;
             let is_same =
@@ -164,6 +166,9 @@ impl Changes {
                 last.live.get_or_insert((now.mono, present.since(last.stored.time)));
                 return last.own = own;
             }
+            // After an outage or a rebirth the value is known again, but was not measured again.
+            let is_known = is_old || arrival == Arrival::First;
+            reading.is_repeat = is_known && reading.quality != Quality::Bad && reading.value == last.stored.value;
             let after = last.stored.time.saturating_add(TICK);
             if is_old || !now.accepts(own) {
                 reading.time = present.max(after).min(*now.usable.end());
@@ -222,7 +227,7 @@ impl Changes {
                 last.stored.time =
                     Timestamp(time - time % SECOND.0).max(last.stored.time.saturating_add(TICK)).min(*now.usable.end());
                 last.live = Some((now.mono, Span::ZERO));
-                out.push(last.stored.clone());
+                out.push(Reading { is_repeat: true, sent_time: None, ..last.stored.clone() });
             }
         }
     }
@@ -262,6 +267,19 @@ mod tests {
         let change = |s, value| Some((Change, reading(s, value)));
         let steps = [(5000, change(1000, 1.0)), (5059, None), (5060, None), (5061, change(1059, 2.0))];
         assert_eq!(stored(Changes::default(), &steps), [(1000, 1.0), (1060, 1.0), (1060, 2.0)]);
+    }
+
+    #[test]
+    fn a_value_that_was_not_measured_again_is_marked_and_a_replaced_time_is_kept() {
+        let now = |s| Now { mono: Mono(0).after(Span::from_secs(s)), wall: at(s), usable: at(1)..=at(s + 300) };
+        let mut changes = Changes::default();
+        let mut out = Vec::new();
+        changes.take(reading(10, 500.0), Change, &now(10), &mut out);
+        changes.repeat(&Intervals::new(None), &now(70), &mut out);
+        changes.take(reading(80, 500.0), First, &now(80), &mut out);
+        changes.take(reading(4000, 500.0), Change, &now(90), &mut out);
+        let marks = Vec::from_iter(out.iter().map(|of| (of.is_repeat, of.sent_time)));
+        assert_eq!(marks, [(false, None), (true, None), (true, None), (false, Some(at(4000)))]);
     }
 
     #[test]

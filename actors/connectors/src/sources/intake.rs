@@ -80,7 +80,13 @@ pub enum TimedBy {
 
 impl Received {
     fn decode(&mut self, decoder: &mut PayloadDecoder, conventions: &Conventions) -> Decoded {
-        let decoded = decoder.decode(&self.address.applied_to(Delivery::new(conventions, self.at)), &self.payload);
+        let decoded = decoder.decode(
+            &self.address.applied_to(Delivery {
+                logged: self.dating.map(|dating| dating.time),
+                ..Delivery::new(conventions, self.at)
+            }),
+            &self.payload,
+        );
         if let Some(Dating { earliest, time }) = self.dating {
             self.is_dated = decoder.date_last(decoded.rows, earliest, time);
         }
@@ -212,12 +218,14 @@ impl Intake {
 
     /// Returns the problem of a payload from which nothing could be read.
     pub async fn payload(&mut self, payload: &Bytes, address: &Arc<Address>) -> Result<Option<String>> {
-        self.decode(payload, address, None, &|| None).await
+        self.decode(payload, address, None, None, &|| None).await
     }
 
     /// The same for a message of another broker.
     pub async fn message(&mut self, topic: &str, payload: &Bytes, address: &Arc<Address>) -> Result<()> {
-        self.decode(payload, address, None, &|| Some(MessageOrigin::of_source(topic, None, None))).await.map(drop)
+        self.decode(payload, address, Some(topic), None, &|| Some(MessageOrigin::of_source(topic, None, None)))
+            .await
+            .map(drop)
     }
 
     /// The same for a record of a log. Its dead letters name its `place`. Do not mix it with [`payload`](Self::payload).
@@ -225,13 +233,14 @@ impl Intake {
         &mut self,
         payload: &Bytes,
         address: &Arc<Address>,
+        topic: &str,
         dating: Dating,
         place: &(dyn Display + Sync),
         origin: &(dyn Fn() -> MessageOrigin + Sync),
     ) -> Result<TimedBy> {
         let known = self.dead_letters.len();
         let decoded = self.unsubmitted.len();
-        self.decode(payload, address, Some(dating), &|| Some(origin())).await?;
+        self.decode(payload, address, Some(topic), Some(dating), &|| Some(origin())).await?;
         for letter in &mut self.dead_letters[known..] {
             letter.detail = format!("{place}: {}", letter.detail);
         }
@@ -246,6 +255,7 @@ impl Intake {
         &mut self,
         payload: &Bytes,
         address: &Arc<Address>,
+        topic: Option<&str>,
         dating: Option<Dating>,
         origin: &(dyn Fn() -> Option<MessageOrigin> + Sync),
     ) -> Result<Option<String>> {
@@ -276,6 +286,9 @@ impl Intake {
             decoded = received.decode(&mut self.payloads, &conventions);
         }
         self.unsubmitted.push(received);
+        if let Some(topic) = topic {
+            conventions.streaks().decoded(topic, address.device.as_deref(), &decoded, at);
+        }
         let problem = decoded.rejected.first().filter(|_| decoded.rows == 0).map(|first| first.error.to_string());
         for rejected in decoded.rejected {
             let rejected = origin().iter().fold(rejected, Rejected::of_message);

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use super::dedup::RunUndo;
 use crate::{
-    batch::{Batch, DeviceRef},
+    batch::{Batch, DeviceRef, UNTIMED},
     dead_letter::Reason,
+    level::Level,
+    marks::Marks,
     time::Timestamp,
 };
 
@@ -50,6 +52,33 @@ impl Admitted {
 
     pub fn is_accepted(&self, row: usize) -> bool {
         *self.verdict(row) == RowVerdict::Accept
+    }
+
+    /// The times of the batch as they were sent.
+    pub fn sent_times<'a>(&'a self, batch: &'a Batch) -> &'a [Timestamp] {
+        if self.said.is_empty() { &batch.times } else { &self.said }
+    }
+
+    /// Gives the events the marks with which a node of this level stores them. Returns whether that changes the batch.
+    pub fn mark(&self, batch: &mut Batch, level: impl FnOnce() -> Level) -> bool {
+        let has_dated_numbers = self.altered && !batch.seqs.is_empty();
+        let has_redated =
+            self.altered && self.said.iter().zip(&batch.times).any(|(sent, time)| sent != time && *sent != UNTIMED);
+        if batch.marks.is_empty() && !has_dated_numbers && !has_redated {
+            return false;
+        }
+        let level = level();
+        let marks_of = |row: usize| -> Marks {
+            let marks = batch.marks_of(row).stored();
+            match self.said_otherwise(batch, row) {
+                _ if level < Level::MARKS => marks.only_quality(),
+                Some(UNTIMED) if batch.seq(row).is_some() => marks.with_time_of_receipt(),
+                Some(UNTIMED) | None => marks,
+                Some(sent) => marks.with_time_of_receipt().redated_from(sent),
+            }
+        };
+        let all = Vec::from_iter((0..batch.rows()).map(marks_of));
+        batch.change_marks(|row, _| all[row])
     }
 
     pub(super) fn clear(&mut self) {

@@ -13,8 +13,8 @@ const C: u64 = 0xa076_1d64_78bd_642f;
 /// Writes a hash of the cells and the quality of each row into `out`.
 pub fn hashes(batch: &Batch, out: &mut Vec<u64>) {
     values(batch, out);
-    for (hash, &quality) in out.iter_mut().zip(&batch.quality) {
-        *hash = with_quality(*hash, quality);
+    for (hash, marks) in out.iter_mut().zip(&batch.marks) {
+        *hash = with_quality(*hash, marks.quality());
     }
 }
 

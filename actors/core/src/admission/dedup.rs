@@ -1,17 +1,57 @@
 //! Detects duplicates, remembers accepted events, and undoes that.
 
 use super::{
-    Admitted, Dedup, Gate, INTEGRITY_HASH, RowVerdict, Sender, Slot, Stored, content,
+    Admitted, Dedup, Gate, INTEGRITY_HASH, RowVerdict, Sender, Slot, Stored,
+    clock::WrongClocks,
+    content,
     seen::{Ring, Seen},
+    stored::identity_of,
 };
 use crate::{
     batch::{Batch, DeviceRef, Run, UNTIMED},
+    map::FixedSet,
+    marks::Marks,
     planted::{self, Bug},
-    time::Timestamp,
+    time::{Span, Timestamp},
 };
 
 /// Number of earlier events with which an event is compared that the device numbers and the node times.
 const NUMBERED_BACK: usize = 32;
+
+/// Whether an event has the number and the time of a slot in which a device is polled. Two nodes that poll in one slot
+/// may read different values, which are one event.
+pub fn is_slot(time: Timestamp, seq: u64) -> bool {
+    let Some(number) = i64::try_from(seq).ok().filter(|number| *number > 0) else { return false };
+    let length = Span(time.0 / number);
+    time.0 % number == 0 && (Span::from_millis(1)..=Span::from_secs(1)).contains(&length)
+}
+
+/// The identities of the numbered events that the gate has accepted of the present batch, up to a row.
+#[derive(Default)]
+struct InBatch {
+    identities: FixedSet<u64>,
+    run: usize,
+    row: usize,
+}
+
+impl InBatch {
+    /// Whether an earlier row equals this one. Ask for rows in their order.
+    fn has(&mut self, batch: &Batch, hashes: &[u64], out: &Admitted, device: &str, row: usize) -> bool {
+        let identity = |device: &str, row: usize| identity_of(device, batch.times[row], batch.seq(row), hashes[row]);
+        while self.row < row {
+            let run = &batch.runs()[self.run];
+            if self.row >= run.end as usize {
+                self.run += 1;
+                continue;
+            }
+            if out.is_accepted(self.row) {
+                self.identities.insert(identity(batch.device(run), self.row));
+            }
+            self.row += 1;
+        }
+        self.identities.contains(&identity(device, row))
+    }
+}
 
 /// The state of a device before a run of a batch.
 #[derive(Clone, Debug)]
@@ -36,6 +76,9 @@ impl RunUndo {
 struct Earlier<'a> {
     sender: Option<&'a Sender>,
     stored: &'a Stored,
+    in_batch: &'a mut InBatch,
+    clocks: &'a WrongClocks,
+    index: u32,
     device: &'a str,
     /// The device's newest time before the run.
     newest: Timestamp,
@@ -72,6 +115,7 @@ pub(super) fn admit(
 ) {
     let mut hashed = false;
     let mut has_integrity_hash = false;
+    let mut in_batch = InBatch::default();
     for (at, run) in batch.runs().iter().enumerate() {
         let index = out.devices[at].index as usize;
         let Some(slot) = gate.slots.get_mut(index) else {
@@ -97,8 +141,16 @@ pub(super) fn admit(
             let sender = sender.filter(|_| mode != Dedup::Always && !has_integrity_hash);
             undo.seen = (!batch.seqs.is_empty()).then(|| slot.seen.clone());
             let before = out.lost.len();
-            let mut earlier =
-                Earlier { sender, stored, device: batch.device(run), newest: slot.last_time, is_in_doubt: false };
+            let mut earlier = Earlier {
+                sender,
+                stored,
+                in_batch: &mut in_batch,
+                clocks: &gate.clocks,
+                index: index as u32,
+                device: batch.device(run),
+                newest: slot.last_time,
+                is_in_doubt: false,
+            };
             let counts = judge_rows(slot, (dedup, &mut earlier), &gate.hashes, batch, run, out);
             if earlier.is_in_doubt {
                 out.doubted.push(at);
@@ -160,7 +212,10 @@ fn judge_rows(
     for row in run.rows() {
         if !out.is_accepted(row) {
             counts.rejected += 1;
-        } else if dedup && is_duplicate(slot, earlier, hashes[row], batch, row, out) {
+        } else if dedup && was_ahead(slot, earlier, hashes[row], batch, row, out) {
+            counts.duplicates += 1;
+            out.set(batch, row, RowVerdict::Duplicate);
+        } else if dedup && is_duplicate(slot, earlier, hashes, batch, row, out) {
             if out.said_otherwise(batch, row).is_none()
                 && earlier.is_lost(batch.times[row], batch.seq(row), hashes[row])
             {
@@ -182,21 +237,53 @@ fn judge_rows(
     counts
 }
 
+/// Whether an event is stored with the time of its receipt, because its own was too far ahead then.
+fn was_ahead(slot: &mut Slot, earlier: &Earlier<'_>, hash: u64, batch: &Batch, row: usize, out: &Admitted) -> bool {
+    let time = batch.times[row];
+    if !earlier.clocks.was_ahead(earlier.index, time) || out.said_otherwise(batch, row).is_some() {
+        return false;
+    }
+    match batch.seq(row) {
+        Some(seq) => is_resent(slot, earlier.sender, content::with_seq(hash, seq), NUMBERED_BACK),
+        None => is_resent(slot, earlier.sender, key_of_replaced(hash, time), usize::MAX),
+    }
+}
+
+/// The key of an event whose time the node has replaced. It has only as much of the sent time as the marks keep.
+fn key_of_replaced(hash: u64, sent: Timestamp) -> u64 {
+    content::with_time(hash, Marks::NONE.redated_from(sent).sent_time().unwrap_or(sent).0)
+}
+
+/// The key of an event without a number. `sent` is its time if the node has replaced that.
+fn key_of_timed(hash: u64, time: Timestamp, sent: Option<Timestamp>) -> u64 {
+    sent.map_or_else(|| content::with_time(hash, time.0), |sent| key_of_replaced(hash, sent))
+}
+
 /// Applies the rules of the module above to a row, and remembers it when it is new.
 fn is_duplicate(
     slot: &mut Slot,
     earlier: &mut Earlier<'_>,
-    hash: u64,
+    hashes: &[u64],
     batch: &Batch,
     row: usize,
     out: &mut Admitted,
 ) -> bool {
+    let hash = hashes[row];
     let time = batch.times[row];
     let sender = earlier.sender;
     match (batch.seq(row), out.said_otherwise(batch, row)) {
         (Some(seq), None) => {
-            slot.seen.may_have_forgotten(seq, time.0) && earlier.has(time, Some(seq), hash)
-                || is_known_number(slot, seq, time)
+            if !slot.seen.may_have_forgotten(seq, time.0) && !is_known_number(slot, seq, time) {
+                return false;
+            }
+            let is_polled_again = earlier.stored.are_polled && is_slot(time, seq) && slot.seen.contains(seq);
+            let is_stored = is_polled_again
+                || earlier.in_batch.has(batch, hashes, out, earlier.device, row)
+                || earlier.has(time, Some(seq), hash);
+            if !is_stored {
+                is_known_number(slot, seq, time);
+            }
+            is_stored
         }
         (Some(seq), Some(_)) => {
             let key = content::with_seq(hash, seq);
@@ -213,7 +300,7 @@ fn is_duplicate(
         }
         (None, Some(UNTIMED)) => false,
         (None, said) => {
-            let key = content::with_time(hash, said.unwrap_or(time).0);
+            let key = key_of_timed(hash, time, said);
             // An event that is newer than all earlier ones cannot be a duplicate.
             let may_be_known = said.is_some() || time <= slot.last_time;
             if may_be_known && is_resent(slot, sender, key, usize::MAX) {
@@ -341,7 +428,7 @@ fn forget(slot: &mut Slot, hashes: &[u64], batch: &Batch, run: &Run, admitted: &
                 said.map(|_| content::with_seq(hashes[row], seq))
             }
             (None, Some(UNTIMED)) => None,
-            (None, said) => Some(content::with_time(hashes[row], said.unwrap_or(time).0)),
+            (None, said) => Some(key_of_timed(hashes[row], time, said)),
         };
         if let (Some(key), Some(ring)) = (key, &mut slot.ring) {
             ring.forget(key);
@@ -349,8 +436,8 @@ fn forget(slot: &mut Slot, hashes: &[u64], batch: &Batch, run: &Run, admitted: &
     }
 }
 
-/// Remembers committed rows. The journal does not show whether the device or the node timed a numbered event, so both
-/// cases are remembered.
+/// Remembers committed rows. Without marks, the journal does not show whether the device or the node timed a numbered
+/// event, so both cases are remembered.
 pub(super) fn observe(gate: &mut Gate, received: Timestamp, batch: &Batch, devices: &[DeviceRef]) {
     if gate.remembers() {
         content::hashes(batch, &mut gate.hashes);
@@ -361,13 +448,18 @@ pub(super) fn observe(gate: &mut Gate, received: Timestamp, batch: &Batch, devic
         let remembers = device_type.and_then(|of| of.dedup).unwrap_or(gate.policy.dedup) != Dedup::Never;
         for row in run.rows() {
             let time = batch.times[row];
+            let marks = batch.marks_of(row);
+            let sent = marks.sent_time().filter(|_| marks.has_time_of_receipt());
+            if let Some(sent) = sent {
+                gate.clocks.replaced(device.index, sent, time);
+            }
             if remembers {
                 let key = match batch.seq(row) {
                     Some(seq) => {
                         is_known_number(slot, seq, time);
                         content::with_seq(gate.hashes[row], seq)
                     }
-                    None => content::with_time(gate.hashes[row], time.0),
+                    None => key_of_timed(gate.hashes[row], time, sent),
                 };
                 let ring = slot.ring.get_or_insert_default();
                 ring.push(key);

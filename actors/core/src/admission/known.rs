@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Gate, Slot,
+    Gate, WrongClock,
     seen::{Generation, RANGES_MAX, Ring, Seen},
 };
 use crate::{
@@ -25,6 +25,8 @@ pub struct Known {
     pub previous: Option<(i64, Vec<(u64, u64)>)>,
     /// Hashes of events that can only be identified by their content.
     pub ring: Vec<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<WrongClock>,
     /// What the rules know after these events ([`RuleBook::hand_over`](crate::rule::RuleBook::hand_over)). The gate ignores it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<Blob>,
@@ -33,16 +35,12 @@ pub struct Known {
 impl Gate {
     /// The known events of a device; `None` when there are none.
     pub fn known(&self, device: &str) -> Option<Known> {
-        let index = self.find(device)?;
-        Some(known(device, &self.slots[index as usize]))
+        Some(known(self, self.find(device)?))
     }
 
     /// The same for all devices.
     pub fn all_known(&self) -> impl Iterator<Item = (String, Known)> {
-        let of = |index: u32| {
-            (self.names.name(index).to_string(), known(self.names.name(index), &self.slots[index as usize]))
-        };
-        (0..self.len()).map(of)
+        (0..self.len()).map(|index| (self.names.name(index).to_string(), known(self, index)))
     }
 
     /// Adds the events that another gate knows of a device. Repeated calls and their order make no difference. In doubt
@@ -61,6 +59,9 @@ impl Gate {
         };
         slot.seen = Seen::of(&union(&slot.seen.ranges(), &known.seen), previous);
         let is_newer = known.last_time > slot.last_time.0;
+        if let Some(clock) = known.clock.filter(|_| is_newer) {
+            self.clocks.set(index, clock);
+        }
         slot.last_time = slot.last_time.max(Timestamp(known.last_time));
         if !known.ring.is_empty() && !planted::is(Bug::ForgetReportedEvents) {
             // The ring is limited, and a device resends its last events.
@@ -74,9 +75,11 @@ impl Gate {
     }
 }
 
-fn known(device: &str, slot: &Slot) -> Known {
+fn known(gate: &Gate, index: u32) -> Known {
+    let slot = &gate.slots[index as usize];
     Known {
-        device: device.to_owned(),
+        device: gate.names.name(index).to_owned(),
+        clock: gate.clocks.of(index),
         last_time: slot.last_time.0,
         seen: slot.seen.ranges(),
         previous: slot.seen.previous().map(|previous| (previous.until, previous.seen.ranges())),
@@ -115,7 +118,7 @@ mod tests {
         Gate::new(Policy::default(), Vec::new(), Vec::new()).unwrap()
     }
 
-    /// Number of events that are new to the gate.
+    /// Number of events that are new to the gate. It would look up the others.
     fn admit(gate: &mut Gate, seqs: &[u64]) -> u32 {
         admit_as(gate, seqs.iter().copied(), true)
     }
@@ -135,7 +138,9 @@ mod tests {
         for mut batch in builder.finish() {
             let mut out = Admitted::default();
             gate.admit(Timestamp::from_millis(1_760_001_000_000), &mut batch, &mut out);
-            accepted += out.accepted;
+            if out.doubted.is_empty() {
+                accepted += out.accepted;
+            }
         }
         accepted
     }
@@ -145,9 +150,9 @@ mod tests {
         let (mut first, mut second) = (gate(), gate());
         assert_eq!(admit(&mut first, &[1, 2, 3, 7]), 4);
         second.learn(&first.known("d").unwrap(), Timestamp(0));
-        assert_eq!(admit(&mut second, &[2, 3, 4, 7, 8]), 2);
+        assert_eq!([2, 3, 4, 7, 8].map(|seq| admit(&mut second, &[seq])), [0, 0, 1, 0, 1]);
         first.learn(&second.known("d").unwrap(), Timestamp(0));
-        assert_eq!(admit(&mut first, &[4, 8, 9]), 1);
+        assert_eq!([4, 8, 9].map(|seq| admit(&mut first, &[seq])), [0, 0, 1]);
         assert_eq!(first.known("other"), None);
     }
 
@@ -171,7 +176,7 @@ mod tests {
                 seen,
                 previous,
                 ring,
-                rules: None,
+                ..Known::default()
             },
         )
     }

@@ -16,14 +16,15 @@ pub struct Policy {
     /// How far ahead of the node's clock an event's time may be, from 0s. Default: 5m.
     pub future_limit: Span,
     /// What happens to events beyond `future_limit`: `dead_letter`, or `clamp` (they get the time of receipt). Default:
-    /// `dead_letter`.
-    pub on_future: OnFuture,
+    /// `clamp`, but `dead_letter` for a local time while no `time_zone` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_future: Option<OnFuture>,
     /// Events older than this become dead letters. Default: unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_age: Option<Span>,
     /// The node takes times before this day as those of a clock that was never set: such events get the time of
-    /// receipt, and `has_clock` of their device is false. Set an earlier day to import older records. Default:
-    /// `2010-01-01`.
+    /// receipt, and `has_clock` of their device is false. An import rejects them: set an earlier day for older
+    /// records. Default: `2010-01-01`.
     #[serde(with = "day")]
     #[schemars(with = "String")]
     pub earliest: Timestamp,
@@ -70,11 +71,10 @@ pub enum UnknownDevices {
     DeadLetter,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFuture {
     Clamp,
-    #[default]
     DeadLetter,
 }
 
@@ -83,7 +83,7 @@ impl Default for Policy {
         Policy {
             unknown_devices: UnknownDevices::Register,
             future_limit: Span::from_secs(300),
-            on_future: OnFuture::DeadLetter,
+            on_future: None,
             max_age: None,
             earliest: EARLIEST,
             time_zone: None,

@@ -73,12 +73,10 @@ pub(super) fn load(gate: &mut Gate, bytes: &[u8]) -> Result<(), LoadError> {
             skew_ms,
             device_type: gate.type_of(&name),
             quarantined,
-            is_clockless: false,
         });
         gate.cold.push(Cold {
             first_seen: Timestamp(first_seen),
             deleted: None,
-            said: Timestamp(last_seen),
             duplicates: counts[1],
             rejected: counts[2],
         });

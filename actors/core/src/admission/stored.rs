@@ -30,6 +30,8 @@ pub struct Stored {
     unverified: BTreeSet<String>,
     /// The site may have lost earlier events, although the gate remembers them.
     kept_since: Option<Timestamp>,
+    /// The node has polled the events, so their numbers may be [slots](super::is_slot).
+    pub are_polled: bool,
 }
 
 impl Doubts {
@@ -117,11 +119,11 @@ impl Stored {
 
 /// A hash that is equal for a stored event and for its resend. `is_sent` is false for metrics that the node has added.
 pub fn identity(event: &Event<'_>, is_sent: impl Fn(&str) -> bool) -> u64 {
-    let content = content::of_cells(event.cells().filter(|(metric, _)| is_sent(metric)), event.quality);
+    let content = content::of_cells(event.cells().filter(|(metric, _)| is_sent(metric)), event.marks.quality());
     identity_of(event.device, event.time, event.seq, content)
 }
 
-fn identity_of(device: &str, time: Timestamp, seq: Option<u64>, content: u64) -> u64 {
+pub(super) fn identity_of(device: &str, time: Timestamp, seq: Option<u64>, content: u64) -> u64 {
     let timed = content::with_time(content.wrapping_add(device_hash(device)), time.0);
     seq.map_or(timed, |seq| content::with_seq(timed, seq))
 }

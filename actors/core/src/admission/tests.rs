@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     batch::{BatchBuilder, Metric, Shape},
+    level::Level,
     schema::MetricSpec,
     value::{Value, ValueType},
 };
@@ -61,8 +62,36 @@ fn admit(gate: &mut Gate, events: &[Event]) -> String {
     letters
 }
 
+/// A gate with the events that it has accepted, among which it looks up resends as a shard does.
+struct Shard {
+    gate: Gate,
+    stored: Vec<(Batch, Admitted)>,
+}
+
+impl Shard {
+    fn new() -> Shard {
+        Shard { gate: gate(Policy::default()), stored: Vec::new() }
+    }
+
+    fn admit(&mut self, events: &[Event]) -> String {
+        letters(&admit_with(&mut self.gate, &Sender::default(), events, &mut self.stored), events.len())
+    }
+}
+
+/// Like [`admit`], where a search finds every event that the gate asks for.
+fn admit_finding(gate: &mut Gate, events: &[Event]) -> String {
+    let (mut all, mut admitted) = (batch(events), Admitted::default());
+    self::gate(Policy::default()).admit(NOW, &mut all, &mut admitted);
+    letters(&admit_with(gate, &Sender::default(), events, &mut vec![(all, admitted)]), events.len())
+}
+
 fn reason(gate: &mut Gate, events: &[Event]) -> (Reason, String) {
+    reason_with(gate, events, Marks::NONE)
+}
+
+fn reason_with(gate: &mut Gate, events: &[Event], marks: Marks) -> (Reason, String) {
     let mut batch = batch(events);
+    batch.change_marks(|_, _| marks);
     let mut out = Admitted::default();
     gate.admit(NOW, &mut batch, &mut out);
     match out.verdict(0) {
@@ -167,7 +196,7 @@ fn untimed_events_get_the_time_of_receipt() {
 
 #[test]
 fn a_stamp_in_the_future_moves_nothing() {
-    let mut gate = gate(Policy::default());
+    let mut gate = gate(Policy { on_future: Some(OnFuture::DeadLetter), ..Policy::default() });
     assert_eq!(admit(&mut gate, &[event("press-1", 0, 1, 0.0)]), "a");
     let before = gate.save();
     let (reason, detail) = reason(&mut gate, &[event("press-1", 301, 2, 0.0)]);
@@ -194,28 +223,72 @@ fn a_device_without_a_clock_is_timed_by_the_node() {
     };
     assert_eq!(admit(0, Timestamp(NOW.0 - MS)), (false, true));
     // Milliseconds since it was switched on, read as seconds: 1970, and after 15 days the year 2011.
-    assert_eq!(admit(1_000, Timestamp(184_223_000 * 1000 * MS / 1000)), (true, false));
+    assert_eq!(admit(1_000, Timestamp(184_223 * 1000 * MS)), (true, false));
     let days_15 = 1_296_000_000;
     for n in 0..5 {
         assert_eq!(admit(days_15 + n * 1_000, Timestamp((days_15 + n * 1_000) * 1000 * MS)), (true, false));
     }
-    // Its clock was set: the first new time may still look like a jump.
-    admit(days_15 + 60_000, Timestamp(NOW.0 + (days_15 + 60_000) * MS));
-    assert_eq!(admit(days_15 + 61_000, Timestamp(NOW.0 + (days_15 + 60_900) * MS)), (false, true));
+    assert_eq!(admit(days_15 + 61_000, Timestamp(NOW.0 + (days_15 + 60_900) * MS)), (false, true), "its clock was set");
+}
+
+#[test]
+fn a_time_of_1970_does_not_redate_the_rows_after_it() {
+    let year = 365 * 86_400;
+    let mut rows = batch(&[-year, -56 * year, -year + 60].map(|second| event("meter", second, None, 1.0)));
+    let (sent, mut out) = (rows.times.clone(), Admitted::default());
+    gate(Policy::default()).admit(NOW, &mut rows, &mut out);
+    out.mark(&mut rows, || Level::TOP);
+    assert_eq!(rows.times, [sent[0], NOW, sent[2]]);
+    assert_eq!([0, 1, 2].map(|row| rows.marks_of(row).sent_time()), [None, Some(sent[1]), None]);
+}
+
+#[test]
+fn a_record_of_the_past_is_rejected_rather_than_redated() {
+    let mut gate = gate(Policy { on_future: Some(OnFuture::Clamp), ..Policy::default() });
+    let mut reason =
+        |second: i64| reason_with(&mut gate, &[event("p", second, None, 0.0)], Marks::NONE.with_fixed_time()).0;
+    assert_eq!([reason(-1_700_000_000), reason(900)], [Reason::AncientTime, Reason::FutureTime]);
+}
+
+#[test]
+fn below_the_level_of_marks_an_event_has_only_its_quality() {
+    let mut rows = batch(&[event("p", 900, 1, 0.0), event("p", 0, None, 0.0)]);
+    rows.change_marks(|_, marks| marks.repeated());
+    let mut out = Admitted::default();
+    gate(Policy::default()).admit(NOW, &mut rows, &mut out);
+    assert!(out.mark(&mut rows, || Level::LOWEST));
+    assert_eq!(rows.marks, []);
 }
 
 #[test]
 fn a_local_time_that_is_taken_for_utc_is_told_what_to_do() {
     let mut gate = gate(Policy::default());
-    let hint = "set `time_zone`";
-    assert!(reason(&mut gate, &[event("press-1", 7200, None, 0.0)]).1.contains(hint));
-    assert!(reason(&mut gate, &[event("press-1", 3590, None, 0.0)]).1.contains(hint));
-    assert!(!reason(&mut gate, &[event("press-1", 5000, None, 0.0)]).1.contains(hint));
+    let mut has_hint = |second: i64| {
+        let (_, detail) = reason_with(&mut gate, &[event("press-1", second, None, 0.0)], Marks::NONE.zoneless());
+        detail.contains("set `time_zone`")
+    };
+    assert_eq!([7200, 3590, 5000].map(&mut has_hint), [true, true, false]);
+}
+
+#[test]
+fn the_resend_of_a_redated_event_is_known_after_a_start_and_when_its_time_has_come() {
+    for seq in [None, Some(1)] {
+        let events = [event("p", 420, seq, 1.0)];
+        let (mut committed, mut out) = (batch(&events), Admitted::default());
+        gate(Policy::default()).admit(NOW, &mut committed, &mut out);
+        out.mark(&mut committed, || Level::TOP);
+        for later in [10, 600] {
+            let mut recovered = gate(Policy::default());
+            recovered.observe(NOW, &committed, &mut Vec::new());
+            recovered.admit(NOW.saturating_add(Span::from_secs(later)), &mut batch(&events), &mut out);
+            assert_eq!(letters(&out, 1), "d", "{seq:?} after {later} s");
+        }
+    }
 }
 
 #[test]
 fn a_node_whose_clock_is_behind_takes_stamps_as_they_are() {
-    for on_future in [OnFuture::DeadLetter, OnFuture::Clamp] {
+    for on_future in [None, Some(OnFuture::DeadLetter), Some(OnFuture::Clamp)] {
         let mut gate = gate(Policy { on_future, max_age: Some(Span::from_secs(60)), ..Policy::default() });
         let events = [event("press-1", 86_400, 1, 0.0), event("press-1", -86_400, 2, 0.0)];
         let mut rows = batch(&events);
@@ -231,8 +304,8 @@ fn a_node_whose_clock_is_behind_takes_stamps_as_they_are() {
 }
 
 #[test]
-fn a_stamp_in_the_future_is_clamped_by_policy() {
-    let mut gate = gate(Policy { on_future: OnFuture::Clamp, ..Policy::default() });
+fn a_stamp_in_the_future_is_replaced() {
+    let mut gate = gate(Policy::default());
     let mut out = Admitted::default();
     let future = [event("press-1", 900, 1, 0.0), event("press-2", 900, None, 0.0)];
     let mut rows = batch(&future);
@@ -251,25 +324,48 @@ fn events_older_than_the_policy_are_rejected() {
 
 #[test]
 fn numbered_events_are_accepted_once() {
-    let mut gate = gate(Policy::default());
-    assert_eq!(admit(&mut gate, &[event("p", -9, 1, 0.0), event("p", -8, 2, 0.0), event("p", -7, 3, 0.0)]), "aaa");
-    assert_eq!(admit(&mut gate, &[event("p", -8, 2, 0.0), event("p", -6, 4, 0.0), event("p", -6, 4, 0.0)]), "dad");
-    assert_eq!(admit(&mut gate, &[event("p", -3, 7, 0.0), event("p", -5, 5, 0.0), event("p", -3, 7, 0.0)]), "aad");
-    let device = gate.device(0);
+    let mut shard = Shard::new();
+    assert_eq!(shard.admit(&[event("p", -9, 1, 0.0), event("p", -8, 2, 0.0), event("p", -7, 3, 0.0)]), "aaa");
+    assert_eq!(shard.admit(&[event("p", -8, 2, 0.0), event("p", -6, 4, 0.0), event("p", -6, 4, 0.0)]), "dad");
+    assert_eq!(shard.admit(&[event("p", -3, 7, 0.0), event("p", -5, 5, 0.0), event("p", -3, 7, 0.0)]), "aad");
+    let device = shard.gate.device(0);
     assert_eq!((device.accepted, device.duplicates), (6, 3));
     assert_eq!(device.last_time, Some(Timestamp(NOW.0 - 3_000_000_000)));
 }
 
 #[test]
 fn a_device_may_count_anew() {
-    let mut gate = gate(Policy::default());
+    let mut shard = Shard::new();
     for seq in 1..=5 {
-        assert_eq!(admit(&mut gate, &[event("p", seq as i64 - 100, seq, 0.0)]), "a");
+        assert_eq!(shard.admit(&[event("p", seq as i64 - 100, seq, 0.0)]), "a");
     }
-    assert_eq!(admit(&mut gate, &[event("p", -50, 1, 0.0), event("p", -49, 2, 0.0)]), "aa", "after its restart");
-    assert_eq!(admit(&mut gate, &[event("p", -50, 1, 0.0)]), "d");
-    assert_eq!(admit(&mut gate, &[event("p", -95, 5, 0.0)]), "d", "from before its restart");
-    assert_eq!(admit(&mut gate, &[event("p", -94, 6, 0.0)]), "a");
+    assert_eq!(shard.admit(&[event("p", -50, 1, 0.0), event("p", -49, 2, 0.0)]), "aa", "after its restart");
+    assert_eq!(shard.admit(&[event("p", -50, 1, 0.0)]), "d");
+    assert_eq!(shard.admit(&[event("p", -95, 5, 0.0)]), "d", "from before its restart");
+    assert_eq!(shard.admit(&[event("p", -94, 6, 0.0)]), "a");
+}
+
+#[test]
+fn a_number_alone_makes_no_duplicate() {
+    let mut shard = Shard::new();
+    assert_eq!(shard.admit(&[event("p", 200, 0, 1.0), event("p", 201, 1, 1.0)]), "aa");
+    let after_restart = [event("p", 0, 0, 1.0), event("p", 201, 1, 2.0)];
+    assert_eq!(shard.admit(&after_restart), "aa", "another time, and another value");
+    assert_eq!(shard.admit(&after_restart), "dd");
+}
+
+#[test]
+fn two_polls_of_one_slot_are_one_event() {
+    let slot = (NOW.0 / 1_000_000_000) as u64;
+    let mut gate = gate(Policy::default());
+    let mut polled = Stored::default();
+    polled.are_polled = true;
+    let verdicts = [1.0, 2.0].map(|value| {
+        let mut out = Admitted::default();
+        gate.admit_from((None, &polled), NOW, &mut batch(&[event("p", 0, slot, value)]), &mut out);
+        letters(&out, 1)
+    });
+    assert_eq!(verdicts, ["a", "d"]);
 }
 
 #[test]
@@ -416,14 +512,8 @@ fn a_stored_event_has_the_identity_that_the_gate_gives_its_resend() {
     content::hashes(&batch, &mut hashes);
 
     let cells = [&cells[..], &[("computed", Value::F64(3.0))]].concat();
-    let found = crate::readings::Event {
-        device: "p",
-        time: NOW,
-        seq: None,
-        quality: Default::default(),
-        cells: &cells,
-        order: 0,
-    };
+    let found =
+        crate::readings::Event { device: "p", time: NOW, seq: None, marks: Marks::NONE, cells: &cells, order: 0 };
     let mut stored = Stored::new(doubts);
     stored.add([identity(&found, |metric| metric != "computed")]);
     assert_eq!(stored.has("p", NOW, None, hashes[0]), Some(true));
@@ -452,6 +542,12 @@ fn the_resend_of_an_event_that_the_site_has_lost_is_accepted() {
         let mut second = batch(&events[1..2]);
         self::gate(Policy::default()).admit(NOW, &mut second, &mut admitted);
         stored.add_admitted(&second, &admitted);
+        // The gate needs no search for the last event, unless it has a number.
+        if is_numbered {
+            let mut third = batch(&events[2..]);
+            self::gate(Policy::default()).admit(NOW, &mut third, &mut admitted);
+            stored.add_admitted(&third, &admitted);
+        }
         gate.admit_from((None, &stored), NOW, &mut resent, &mut admitted);
         assert_eq!(letters(&admitted, 3), "add");
     }
@@ -473,7 +569,9 @@ fn a_gate_that_was_not_told_of_a_device_takes_what_a_search_finds_for_duplicates
         let mut gate = gate(Policy::default());
         gate.admit_from((None, &stored), NOW, &mut resent, &mut admitted);
         assert_eq!(letters(&admitted, 3), "dda");
-        assert_eq!(admit(&mut gate, &events), "ddd");
+        stored.add_admitted(&resent, &admitted);
+        gate.admit_from((None, &stored), NOW, &mut resent, &mut admitted);
+        assert_eq!(letters(&admitted, 3), "ddd");
     }
 }
 
@@ -507,7 +605,7 @@ fn a_loaded_gate_remembers() {
     assert_eq!(two.save(), saved);
     assert!(one.devices().eq(two.devices()));
     two.quarantine("q", false);
-    assert_eq!(admit(&mut two, &rows), "dddd");
+    assert_eq!(admit_finding(&mut two, &rows), "dddd");
     assert!(matches!(two.load(b"nonsense"), Err(LoadError::Malformed(_))));
 }
 
@@ -521,7 +619,7 @@ fn committed_events_that_are_observed_are_known() {
     let mut devices = Vec::new();
     recovered.observe(NOW, &committed, &mut devices);
     assert_eq!(devices, out.devices);
-    assert_eq!(admit(&mut recovered, &rows), "ddd");
+    assert_eq!(admit_finding(&mut recovered, &rows), "ddd");
 }
 
 fn schema(additional: bool) -> Vec<SchemaSpec> {
@@ -702,9 +800,9 @@ proptest! {
         gate.admit(NOW, &mut rows, &mut out);
         prop_assert_eq!(admit(&mut gate, &two), "a".repeat(two.len()));
         gate.undo(&rows, &out);
-        prop_assert_eq!(admit(&mut gate, &two), "d".repeat(two.len()));
-        prop_assert_eq!(admit(&mut gate, &one), "a".repeat(one.len()));
-        prop_assert_eq!(admit(&mut gate, &one), "d".repeat(one.len()));
+        prop_assert_eq!(admit_finding(&mut gate, &two), "d".repeat(two.len()));
+        prop_assert_eq!(admit_finding(&mut gate, &one), "a".repeat(one.len()));
+        prop_assert_eq!(admit_finding(&mut gate, &one), "d".repeat(one.len()));
     }
 
     /// Each device numbers its events. Acknowledgements are lost, so any of the last few events is resent at any time.
@@ -713,15 +811,16 @@ proptest! {
         sends in prop::collection::vec((0usize..3, 0u64..8, 1u64..5), 1..200), fails in prop::collection::vec(prop::bool::weighted(0.1), 200),
     ) {
         let mut gate = gate(Policy::default());
+        let mut stored = Vec::new();
         let devices = ["a", "b", "c"];
         let mut next = [0u64; 3];
         let mut accepted: BTreeMap<(usize, u64), u32> = BTreeMap::new();
         for ((device, back, count), fails) in sends.into_iter().zip(fails) {
             let from = next[device].saturating_sub(back);
             let rows: Vec<Event> = (from..from + count).map(|n| event(devices[device], n as i64 - 2000, n, n as f64)).collect();
-            let (mut batch, mut out) = (batch(&rows), Admitted::default());
-            gate.admit(NOW, &mut batch, &mut out);
+            let out = admit_with(&mut gate, &Sender::default(), &rows, &mut stored);
             if fails {
+                let (batch, _) = stored.pop().unwrap();
                 gate.undo(&batch, &out);
                 continue;
             }

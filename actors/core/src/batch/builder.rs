@@ -11,6 +11,7 @@ use super::{
     order::{self, Turn},
 };
 use crate::{
+    marks::Marks,
     time::Timestamp,
     value::{Quality, Value, ValueType},
 };
@@ -45,7 +46,7 @@ struct Row {
     device: String,
     time: Timestamp,
     seq: Option<u64>,
-    quality: Quality,
+    marks: Marks,
     /// The cells so far match the first ones of the last row's shape by name and type. `names` is empty then.
     on_track: bool,
     text: String,
@@ -85,7 +86,11 @@ impl BatchBuilder {
     }
 
     pub fn quality(&mut self, quality: Quality) {
-        self.row.quality = quality;
+        self.row.marks = self.row.marks.with_quality(quality);
+    }
+
+    pub fn marks(&mut self, marks: Marks) {
+        self.row.marks = marks;
     }
 
     /// Adds a metric if it matches this position in the shape of the last row; otherwise returns `false` and adds
@@ -177,7 +182,7 @@ impl BatchBuilder {
             self.track = Some(batch.shape.clone());
         }
         batch.extend_last_run(&row.device, 1);
-        batch.push_head(row.time, row.seq, row.quality);
+        batch.push_head(row.time, row.seq, row.marks);
         // The columns of a builder have no gaps, because rows with other metrics are in other batches.
         for (column, cell) in batch.columns.iter_mut().zip(&row.cells) {
             match (&mut column.values, *cell) {
@@ -187,9 +192,9 @@ impl BatchBuilder {
         }
     }
 
-    /// The times of the last `rows` rows of each batch. They include those of the last `rows` rows of all.
-    pub fn last_times(&mut self, rows: usize) -> impl Iterator<Item = &mut Timestamp> {
-        self.open.iter_mut().flat_map(move |batch| batch.times.iter_mut().rev().take(rows))
+    /// The batches that are not finished.
+    pub fn open_batches(&mut self) -> &mut [Batch] {
+        &mut self.open
     }
 
     /// Drops the current row.
@@ -284,7 +289,7 @@ impl Row {
         self.device.clear();
         self.time = Timestamp::default();
         self.seq = None;
-        self.quality = Quality::Good;
+        self.marks = Marks::NONE;
         self.on_track = true;
         self.text.clear();
         self.names.clear();

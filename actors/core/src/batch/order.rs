@@ -104,7 +104,7 @@ fn unite(batches: &[Batch], rows: &[Row<'_>], is_chosen: &[bool]) -> Option<Batc
         let Some(sources) = &sources[batch] else { continue };
         let from = &batches[batch];
         united.extend_last_run(device, 1);
-        united.push_head(from.times[row], from.seq(row), from.quality_of(row));
+        united.push_head(from.times[row], from.seq(row), from.marks_of(row));
         for (column, source) in united.columns.iter_mut().zip(sources) {
             column.push(source.and_then(|at| from.columns[at].value(row)));
         }

@@ -12,9 +12,9 @@ use super::{
 };
 use crate::{
     batch::{Batch, Shape},
+    marks::Marks,
     simd,
     time::Timestamp,
-    value::Quality,
 };
 
 /// Reads blocks, and caches the last shapes, so that batches of the same shape share it.
@@ -54,8 +54,8 @@ impl Decoder {
         if header.has_seqs {
             batch.seqs = seqs(&mut reader, rows, &counts, memory).ok_or(BlockError::Malformed("sequence numbers"))?;
         }
-        if header.has_quality {
-            batch.quality = quality(&mut reader, rows, memory).ok_or(BlockError::Malformed("qualities"))?;
+        if header.has_marks {
+            batch.marks = marks(&mut reader, rows, memory).ok_or(BlockError::Malformed("marks"))?;
         }
         let mut budget = TextBudget::default();
         batch.columns.clear();
@@ -118,7 +118,7 @@ pub(super) fn seqs(
     Some(present.iter().zip(&memory.keys).map(|(&present, &key)| present.then_some(key as u64)).collect())
 }
 
-pub(super) fn quality(reader: &mut Reader<'_>, rows: usize, memory: &mut Memory) -> Option<Vec<Quality>> {
+pub(super) fn marks(reader: &mut Reader<'_>, rows: usize, memory: &mut Memory) -> Option<Vec<Marks>> {
     stream::decode(reader, rows, &mut memory.work)?;
-    memory.work.iter().map(|&key| Quality::from_u8(u8::try_from(key).ok()?)).collect()
+    memory.work.iter().map(|&key| Marks::from_code(key)).collect()
 }

@@ -13,6 +13,7 @@ use crate::{
     limits::{
         BLOCK_NAME_BYTES_MAX, BLOCK_TEXT_BYTES_MAX, CELLS_PER_BATCH_MAX, EVENTS_PER_BATCH_MAX, METRICS_PER_EVENT_MAX,
     },
+    marks::Marks,
     time::Timestamp,
 };
 
@@ -125,10 +126,11 @@ fn encode_rows(batch: &Batch, rows: Range<usize>, memory: &mut Memory, out: &mut
     if has_seqs {
         encode_seqs(&batch.seqs[rows.clone()], &counts, memory, out);
     }
-    let has_quality = !batch.quality.is_empty() && batch.quality[rows.clone()].iter().any(|&q| q as u8 != 0);
-    if has_quality {
-        let quality: Vec<i64> = batch.quality[rows.clone()].iter().map(|&quality| quality as i64).collect();
-        stream::encode(&quality, &mut memory.work, out);
+    let marks = batch.marks.get(rows.clone()).unwrap_or_default();
+    let has_marks = marks.iter().any(|marks| *marks != Marks::NONE);
+    if has_marks {
+        let codes: Vec<i64> = marks.iter().map(|marks| marks.code()).collect();
+        stream::encode(&codes, &mut memory.work, out);
     }
     for column in &batch.columns {
         column::encode(column, rows.clone(), &counts, memory, out);
@@ -142,7 +144,7 @@ fn encode_rows(batch: &Batch, rows: Range<usize>, memory: &mut Memory, out: &mut
         max_time: Timestamp(max),
     };
     let columns = batch.columns.len() as u16;
-    Header { summary, has_seqs, has_quality, columns }.write(&mut out[start..]);
+    Header { summary, has_seqs, has_marks, columns }.write(&mut out[start..]);
 }
 
 fn encode_times(times: &[Timestamp], counts: &[u32], memory: &mut Memory, out: &mut Vec<u8>) {

@@ -15,13 +15,13 @@ pub(super) const MAGIC: [u8; 4] = [0xc1, b'M', b'P', b'B'];
 pub(super) const BYTES: usize = 40;
 const VERSION: u8 = 1;
 const HAS_SEQS: u8 = 1;
-const HAS_QUALITY: u8 = 2;
+const HAS_MARKS: u8 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) summary: Summary,
     pub(super) has_seqs: bool,
-    pub(super) has_quality: bool,
+    pub(super) has_marks: bool,
     pub(super) columns: u16,
 }
 
@@ -29,7 +29,7 @@ impl Header {
     /// Writes the header over the first bytes of `block`. The rest of the block must be complete.
     pub(super) fn write(&self, block: &mut [u8]) {
         let summary = &self.summary;
-        let flags = (u8::from(self.has_seqs) * HAS_SEQS) | (u8::from(self.has_quality) * HAS_QUALITY);
+        let flags = (u8::from(self.has_seqs) * HAS_SEQS) | (u8::from(self.has_marks) * HAS_MARKS);
         block[..4].copy_from_slice(&MAGIC);
         block[4] = VERSION;
         block[5] = flags;
@@ -62,7 +62,7 @@ impl Header {
         within("rows", rows, EVENTS_PER_BATCH_MAX)?;
         within("metrics", columns, METRICS_PER_EVENT_MAX)?;
         within("cells", rows * columns, CELLS_PER_BATCH_MAX)?;
-        if block[5] & !(HAS_SEQS | HAS_QUALITY) != 0 || summary.devices > summary.rows {
+        if block[5] & !(HAS_SEQS | HAS_MARKS) != 0 || summary.devices > summary.rows {
             return Err(BlockError::Malformed("header"));
         }
         Ok(header)
@@ -77,7 +77,7 @@ impl Header {
         let (rows, devices) = (reader.u32()?, reader.u32()?);
         let (min_time, max_time) = (Timestamp(reader.i64()?), Timestamp(reader.i64()?));
         let summary = Summary { bytes, rows, devices, min_time, max_time };
-        Some(Header { summary, has_seqs: flags & HAS_SEQS != 0, has_quality: flags & HAS_QUALITY != 0, columns })
+        Some(Header { summary, has_seqs: flags & HAS_SEQS != 0, has_marks: flags & HAS_MARKS != 0, columns })
     }
 }
 

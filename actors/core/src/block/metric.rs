@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     batch::{Column, ColumnValues},
+    marks::Marks,
     time::Timestamp,
-    value::Quality,
 };
 
 /// Reads one metric of blocks. A sender mostly has the same devices in each block, so their names are decoded only once.
@@ -31,7 +31,7 @@ pub struct Readings {
     pub column: Column,
     pub unit: String,
     seqs: Vec<Option<u64>>,
-    quality: Vec<Quality>,
+    marks: Vec<Marks>,
     counts: Vec<u32>,
     /// The device tables of recent blocks, their memory, and the position of this block's.
     tables: Vec<Table>,
@@ -58,7 +58,7 @@ impl Default for Readings {
             column: Column { values: ColumnValues::F64(Vec::new()), present: None },
             unit: String::new(),
             seqs: Vec::new(),
-            quality: Vec::new(),
+            marks: Vec::new(),
             counts: Vec::new(),
             tables: Vec::new(),
             tables_bytes: 0,
@@ -86,16 +86,16 @@ impl MetricReader {
         let (rows, devices) = (header.summary.rows as usize, header.summary.devices as usize);
         let memory = &mut self.memory;
         self.readings.read_names(&mut reader, devices, are_named)?;
-        let Readings { times, column: values, seqs, quality, counts, .. } = &mut self.readings;
+        let Readings { times, column: values, seqs, marks, counts, .. } = &mut self.readings;
         *counts = names::decode_counts(&mut reader, devices, rows).ok_or(TABLE)?;
         *times = decode::times(&mut reader, rows, counts, memory).ok_or(BlockError::Malformed("times"))?;
         seqs.clear();
         if header.has_seqs {
             *seqs = decode::seqs(&mut reader, rows, counts, memory).ok_or(BlockError::Malformed("sequence numbers"))?;
         }
-        quality.clear();
-        if header.has_quality {
-            *quality = decode::quality(&mut reader, rows, memory).ok_or(BlockError::Malformed("qualities"))?;
+        marks.clear();
+        if header.has_marks {
+            *marks = decode::marks(&mut reader, rows, memory).ok_or(BlockError::Malformed("marks"))?;
         }
         for _ in 0..column {
             column::body(&mut reader).ok_or(column::MALFORMED)?;
@@ -135,13 +135,13 @@ impl Readings {
     }
 
     #[inline]
-    pub fn quality_of(&self, row: usize) -> Quality {
-        self.quality.get(row).copied().unwrap_or_default()
+    pub fn marks_of(&self, row: usize) -> Marks {
+        self.marks.get(row).copied().unwrap_or_default()
     }
 
     /// Whether each row has a value, and all of them are good.
     pub fn is_plain(&self) -> bool {
-        self.column.present.is_none() && self.quality.is_empty()
+        self.column.present.is_none() && self.marks.is_empty()
     }
 
     fn read_names(&mut self, reader: &mut Reader<'_>, devices: usize, are_wanted: bool) -> Result<(), BlockError> {

@@ -10,8 +10,9 @@ use super::{
     wire::Reader,
 };
 use crate::{
+    marks::Marks,
     time::Timestamp,
-    value::{Quality, Value, ValueType},
+    value::{Value, ValueType},
 };
 
 pub(super) fn devices(block: &[u8], device: &mut dyn FnMut(&str, u32)) -> Result<(), BlockError> {
@@ -24,7 +25,7 @@ pub(super) fn series(
     block: &[u8],
     device: &str,
     metric: &str,
-    point: &mut dyn FnMut(Timestamp, Quality, Value<'_>),
+    point: &mut dyn FnMut(Timestamp, Marks, Value<'_>),
 ) -> Result<bool, BlockError> {
     let (opened, mut reader, names, counts) = open(block)?;
     let Some((column, value_type, _)) = position(opened.shape, opened.header.columns, metric)? else {
@@ -36,7 +37,7 @@ pub(super) fn series(
     let rows = opened.header.summary.rows as usize;
     let mut memory = Memory::default();
     let times = decode::times(&mut reader, rows, &counts, &mut memory).ok_or(BlockError::Malformed("times"))?;
-    let quality = read_heads(&opened.header, &mut reader, &counts, &mut memory)?;
+    let marks = read_heads(&opened.header, &mut reader, &counts, &mut memory)?;
     for _ in 0..column {
         column::body(&mut reader).ok_or(column::MALFORMED)?;
     }
@@ -46,8 +47,8 @@ pub(super) fn series(
         let end = start + count as usize;
         if name == device {
             for (row, &time) in times.iter().enumerate().take(end).skip(start) {
-                let quality = quality.get(row).copied().unwrap_or_default();
-                column.value(row).into_iter().for_each(|value| point(time, quality, value));
+                let marks = marks.get(row).copied().unwrap_or_default();
+                column.value(row).into_iter().for_each(|value| point(time, marks, value));
             }
         }
         start = end;
@@ -108,19 +109,19 @@ pub(super) fn position<'a>(
     Ok(found)
 }
 
-/// Moves the reader to the columns. Returns the qualities, if the block has any.
+/// Moves the reader to the columns. Returns the marks, if the block has any.
 fn read_heads(
     header: &Header,
     reader: &mut Reader<'_>,
     counts: &[u32],
     memory: &mut Memory,
-) -> Result<Vec<Quality>, BlockError> {
+) -> Result<Vec<Marks>, BlockError> {
     let rows = header.summary.rows as usize;
     if header.has_seqs {
         decode::seqs(reader, rows, counts, memory).ok_or(BlockError::Malformed("sequence numbers"))?;
     }
-    if !header.has_quality {
+    if !header.has_marks {
         return Ok(Vec::new());
     }
-    decode::quality(reader, rows, memory).ok_or(BlockError::Malformed("qualities"))
+    decode::marks(reader, rows, memory).ok_or(BlockError::Malformed("marks"))
 }

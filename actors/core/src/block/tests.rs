@@ -5,7 +5,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     batch::{ColumnValues, Metric, Shape, UNTIMED},
-    value::{Quality, ValueType},
+    marks::Marks,
+    value::ValueType,
 };
 
 /// A generated cell. The column's type determines which part of it counts.
@@ -55,9 +56,15 @@ fn rows(columns: usize) -> impl Strategy<Value = Vec<Row>> {
 }
 
 fn batches() -> impl Strategy<Value = Batch> {
-    (prop::collection::vec(0u8..5, 0..7), any::<bool>(), any::<bool>(), any::<bool>()).prop_flat_map(
+    let plain = (prop::collection::vec(0u8..5, 0..7), any::<bool>(), any::<bool>(), any::<bool>()).prop_flat_map(
         |(types, seqs, gaps, wild)| rows(types.len()).prop_map(move |rows| batch_of(&types, rows, seqs, gaps, wild)),
-    )
+    );
+    (plain, any::<Option<i64>>()).prop_map(|(mut batch, sent)| {
+        let redated =
+            |row: usize| sent.filter(|_| row.is_multiple_of(3)).map(|sent| Timestamp(sent.wrapping_mul(row as i64)));
+        batch.change_marks(|row, marks| redated(row).map_or(marks, |sent| marks.redated_from(sent)));
+        batch
+    })
 }
 
 fn batch_of(types: &[u8], rows: Vec<Row>, seqs: bool, gaps: bool, wild: bool) -> Batch {
@@ -74,7 +81,7 @@ fn batch_of(types: &[u8], rows: Vec<Row>, seqs: bool, gaps: bool, wild: bool) ->
         one.push_run(&device, 1);
         one.times.push(Timestamp(row.time));
         one.seqs.extend(seqs.then_some(row.seq));
-        one.quality.push(Quality::from_u8(row.quality).unwrap());
+        one.marks.push(Marks::from_code(row.quality.into()).unwrap());
         for (column, (cell, metric)) in one.columns.iter_mut().zip(row.cells.iter().zip(shape.metrics())) {
             let value = match metric.value_type {
                 ValueType::F64 if wild || cell.kind == 0 => Value::F64(f64::from_bits(cell.bits)),
@@ -126,10 +133,10 @@ proptest! {
         prop_assert_eq!(listed, expected);
         for run in grouped.runs() {
             for (metric, column) in grouped.shape.metrics().iter().zip(&grouped.columns) {
-                let row = |row| Some((grouped.times[row], grouped.quality_of(row), column.value(row)?));
+                let row = |row| Some((grouped.times[row], grouped.marks_of(row), column.value(row)?));
                 let mut expected = run.rows().filter_map(row);
-                let mut point = |time: Timestamp, quality: Quality, value: Value<'_>| {
-                    assert_eq!(format!("{:?}", (time, quality, value)), format!("{:?}", expected.next().unwrap()));
+                let mut point = |time: Timestamp, marks: Marks, value: Value<'_>| {
+                    assert_eq!(format!("{:?}", (time, marks, value)), format!("{:?}", expected.next().unwrap()));
                 };
                 prop_assert!(read_series(&block, grouped.device(run), &metric.name, &mut point).unwrap());
                 prop_assert!(expected.next().is_none());
@@ -150,7 +157,7 @@ proptest! {
                 for are_named in [false, true] {
                     let readings = reader.read(&block, &metric.name, are_named).unwrap().unwrap();
                     let cells = |row| format!("{:?}", (grouped.times[row], grouped.quality_of(row), grouped.seq(row), column.value(row)));
-                    let read = |row| format!("{:?}", (readings.times[row], readings.quality_of(row), readings.seq(row), readings.column.value(row)));
+                    let read = |row| format!("{:?}", (readings.times[row], readings.marks_of(row).quality(), readings.seq(row), readings.column.value(row)));
                     (0..grouped.rows()).for_each(|row| assert_eq!(read(row), cells(row)));
                     let runs: Vec<_> = grouped.runs().iter().map(|run| run.rows()).collect();
                     prop_assert_eq!(readings.runs().collect::<Vec<_>>(), runs);

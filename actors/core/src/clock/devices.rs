@@ -39,14 +39,14 @@ struct DeviceClock {
 
 impl DeviceClocks {
     /// The batch has the times that its devices have sent, except those that equal `received`.
-    pub fn sample(&mut self, now: Mono, received: Timestamp, batch: &Batch) {
+    pub fn sample(&mut self, now: Mono, received: Timestamp, batch: &Batch, sent_times: &[Timestamp]) {
         if self.refilled_at.is_none_or(|at| now.since(at) >= Span::from_secs(1)) {
             self.refilled_at = Some(now);
             self.samples_left = SAMPLES_PER_SECOND;
         }
         for run in batch.runs().iter().rev().take(self.samples_left.min(SAMPLES_PER_BATCH)) {
             self.samples_left -= 1;
-            if let Some(time) = batch.times[run.rows()].last().filter(|time| **time >= EARLIEST && **time != received) {
+            if let Some(time) = sent_times[run.rows()].last().filter(|time| **time >= EARLIEST && **time != received) {
                 self.hear(now, batch.device(run), *time);
             }
         }

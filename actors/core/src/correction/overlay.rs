@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{overlap, periods::Periods};
 use crate::{
-    readings::{Aggregate, Event, Run, Values},
+    readings::{Aggregate, Event, Repeats, Run, Values},
     signal::{Datum, Doubts, Remains, Sample},
     value::{Quality, Value},
 };
@@ -179,7 +179,9 @@ impl Changes {
                 let sum = of.sum * factor + offset * of.count as f64;
                 let first = (of.first.0, first);
                 let last = (of.last.0, last);
-                Placed::Counts(device, Aggregate { sum, lost: of.lost * factor, min, max, first, last, ..*of })
+                let repeats = Repeats { sum: of.repeats.sum * factor + offset * of.repeats.count as f64, ..of.repeats };
+                let lost = of.lost * factor;
+                Placed::Counts(device, Aggregate { count: of.count, sum, lost, min, max, first, last, repeats })
             }
         }
     }
@@ -281,7 +283,7 @@ impl Effect {
         match self {
             Effect::Keep => see(run),
             Effect::Hide => Ok(()),
-            Effect::Void => see(&Run { quality: &vec![Quality::Bad; run.times.len()], ..*run }),
+            Effect::Void => see(&Run { marks: &vec![Quality::Bad.into(); run.times.len()], ..*run }),
             Effect::Scale { factor, offset } => {
                 let values = Vec::from_iter((0..run.times.len()).map(|row| scaled(run.value(row), factor, offset)));
                 see(&Run { values: Values::Any(&values), ..*run })

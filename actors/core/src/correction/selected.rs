@@ -147,7 +147,7 @@ impl Selected {
                 continue;
             }
             let values = Values::Any(&values);
-            let run = Run { device, metric: &of.metric, unit, times: &times, values, quality: &[], order: 0 };
+            let run = Run { device, metric: &of.metric, unit, times: &times, values, marks: &[], order: 0 };
             effect.apply(&run, &mut |run| see(run).map(|rest| range = rest))?;
         }
         Ok(())

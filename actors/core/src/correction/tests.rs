@@ -70,7 +70,7 @@ pub fn read(book: &Book, stored: &[(&str, Vec<(i64, f64)>)], device: &str) -> Ve
     for (name, readings) in stored {
         let (times, values): (Vec<i64>, Vec<f64>) = readings.iter().copied().unzip();
         let values = Values::F64(&values);
-        let run = Run { device: name, metric: "m", unit: "", times: &times, values, quality: &[], order: 0 };
+        let run = Run { device: name, metric: "m", unit: "", times: &times, values, marks: &[], order: 0 };
         let Ok(()) = match selected.overlay.changes(name) {
             Some(changes) => changes.run(&run, &mut see),
             None => see(&run),

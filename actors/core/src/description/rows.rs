@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! key                      value
-//! g device 0 metric        a guess
+//! c device 0 path          a guess about a clock
+//! g device 0 metric        a guess about digits in quotes
 //! m site 0 device          the description of a machine
 //! t site 0 type            that of the other devices of a type
 //! ```
@@ -38,6 +39,7 @@ pub const BYTES_MAX: usize = 256 << 10;
 pub enum Row {
     Guess(Guess),
     Described(Described),
+    Clock(ClockGuess),
 }
 
 /// How the site reads digits in quotes of a metric whose type is not declared.
@@ -46,9 +48,32 @@ pub enum Row {
 pub struct Guess {
     pub device: String,
     pub metric: String,
-    /// `text` when the metric has had text. It never becomes `number` again.
+    /// `text` when the metric has begun with a code such as `A-17`, or is an identifier that has had text.
     #[serde(rename = "type")]
     pub quoted: Quoted,
+    /// The metric has had decimals, so a word in their place is a bad reading.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_decimals: bool,
+}
+
+/// Whether a value whose name does not say so is the time of a device's events.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClockGuess {
+    pub device: String,
+    /// The keys that lead to the value, joined by dots.
+    pub path: String,
+    pub is_time: bool,
+    /// The opposite holds for messages that arrived before this time, in epoch milliseconds.
+    pub since: i64,
+    /// It rises whenever the guess changes.
+    pub version: u64,
+}
+
+impl Guess {
+    /// Of two guesses about a metric, the one with the greater rank counts.
+    pub fn rank(&self) -> u64 {
+        if self.has_decimals { 2 } else { self.quoted as u64 }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -82,7 +107,9 @@ pub struct Content {
 /// The rows that a node has.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    guesses: BTreeMap<String, BTreeMap<String, Quoted>>,
+    /// These two are by device, and by metric or path.
+    guesses: BTreeMap<String, BTreeMap<String, Guess>>,
+    clocks: BTreeMap<String, BTreeMap<String, ClockGuess>>,
     sites: BTreeMap<String, OfSite>,
     /// By the hashes of their bytes. Alike machines of a fleet share one description.
     distinct: BTreeMap<u64, Weak<Description>>,
@@ -109,6 +136,7 @@ impl Row {
     pub fn key(&self) -> Vec<u8> {
         let (kind, first, second): (&[u8], _, _) = match self {
             Row::Guess(guess) => (b"g", &guess.device, &guess.metric),
+            Row::Clock(guess) => (b"c", &guess.device, &guess.path),
             Row::Described(Described { site, subject: Subject::Machine(name), .. }) => (b"m", site, name),
             Row::Described(Described { site, subject: Subject::Type(name), .. }) => (b"t", site, name),
         };
@@ -117,7 +145,8 @@ impl Row {
 
     pub fn rank(&self) -> (u64, Vec<u8>) {
         let number = match self {
-            Row::Guess(guess) => guess.quoted as u64,
+            Row::Guess(guess) => guess.rank(),
+            Row::Clock(guess) => guess.version,
             Row::Described(described) => described.stamp,
         };
         (number, record::encode(self))
@@ -130,6 +159,7 @@ impl Row {
             Row::Guess(guess) => {
                 fits(&guess.device, DEVICE_NAME_BYTES_MAX) && fits(&guess.metric, METRIC_NAME_BYTES_MAX)
             }
+            Row::Clock(guess) => fits(&guess.device, DEVICE_NAME_BYTES_MAX) && fits(&guess.path, METRIC_NAME_BYTES_MAX),
             Row::Described(of) => {
                 fits(of.subject.name(), DEVICE_NAME_BYTES_MAX) && record::encode(of).len() <= BYTES_MAX
             }
@@ -148,9 +178,14 @@ impl Subject {
 impl Catalog {
     pub fn add(&mut self, row: Row) {
         match row {
-            Row::Guess(Guess { device, metric, quoted }) => {
-                let known = self.guesses.entry(device).or_default().entry(metric).or_insert(quoted);
-                *known = quoted.max(*known);
+            Row::Guess(guess) => {
+                let of_device = self.guesses.entry(guess.device.clone()).or_default();
+                if of_device.get(&guess.metric).is_none_or(|known| known.rank() < guess.rank()) {
+                    of_device.insert(guess.metric.clone(), guess);
+                }
+            }
+            Row::Clock(guess) => {
+                self.clocks.entry(guess.device.clone()).or_default().insert(guess.path.clone(), guess);
             }
             Row::Described(mut described) => {
                 described.content.description = described.content.description.map(|new| self.shared(new));
@@ -160,12 +195,11 @@ impl Catalog {
     }
 
     pub fn guesses(&self, device: &str) -> Vec<Guess> {
-        let guess = |(metric, quoted): (&String, &Quoted)| Guess {
-            device: device.to_owned(),
-            metric: metric.clone(),
-            quoted: *quoted,
-        };
-        self.guesses.get(device).into_iter().flatten().map(guess).collect()
+        self.guesses.get(device).into_iter().flat_map(BTreeMap::values).cloned().collect()
+    }
+
+    pub fn clock_guesses(&self, device: &str) -> Vec<ClockGuess> {
+        self.clocks.get(device).into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 
     /// The node's own site has an empty name.

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use serde::{Deserialize, Serialize};
+
 use super::{
     Phase, RuleSpec, Signal,
     judge::{Estimate, Previous, Test},
@@ -11,7 +13,7 @@ use super::{
     watch::{Events, Plan, Rule, RuleCounters, of_device},
 };
 use crate::{
-    batch::{Batch, DeviceRef, Shape},
+    batch::{Batch, DeviceRef, Metric, Run, Shape},
     erased::Erased,
     expr::Held,
     learned::Models,
@@ -21,9 +23,8 @@ use crate::{
     problem::SpecProblem,
     record::Blob,
     time::{Span, Timestamp},
-    value::Quality,
+    value::{Quality, ValueType},
 };
-use serde::{Deserialize, Serialize};
 
 pub(super) mod handover;
 
@@ -166,6 +167,30 @@ impl RuleBook {
                 } else if let Some(step) = rule.abandon(device.index) {
                     let at = batch.times.get(run.start as usize).copied().unwrap_or_default();
                     out.push(rule.signal(batch.device(run), step, at, 0.0));
+                }
+            }
+        }
+    }
+
+    /// Shows the runs to which a rule applies that compares a metric of the batch with a number. `see` gets the name of the
+    /// rule, the run and the metric's column. Without `with_numbers`, it gets only columns of text.
+    pub fn each_compared(
+        &mut self,
+        batch: &Batch,
+        devices: &[DeviceRef],
+        with_numbers: bool,
+        mut see: impl FnMut(&str, &Run, usize),
+    ) {
+        for (at, plan) in self.plans(&batch.shape).iter() {
+            let rule = &self.rules[*at];
+            let Some(Plan { column, .. }) = plan else { continue };
+            let is_wanted = |metric: &Metric| with_numbers || metric.value_type == ValueType::Text;
+            if !batch.shape.metrics().get(*column).is_some_and(is_wanted) {
+                continue;
+            }
+            for (run, device) in batch.runs().iter().zip(devices) {
+                if *device != DeviceRef::UNKNOWN && rule.concerns(&self.plant, batch.device(run), device.device_type) {
+                    see(&rule.name, run, *column);
                 }
             }
         }

@@ -175,6 +175,9 @@ impl Counter {
 
     fn add_amount(&mut self, sample: &Sample, steps: &mut Vec<Step>) {
         let Some(mut amount) = sample.count() else { return };
+        if sample.is_repeat {
+            amount = 0.0;
+        }
         let delay = if self.is(Kind::AmountAtStart) { JUST_AFTER } else { Span::ZERO };
         let end = sample.time.saturating_add(delay);
         let level = Level { value: amount, unit: sample.unit, first: end, last: end, given: None };

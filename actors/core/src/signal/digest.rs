@@ -131,7 +131,7 @@ impl Digest {
 /// Whether the first numbers of a run show at once that it is neither a state nor a counter.
 fn is_noise(run: &Run<'_>) -> bool {
     let Values::F64(values) = run.values else { return false };
-    let Some(first) = values.get(..JUDGED_MIN).filter(|_| run.quality.is_empty()) else { return false };
+    let Some(first) = values.get(..JUDGED_MIN).filter(|_| run.marks.is_empty()) else { return false };
     let falls = first.windows(2).filter(|pair| pair[1] < pair[0]).count();
     falls * RISES_PER_FALL > JUDGED_MIN && first.iter().any(|value| value.fract() != 0.0)
 }
@@ -201,7 +201,7 @@ fn with_last_repeats(samples: Vec<Sample>) -> Vec<Sample> {
             && let Some(earlier) = all.last().filter(|earlier| earlier.time == since)
         {
             let time = sample.time.saturating_sub(Span(sample.time.since(since).0 / i64::from(intervals.max(1))));
-            all.push(Sample { time, value: earlier.value.clone(), unit: earlier.unit, remains: None });
+            all.push(Sample { unit: earlier.unit, ..Sample::new(time, earlier.value.clone()) });
         }
         all.push(sample);
     }
@@ -216,15 +216,8 @@ mod tests {
     /// Of readings a second apart, which arrive in runs of 50.
     fn digest(values: &[Value<'_>]) -> Vec<Sample> {
         let times = Vec::from_iter((0..values.len() as i64).map(|second| second * 1_000_000_000));
-        let all = Run {
-            device: "",
-            metric: "",
-            unit: "",
-            times: &times,
-            values: Values::Any(values),
-            quality: &[],
-            order: 0,
-        };
+        let all =
+            Run { device: "", metric: "", unit: "", times: &times, values: Values::Any(values), marks: &[], order: 0 };
         let mut digest = Digest::default();
         for start in (0..values.len()).step_by(50) {
             digest.add_run(&all.slice(start..values.len().min(start + 50)));

@@ -18,6 +18,8 @@ pub struct Sample {
     pub unit: u32,
     /// `None` for an event that is stored.
     pub remains: Option<Box<Remains>>,
+    /// The node has repeated the value, so it is no further amount.
+    pub is_repeat: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -87,7 +89,7 @@ pub fn is_outage(text: &str) -> bool {
 
 impl Sample {
     pub fn new(time: Timestamp, value: Option<Datum>) -> Sample {
-        Sample { time, value, unit: 0, remains: None }
+        Sample { time, value, unit: 0, remains: None, is_repeat: false }
     }
 
     pub fn of_number(time: Timestamp, number: f64) -> Sample {
@@ -97,7 +99,7 @@ impl Sample {
     #[inline]
     pub fn of_row(run: &Run<'_>, row: usize, unit: u32) -> Sample {
         let value = if run.quality_of(row) == Quality::Bad { None } else { Datum::of(run.value(row)) };
-        Sample { time: Timestamp(run.times[row]), value, unit, remains: None }
+        Sample { time: Timestamp(run.times[row]), value, unit, remains: None, is_repeat: run.marks_of(row).is_repeat() }
     }
 
     #[must_use]
@@ -135,17 +137,23 @@ impl Sample {
     }
 }
 
-/// Pages of them cross the network, so the fields have no names.
+/// Pages of them cross the network, so the fields have no names. Only a repeat has the last one.
 impl Serialize for Sample {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.time, &self.value, self.unit, &self.remains).serialize(serializer)
+        match self.is_repeat {
+            true => (self.time, &self.value, self.unit, &self.remains, true).serialize(serializer),
+            false => (self.time, &self.value, self.unit, &self.remains).serialize(serializer),
+        }
     }
 }
 
 impl<'de> Deserialize<'de> for Sample {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Sample, D::Error> {
-        let (time, value, unit, remains) = Deserialize::deserialize(deserializer)?;
-        Ok(Sample { time, value, unit, remains })
+        #[derive(Deserialize)]
+        struct Sent(Timestamp, Option<Datum>, u32, Option<Box<Remains>>, #[serde(default)] bool);
+
+        let Sent(time, value, unit, remains, is_repeat) = Sent::deserialize(deserializer)?;
+        Ok(Sample { time, value, unit, remains, is_repeat })
     }
 }
 
@@ -230,6 +238,7 @@ mod tests {
             unit: unit_hash("kWh"),
             ..Sample::new(Timestamp(8), None).with(Remains::Total(Total::default()))
         });
+        samples.push(Sample { is_repeat: true, ..Sample::of_number(Timestamp(9), 1.0) });
         assert_eq!(record::decode::<Vec<Sample>>(&record::encode(&samples)).unwrap(), samples);
     }
 

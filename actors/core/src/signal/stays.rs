@@ -59,7 +59,7 @@ impl Stays {
         }
         let interval = next.time.since(held.time);
         let midpoint = held.count().zip(next.count()).map(|(first, last)| first.midpoint(last));
-        let Sample { time: start, value, unit, remains } = held;
+        let Sample { time: start, value, unit, remains, .. } = held;
         let mut stay = Stay { value, is_mean: false, unit, start, known_until: next.time, end: next.time, doubt: None };
         if let Some(Remains::Summary { length }) = remains.as_deref() {
             stay.end = stay.end.min(start.saturating_add(*length));

@@ -39,7 +39,7 @@ fn remains_of(readings: &[(Timestamp, Value<'_>)], run_length: usize) -> Vec<Sam
         for some in hour.chunks(run_length) {
             let (times, values): (Vec<i64>, Vec<Value<'_>>) = some.iter().map(|(time, value)| (time.0, *value)).unzip();
             let values = Values::Any(&values);
-            digest.add_run(&Run { device: "", metric: "", unit: "", times: &times, values, quality: &[], order: 0 });
+            digest.add_run(&Run { device: "", metric: "", unit: "", times: &times, values, marks: &[], order: 0 });
         }
         let kept = digest.finish();
         if kept.is_empty() {
@@ -510,6 +510,7 @@ fn a_counter_becomes_an_amount_at_its_date() {
 #[test]
 fn the_aggregates_of_deleted_amounts_keep_their_sum() {
     let hour = |at: i64| Aggregate {
+        repeats: Default::default(),
         count: 4,
         sum: 20.0,
         lost: 0.0,

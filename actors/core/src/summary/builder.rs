@@ -242,12 +242,13 @@ impl Table {
 
 impl Cell {
     fn add_rows(&mut self, batch: &Batch, column: &Column, rows: Range<usize>) {
-        let is_plain = column.present.is_none() && batch.quality.is_empty();
+        let is_plain = column.present.is_none() && batch.marks.is_empty();
         match &column.values {
             ColumnValues::F64(values) if is_plain => self.add(values[rows].iter().copied()),
             ColumnValues::I64(values) if is_plain => self.add(values[rows].iter().map(|value| *value as f64)),
             _ => {
-                let rows = rows.filter(|row| batch.quality_of(*row) != Quality::Bad);
+                let rows =
+                    rows.filter(|row| batch.quality_of(*row) != Quality::Bad && !batch.marks_of(*row).is_repeat());
                 self.add(rows.filter_map(|row| column.value(row)?.as_f64()));
             }
         }

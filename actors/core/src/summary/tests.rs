@@ -21,7 +21,7 @@ fn batch(events: &[Event]) -> Batch {
     events.chunk_by(|a, b| a.0 == b.0).for_each(|run| batch.push_run(&format!("d{}", run[0].0), run.len() as u32));
     batch.times = events.iter().map(|event| Timestamp::from_millis(event.1)).collect();
     if events.iter().any(|event| event.3) {
-        batch.quality = events.iter().map(|event| if event.3 { Quality::Bad } else { Quality::Good }).collect();
+        batch.marks = events.iter().map(|event| if event.3 { Quality::Bad } else { Quality::Good }.into()).collect();
     }
     let present: Vec<bool> = events.iter().map(|event| event.2.is_some()).collect();
     let values = ColumnValues::F64(events.iter().map(|event| event.2.unwrap_or_default()).collect());

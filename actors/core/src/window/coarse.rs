@@ -28,11 +28,16 @@ impl PartMetric {
     /// Rounds partial aggregates in the same way, and removes those that cannot be rounded: after a merge there are no
     /// quantiles, no standard deviation, no first and last value, and no increase.
     pub fn rounded(&self, digits: i8) -> PartMetric {
-        let Stats { count, skipped, sum, min, max, .. } = &self.stats;
+        let Stats { count, skipped, sum, min, max, repeats, .. } = &self.stats;
+        // Rounded sums of the repeats and of all values would not cancel.
+        let (count, sum) = match repeats {
+            Some(_) => (self.stats.measured_count(), self.stats.measured_sum()),
+            None => (*count, sum.value()),
+        };
         let mut coarse = ExactSum::default();
-        coarse.add(rounded(sum.value(), digits));
+        coarse.add(rounded(sum, digits));
         let (min, max) = (rounded(*min, digits), rounded(*max, digits));
-        let stats = Stats { count: *count, skipped: *skipped, sum: coarse, min, max, extra: None, large: None };
+        let stats = Stats { count, skipped: *skipped, sum: coarse, min, max, ..Stats::default() };
         PartMetric { name: self.name.clone(), stats }
     }
 }

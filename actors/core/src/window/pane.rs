@@ -100,6 +100,15 @@ pub struct PaneMetric {
     pub integers: Vec<(Aggregate, i64)>,
 }
 
+impl PaneMetric {
+    /// Whether it has any value that the aggregates of at least one number give.
+    pub(super) fn has_aggregates(&self) -> bool {
+        let all =
+            [self.sum, self.min, self.max, self.mean, self.stddev, self.first, self.last, self.increase, self.rate];
+        all.iter().any(Option::is_some) || !self.quantiles.is_empty()
+    }
+}
+
 /// An event that arrived after all of its windows were dropped.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LateEvent {

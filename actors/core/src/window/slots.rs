@@ -51,7 +51,9 @@ impl Slot {
 
     /// `None` when a slot cannot represent the aggregates.
     pub(super) fn of(stats: &Stats) -> Option<Slot> {
-        let Stats { count, skipped: 0, sum, min, max, extra: None, large: None } = stats else { return None };
+        let Stats { count, skipped: 0, sum, min, max, extra: None, large: None, repeats: None } = stats else {
+            return None;
+        };
         let (high, low) = sum.plain()?;
         (*count > 0).then_some(Slot { high, low, min: *min, max: *max, count: *count })
     }
@@ -65,7 +67,7 @@ impl Slot {
         {
             squares.add_to(&mut extra.get_or_insert_default().squares);
         }
-        Stats { count: self.count, skipped: 0, sum, min: self.min, max: self.max, extra, large: None }
+        Stats { count: self.count, skipped: 0, sum, min: self.min, max: self.max, extra, large: None, repeats: None }
     }
 }
 
@@ -169,6 +171,11 @@ impl Slots {
     #[cold]
     pub fn add_large(&mut self, block: Block, slot: u32, time: Timestamp, value: i64) {
         self.sides.entry(block.at + slot).or_default().add_large(time, value, self.wants);
+    }
+
+    /// Notes that a value of a slot is a repeat.
+    pub fn note_repeat(&mut self, block: Block, slot: u32, value: f64) {
+        self.sides.entry(block.at + slot).or_default().note_repeat(value);
     }
 
     #[inline]

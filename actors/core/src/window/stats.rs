@@ -55,6 +55,17 @@ pub struct Stats {
     /// Integers among the values that are too large for an `f64`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub large: Option<Box<Large>>,
+    /// The repeats among the values, which the reported count and sum leave out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<Box<Repeats>>,
+}
+
+/// See [`Marks::is_repeat`](crate::marks::Marks::is_repeat).
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Repeats {
+    count: u64,
+    /// Negated, so that merging subtracts it.
+    less: ExactSum,
 }
 
 /// Minimum, maximum, first and last of the integers beyond [`EXACT_MAX`](crate::value::EXACT_MAX), with full precision.
@@ -91,6 +102,7 @@ impl Default for Stats {
             max: f64::NEG_INFINITY,
             extra: None,
             large: None,
+            repeats: None,
         }
     }
 }
@@ -131,6 +143,25 @@ impl Stats {
         self.merge_large(Large { min: value, max: value, first: at, last: at });
     }
 
+    /// Notes that a value, which is added separately, is a repeat.
+    pub fn note_repeat(&mut self, value: f64) {
+        let repeats = self.repeats.get_or_insert_default();
+        repeats.count += 1;
+        repeats.less.add(-value);
+    }
+
+    /// The number of values that are no repeats.
+    pub fn measured_count(&self) -> u64 {
+        self.count.saturating_sub(self.repeats.as_ref().map_or(0, |repeats| repeats.count))
+    }
+
+    pub fn measured_sum(&self) -> f64 {
+        let Some(repeats) = &self.repeats else { return self.sum.value() };
+        let mut sum = self.sum.clone();
+        sum.merge(&repeats.less);
+        sum.value()
+    }
+
     fn merge_large(&mut self, more: Large) {
         match &mut self.large {
             Some(large) => {
@@ -157,6 +188,11 @@ impl Stats {
         if let Some(more) = &other.large {
             self.merge_large(**more);
         }
+        if let Some(more) = &other.repeats {
+            let repeats = self.repeats.get_or_insert_default();
+            repeats.count = repeats.count.saturating_add(more.count);
+            repeats.less.merge(&more.less);
+        }
     }
 
     /// Approximate additional memory in bytes.
@@ -166,17 +202,21 @@ impl Stats {
 
     /// Whether there is neither a value nor a skipped one.
     pub fn is_empty(&self) -> bool {
-        self.count == 0 && self.skipped == 0
+        self.count == 0 && self.skipped == 0 && self.repeats.is_none()
     }
 
     /// The aggregates that `spec` requests.
     pub fn report(&self, name: &str, spec: &WindowSpec) -> PaneMetric {
-        let mut metric =
-            PaneMetric { name: name.to_owned(), count: self.count, skipped: self.skipped, ..PaneMetric::default() };
+        let mut metric = PaneMetric {
+            name: name.to_owned(),
+            count: self.measured_count(),
+            skipped: self.skipped,
+            ..PaneMetric::default()
+        };
         if self.count == 0 {
             return metric;
         }
-        let sum = self.sum.value();
+        let sum = self.measured_sum();
         let increase = self.extra.as_ref().and_then(|extra| extra.counter.increase(sum));
         metric.doubts = increase.iter().flat_map(|increase| increase.doubts.reasons()).collect();
         for aggregate in &spec.aggregates {
@@ -185,7 +225,7 @@ impl Stats {
                 Aggregate::Sum => metric.sum = Some(unsigned_zero(sum)),
                 Aggregate::Min => metric.min = Some(unsigned_zero(self.min)),
                 Aggregate::Max => metric.max = Some(unsigned_zero(self.max)),
-                Aggregate::Mean => metric.mean = Some(unsigned_zero(sum / self.count as f64)),
+                Aggregate::Mean => metric.mean = Some(unsigned_zero(self.sum.value() / self.count as f64)),
                 Aggregate::Stddev => metric.stddev = self.stddev(),
                 Aggregate::First => metric.first = self.extra.as_ref().map(|extra| value_of_order(extra.first.1)),
                 Aggregate::Last => metric.last = self.extra.as_ref().map(|extra| value_of_order(extra.last.1)),
@@ -214,6 +254,7 @@ impl Stats {
             Aggregate::Max => value(large.max, self.max),
             Aggregate::First => marked(large.first, self.extra.as_ref()?.first),
             Aggregate::Last => marked(large.last, self.extra.as_ref()?.last),
+            Aggregate::Sum if self.repeats.is_some() => None,
             Aggregate::Sum => {
                 let (high, low) = self.sum.pair();
                 let is_whole = high.fract() == 0.0 && low.fract() == 0.0 && high.abs() < 1e30;

@@ -161,6 +161,9 @@ impl Ingest {
                     Decoded { rejected: vec![untaken(payload)], ..Decoded::default() }
                 }
             };
+            if decoded.unfetched.is_none() {
+                conventions.streaks().decoded(topic, delivery.device, &decoded, received);
+            }
             needs.names.extend(decoded.undecided);
             needs.schemas.extend(decoded.unfetched);
             if !decoded.unused_times.is_empty() {

@@ -27,7 +27,7 @@ pub(super) fn read<'t>(list: View<'t>, path: &mut Path, sheet: &mut Sheet<'t>) -
     let inner = path.name.split_off(path.without(&samples::CONTAINERS).len());
     for (row, (position, moment)) in list.items().filter_map(|row| Some((row, time_of(row)?))) {
         let (time, quality) = (sheet.at(moment), row.get("quality").and_then(View::text).and_then(quality::of_word));
-        sheet.own = Own { time, quality: quality.unwrap_or_default(), is_sample: false };
+        sheet.own = Own { time, marks: quality.unwrap_or_default().into(), is_sample: false };
         for (key, value) in row.entries() {
             if value.position() != position && (key != "quality" || quality.is_none()) {
                 below(key, value, path, sheet)?;

@@ -150,7 +150,8 @@ impl<'t> Sample<'t> {
     pub fn write(self, path: &mut Path, sheet: &mut Sheet<'t>) -> Result<(), PayloadError> {
         let declared = || sheet.delivery().declared.filter(|_| self.is_listed)?.only_time(self.around);
         let time = self.time.or_else(declared).map_or(UNTIMED, |moment| sheet.at(moment));
-        let before = std::mem::replace(&mut sheet.own, Own { time, quality: self.quality, is_sample: self.is_listed });
+        let before =
+            std::mem::replace(&mut sheet.own, Own { time, marks: self.quality.into(), is_sample: self.is_listed });
         let unit_before = std::mem::replace(&mut sheet.unit, self.unit);
         let length = match &self.name {
             Some(name) => Some(path.down(name)?),

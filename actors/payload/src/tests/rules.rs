@@ -272,6 +272,19 @@ fn a_metric_keeps_its_type() {
 }
 
 #[test]
+fn only_a_future_local_time_without_a_zone_is_marked_for_the_gate() {
+    let conventions = Conventions::default();
+    let delivery = Delivery { device: Some("oven"), ..Delivery::new(&conventions, RECEIVED) };
+    let is_zoneless = |time: &str| {
+        let mut decoder = PayloadDecoder::new();
+        decoder.decode(&delivery, &format!(r#"{{"ts":"{time}","t":1}}"#).into());
+        decoder.finish()[0].batch.marks_of(0).is_zoneless()
+    };
+    let times = ["2099-01-01 12:00:00", "2099-01-01T12:00:00Z", "2099-01-01T12:00:00+01:00", "2020-01-01 12:00:00"];
+    assert_eq!(times.map(is_zoneless), [true, false, false, false]);
+}
+
+#[test]
 fn the_schema_says_what_digits_in_quotes_are() {
     let schema = r#"{"name":"s","version":1,"metrics":{"batch":{"type":"text"}}}"#;
     let schemas: Vec<SchemaSpec> = vec![serde_json::from_str(schema).expect("a schema")];

@@ -158,14 +158,18 @@ pub(crate) fn find<'t>(record: View<'t>, device: &str, delivery: &Delivery<'_>) 
 /// Whether a value is the time although its name does not say so.
 fn is_certain(found: &Found<'_>, device: &str, delivery: &Delivery<'_>) -> bool {
     let Some(value) = found.moment.at(|| None) else { return false };
-    let seen = Sighting { value, received: delivery.received };
+    // A record of a log arrived when it was written, unless its timestamp is wrong.
+    let now = Sighting { value, received: delivery.received };
+    let logged = delivery.logged.map(|received| Sighting { value, received });
+    let seen = logged.filter(|logged| logged.is_present() || !now.is_present()).unwrap_or(now);
     let form = match found.value.field() {
         Some(Field::Text(text)) if text.contains(':') => Form::Date,
         // What the schema rejects as a metric is no counter either.
         Some(field) if found.is_metric && moment(field, false).is_none() => Form::Seconds,
         _ => Form::Fine,
     };
-    delivery.conventions.gives_time(device, &found.path, seen, form) || !found.is_metric && seen.is_present()
+    let guesses = delivery.conventions.guesses();
+    guesses.gives_time(device, &found.path, seen, form, delivery.received) || !found.is_metric && seen.is_present()
 }
 
 fn written(found: &Found<'_>) -> String {

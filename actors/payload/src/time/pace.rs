@@ -4,7 +4,7 @@
 //! |---|---|
 //! | any number | after it has kept pace with the node's clock, until it stands still |
 //! | a number of ms or finer, which no counter reaches | also as soon as it is the present, unless it has ever stood still |
-//! | a date | unless it has ever stood still |
+//! | a date | unless it has stood still, and not kept pace since |
 
 use millpond_core::time::{Span, Timestamp};
 
@@ -43,6 +43,11 @@ impl Sighting {
         self.ahead().unsigned_abs() <= NEAR.0.unsigned_abs()
     }
 
+    /// Older values are those of events from the device's buffer. A date may be a local time.
+    pub fn is_possible(self, form: Form) -> bool {
+        form == Form::Date || self.ahead() <= NEAR.0
+    }
+
     fn since(self, earlier: Sighting) -> Span {
         Span(self.received.0.saturating_sub(earlier.received.0))
     }
@@ -62,8 +67,11 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    pub fn new(first: Sighting) -> Pace {
-        Pace { last: first, start: first, steps: 0, has_kept_pace: false, has_stood_still: false, was_present: false }
+    /// `is_time` is what the site has guessed before.
+    pub fn new(first: Sighting, is_time: Option<bool>) -> Pace {
+        let has_kept_pace = is_time == Some(true);
+        let has_stood_still = is_time == Some(false);
+        Pace { last: first, start: first, steps: 0, has_kept_pace, has_stood_still, was_present: false }
     }
 
     /// Whether this value is the time of its event. Of the values that arrive together, only the first one is compared
@@ -71,13 +79,16 @@ impl Pace {
     pub fn gives_time(&mut self, seen: Sighting, form: Form) -> bool {
         self.was_present |= seen.is_present();
         if seen.received != self.last.received {
-            if seen.value == self.last.value { self.repeat(seen, form) } else { self.advance(seen) }
+            if seen.value == self.last.value { self.repeat(seen, form) } else { self.advance(seen, form) }
         }
-        // Older values are those of events from the device's buffer.
-        let is_possible = seen.ahead() <= NEAR.0;
+        seen.is_possible(form) && self.is_clock(form)
+    }
+
+    pub fn is_clock(&self, form: Form) -> bool {
         match form {
-            Form::Seconds => is_possible && self.has_kept_pace,
-            Form::Fine => is_possible && (self.has_kept_pace || self.was_present && !self.has_stood_still),
+            _ if self.has_kept_pace => true,
+            Form::Seconds => false,
+            Form::Fine => self.was_present && !self.has_stood_still,
             Form::Date => !self.has_stood_still,
         }
     }
@@ -96,12 +107,12 @@ impl Pace {
         }
     }
 
-    fn advance(&mut self, seen: Sighting) {
+    fn advance(&mut self, seen: Sighting, form: Form) {
         let tried = seen.since(self.start);
         let drift_max = JITTER.0.unsigned_abs() + tried.0.unsigned_abs() / DRIFT_PARTS;
         let is_in_step = seen.value > self.last.value && seen.ahead().abs_diff(self.start.ahead()) <= drift_max;
         self.last = seen;
-        if is_in_step && seen.is_present() {
+        if is_in_step && (seen.is_present() || form == Form::Date) {
             self.steps = self.steps.saturating_add(1);
             self.has_kept_pace |= self.steps >= STEPS_MIN && tried >= TRIAL_MIN;
         } else {
@@ -124,7 +135,7 @@ mod tests {
         let mut pace = None;
         let judge = |(received, value)| {
             let seen = Sighting { value: Timestamp::from_millis(value), received: Timestamp::from_millis(received) };
-            let pace = pace.get_or_insert(Pace::new(seen));
+            let pace = pace.get_or_insert(Pace::new(seen, None));
             let gives_time = pace.gives_time(seen, form);
             assert_eq!(pace.gives_time(seen, form), gives_time, "the same message again");
             if gives_time { 't' } else { '-' }

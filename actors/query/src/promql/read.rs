@@ -133,6 +133,7 @@ impl Window {
             step: self.part,
             limit: VALUES_MAX,
             includes_end: true,
+            counts_repeats: matches!(self.function, Function::Avg | Function::Present),
             meter: like.meter.part(),
             ..like.clone()
         }

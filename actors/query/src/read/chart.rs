@@ -4,11 +4,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{
-    ApiError, Query, QueryAggregate,
-    budget::{Meter, bytes_of},
-    historian::{Grid, ms_of, round_step, time_of, unmark},
-};
 use millpond_core::{
     downsample,
     limits::QUERY_POINTS_MAX,
@@ -19,6 +14,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Source, cursor::Cursor};
+use crate::{
+    ApiError, Query, QueryAggregate,
+    budget::{Meter, bytes_of},
+    historian::{Grid, ms_of, round_step, time_of, unmark},
+};
 
 /// The memory of a point while the points are selected, and what a value that is not a plain number takes in addition.
 const POINT_BYTES: usize = 20;
@@ -104,6 +104,7 @@ impl Chart {
 
 /// Roughly the part of the range that has values; `None` when they are few, and none is from a summary.
 async fn crowded_part(source: &Arc<dyn Source>, mut query: Query) -> Result<Option<(Timestamp, Timestamp)>, ApiError> {
+    query.counts_repeats = true;
     loop {
         let (step, mut notes) = (round_step(query.start, query.end, SURVEY_STEPS), Cursor::default());
         let counts = aggregated(source, &query, QueryAggregate::Count, step, &mut notes).await?;

@@ -2,12 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    ApiError, Query, QueryAggregate,
-    budget::Gauge,
-    historian::{POINT_BYTES, Steps, Total, time_of},
-    warnings::Listed,
-};
 use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp};
 use serde_json::json;
 
@@ -15,6 +9,12 @@ use super::{
     Plan,
     cursor::Cursor,
     devices::{Devices, SERIES_MAX},
+};
+use crate::{
+    ApiError, Query, QueryAggregate,
+    budget::Gauge,
+    historian::{POINT_BYTES, Steps, Total, time_of},
+    warnings::Listed,
 };
 
 /// Number of parts of all series that are read at once.
@@ -37,6 +37,7 @@ struct Joined<'a> {
 /// The first `query.limit` steps of each series.
 pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, query: Query) -> Result<Listed<Cursor>, ApiError> {
     let (mut notes, mut items) = (Cursor::default(), Vec::new());
+    let query = Query { counts_repeats: query.aggregate == Some(QueryAggregate::Mean), ..query };
     let (aggregate, counts) = match query.aggregate.unwrap_or(QueryAggregate::Count) {
         QueryAggregate::Mean => {
             (QueryAggregate::Sum, Some(joined(plan, steps, devices, &query, QueryAggregate::Count, &mut notes).await?))

@@ -216,7 +216,7 @@ mod tests {
             let times = Vec::from_iter(0..self.0.len() as i64);
             let values = Values::F64(&self.0);
             let mut collector = Collector::new(&query)?;
-            collector.add(&Run { device: "", metric: "", unit: "", times: &times, values, quality: &[], order: 0 })?;
+            collector.add(&Run { device: "", metric: "", unit: "", times: &times, values, marks: &[], order: 0 })?;
             Ok(answer(&query, collector.finish()))
         }
     }

@@ -16,7 +16,9 @@ use millpond_api::{
 };
 use millpond_core::{
     admission::Sender,
+    batch::UNTIMED,
     dead_letter::{DeadLetter, PayloadFormat, Reason},
+    time::Span,
 };
 use millpond_payload::{Address, Delivery, Inbound, MessageOrigin, PayloadDecoder, Rejected, Remembered};
 use millpond_query::ApiError;
@@ -166,7 +168,9 @@ impl<'a> Replayer<'a> {
         let address = self.address(&letter, &remembered).await;
         let conventions = plane.conventions();
         let declared = remembered.declared.as_ref();
-        let arrival = Delivery { format: letter.format, declared, ..Delivery::new(&conventions, letter.received) };
+        let logged = remembered.origin.as_ref().and_then(|origin| origin.time);
+        let arrival =
+            Delivery { format: letter.format, declared, logged, ..Delivery::new(&conventions, letter.received) };
         let mut delivery = address.applied_to(arrival);
         if remembered.origin.is_none() && delivery.declared_format().is_none() {
             // A wrong path of the past may be why it was rejected.
@@ -184,11 +188,23 @@ impl<'a> Replayer<'a> {
         if decoded.rows == 0 {
             return Ok(None);
         }
-        let time = remembered.origin.as_ref().and_then(|origin| origin.time).unwrap_or(letter.received);
-        let is_dated = decoder.date_last(decoded.rows, plane.settings.now().ingest.earliest, time);
+        let time = logged.unwrap_or(letter.received);
+        // What was rejected for its time keeps it.
+        let earliest = match letter.reason {
+            Reason::AncientTime => UNTIMED.saturating_add(Span(1)),
+            _ => plane.settings.now().ingest.earliest,
+        };
+        let is_dated = decoder.date_last(decoded.rows, earliest, time);
         let mut batches = decoder.finish();
-        if letter.reason == Reason::FutureTime {
-            batches.iter_mut().for_each(|inbound| conventions.as_local_times(&letter.device, letter.received, inbound));
+        for inbound in &mut batches {
+            match letter.reason {
+                Reason::FutureTime => {
+                    conventions.as_local_times(&letter.device, letter.received, inbound);
+                    inbound.batch.change_marks(|_, marks| marks.zoneless());
+                }
+                Reason::AncientTime => inbound.fix_times(),
+                _ => {}
+            }
         }
         if let Some(device) = self.forbidden_device(&letter, &batches) {
             tracing::warn!(

@@ -100,7 +100,7 @@ impl<'a> Summaries<'a> {
                                 unit: "",
                                 times: &[at.0],
                                 values,
-                                quality: &[],
+                                marks: &[],
                                 order: 0,
                             }),
                         }

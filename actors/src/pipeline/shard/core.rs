@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use millpond_core::{
-    admission::{Admitted, Gate, Known, Sender, Stored},
+    admission::{Admitted, Gate, Known, Sender, Stored, WrongClock},
     batch::{Batch, DeviceRef},
     expr::Expr,
     identity,
@@ -56,6 +56,9 @@ struct Saved {
     rules: Blob,
     #[serde(default)]
     computer: Computer,
+    /// By the gate's index of the device.
+    #[serde(default)]
+    wrong_clocks: Vec<(u32, WrongClock)>,
 }
 
 impl ShardCore {
@@ -235,6 +238,7 @@ impl ShardCore {
                 .collect(),
             rules: Blob(self.rules.save()),
             computer: self.computer.clone(),
+            wrong_clocks: gate.wrong_clocks(),
         })
     }
 
@@ -243,6 +247,7 @@ impl ShardCore {
     pub fn load(&mut self, specs: &[WindowSpec], saved: &[u8]) -> Result<(), String> {
         let saved: Saved = millpond_core::record::decode(saved).map_err(|error| error.to_string())?;
         self.gate.load(&saved.gate.0).map_err(|error| error.to_string())?;
+        self.gate.load_wrong_clocks(&saved.wrong_clocks);
         for (spec, window) in specs.iter().zip(&mut self.slicers) {
             if let Some((_, _, state)) =
                 saved.slicers.iter().find(|(name, id, _)| *name == spec.name && *id == identity::of_window(spec))

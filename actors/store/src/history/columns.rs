@@ -50,6 +50,8 @@ pub(super) enum Kind {
 
 #[derive(Default)]
 pub(super) struct Writer {
+    /// Of the present table.
+    page_count: usize,
     chunks: Area,
     lists: Area,
     directory: Vec<u8>,
@@ -124,8 +126,13 @@ impl Writer {
         put(list, counts.iter().sum::<i64>() as u64);
         put_signed(list, earliest.wrapping_sub(std::mem::replace(before, earliest)));
         put_signed(list, latest.wrapping_sub(earliest));
-        self.places.resize(DEVICE_COLUMNS + columns.len(), Default::default());
-        for (chunk, (list, before)) in of_devices.iter().chain(&columns).zip(&mut self.places) {
+        // A column that only some pages have is empty in the others: two zeros for each.
+        let width = self.places.len().max(DEVICE_COLUMNS + columns.len());
+        self.places.resize_with(width, || (vec![0; 2 * self.page_count], 0));
+        self.page_count += 1;
+        let empty = Vec::new();
+        let chunks = of_devices.iter().chain(&columns).chain(std::iter::repeat(&empty));
+        for (chunk, (list, before)) in chunks.zip(&mut self.places) {
             let place = self.chunks.add(chunk);
             put_signed(list, place.start as i64 - std::mem::replace(before, place.start) as i64);
             put(list, place.len() as u64);
@@ -133,6 +140,7 @@ impl Writer {
     }
 
     pub fn end_table(&mut self, kind: Kind, metric: &Metric) {
+        self.page_count = 0;
         let (mut lists, pages) = (Vec::new(), std::mem::take(&mut self.pages).0);
         for list in [pages].into_iter().chain(self.places.drain(..).map(|(list, _)| list)) {
             let place = self.lists.add(&list);

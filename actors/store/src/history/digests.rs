@@ -155,7 +155,7 @@ pub(super) fn read(columns: &Columns<'_>, page: &Page) -> Result<Vec<Sample>, Fa
         };
         let time = Timestamp(times[row]);
         let between = Between { form: forms[row], length: lengths[row], amount: amounts[row], detail: details[row] };
-        Some(Sample { time, value, unit: units[row] as u32, remains: Some(Box::new(between.remains(time)?)) })
+        Some(Sample { unit: units[row] as u32, ..Sample::new(time, value) }.with(between.remains(time)?))
     };
     (0..page.rows).map(sample).collect::<Option<_>>().ok_or_else(malformed)
 }

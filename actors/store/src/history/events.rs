@@ -32,8 +32,8 @@ impl Search<'_> {
                     let columns = batch.shape.metrics().iter().zip(&batch.columns);
                     cells.clear();
                     cells.extend(columns.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?))));
-                    let (time, seq, quality) = (batch.times[row], batch.seq(row), batch.quality_of(row));
-                    sink.event(&Event { device, time, seq, quality, cells: &cells, order });
+                    let (time, seq, marks) = (batch.times[row], batch.seq(row), batch.marks_of(row));
+                    sink.event(&Event { device, time, seq, marks, cells: &cells, order });
                 });
                 Ok(())
             }
@@ -76,7 +76,7 @@ impl Search<'_> {
                     decoded.push((&*table.metric.name, columns.integers(&other, EVENTS)?, values, 0));
                 }
             }
-            let (times, quality) = (columns.integers(&page, TIMES)?, readings::quality(columns, &page)?);
+            let (times, marks) = (columns.integers(&page, TIMES)?, readings::marks(columns, &page)?);
             let seqs = restore::seqs(columns, &page)?;
             for (device, rows) in devices.iter().filter(|(device, _)| self.wants(device)) {
                 for row in rows {
@@ -89,13 +89,12 @@ impl Search<'_> {
                         *next += events[*next..].iter().take_while(|other| **other < event).count();
                         cells.extend((events.get(*next) == Some(&event)).then(|| (*metric, values.value(*next))));
                     }
-                    let (seq, quality) =
-                        (seqs.get(row).copied().flatten(), quality.get(row).copied().unwrap_or_default());
+                    let (seq, marks) = (seqs.get(row).copied().flatten(), marks.get(row).copied().unwrap_or_default());
                     sink.event(&Event {
                         device,
                         time: Timestamp(times[row]),
                         seq,
-                        quality,
+                        marks,
                         cells: &cells,
                         order: *order,
                     });

@@ -59,12 +59,12 @@ impl Search<'_> {
             Found::Record(record) => {
                 let batch = decoder.decode(record.payload).map_err(damaged(&record))?;
                 search.each_row(record.seq.0, &batch, sink, |device, row, sink| {
-                    let (times, quality) = (&[batch.times[row].0], &[batch.quality_of(row)]);
+                    let (times, marks) = (&[batch.times[row].0], &[batch.marks_of(row)]);
                     latest.set(latest.get().max(times[0]));
                     for (metric, column) in batch.shape.metrics().iter().zip(&batch.columns) {
                         let Some(value) = column.value(row) else { continue };
                         let like = labeled(device, &metric.name, &metric.unit, record.seq.0);
-                        sink.run(&Run { times, values: Values::Any(&[value]), quality, ..like });
+                        sink.run(&Run { times, values: Values::Any(&[value]), marks, ..like });
                     }
                 });
                 Ok(())

@@ -14,12 +14,13 @@ use millpond_core::{
     block::Decoder,
     epoch::EpochId,
     ids::Seq,
+    marks::Marks,
     ranges::RangeSet,
     readings::{Run, Sink, Tail, Trail, Values},
     record::Class,
     signal::{Sample, unit_hash},
     time::Timestamp,
-    value::{Quality, Value},
+    value::Value,
 };
 
 use super::{Search, newest::UNSEALED_BYTES_MAX, readings::labeled};
@@ -77,7 +78,7 @@ struct Reading {
     order: u64,
     value: Owned,
     unit: Box<str>,
-    quality: Quality,
+    marks: Marks,
 }
 
 #[derive(Debug)]
@@ -193,11 +194,11 @@ impl Kept {
             let Some(device) = self.devices.get_mut(batch.device(run)) else { continue };
             for row in run.rows().filter(|row| !excluded.has(*row)) {
                 let times = &[batch.times[row].0];
-                let quality = &[batch.quality_of(row)];
+                let marks = &[batch.marks_of(row)];
                 for (metric, column) in batch.shape.metrics().iter().zip(&batch.columns) {
                     let Some(value) = column.value(row) else { continue };
                     let like = labeled("", &metric.name, &metric.unit, record);
-                    device.add(&Run { times, values: Values::Any(&[value]), quality, ..like });
+                    device.add(&Run { times, values: Values::Any(&[value]), marks, ..like });
                     self.unmeasured += 1;
                 }
             }
@@ -246,14 +247,14 @@ impl Kept {
 impl Device {
     /// Shows `see` the newest reading of each metric, by name. The runs have no device.
     pub fn each(&self, see: &mut dyn FnMut(&Run<'_>)) {
-        for (metric, Reading { time, order, value, unit, quality }) in &self.newest {
+        for (metric, Reading { time, order, value, unit, marks }) in &self.newest {
             let value = match value {
                 Owned::Plain(value) => *value,
                 Owned::Text(text) => Value::Text(text),
                 Owned::Bytes(bytes) => Value::Bytes(bytes),
             };
             let like = labeled("", metric, unit, *order);
-            see(&Run { times: &[*time], values: Values::Any(&[value]), quality: &[*quality], ..like });
+            see(&Run { times: &[*time], values: Values::Any(&[value]), marks: &[*marks], ..like });
         }
     }
 
@@ -281,7 +282,7 @@ impl Device {
                 Value::Text(text) => Owned::Text(text.into()),
                 Value::Bytes(bytes) => Owned::Bytes(bytes.into()),
             };
-            Reading { time, order: run.order, value, unit, quality: run.quality_of(row) }
+            Reading { time, order: run.order, value, unit, marks: run.marks_of(row) }
         };
         match self.newest.get_mut(run.metric) {
             Some(known) if (known.time, known.order) > (time, run.order) => {}

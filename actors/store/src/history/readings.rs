@@ -3,7 +3,7 @@
 //! | column | content |
 //! |---|---|
 //! | times | ns |
-//! | quality | empty when all are good |
+//! | marks | empty when there are none; without the times that were sent |
 //! | events | the row of each reading in the segment's table of events |
 //! | values | floats, integers, 0 and 1, or positions among the texts |
 //! | texts | the different texts or bytes of the page |
@@ -13,8 +13,9 @@ use std::{ops::Range, rc::Rc, sync::Arc};
 use millpond_core::{
     batch::Arena,
     map::FixedMap,
+    marks::Marks,
     readings::{Run, Values},
-    value::{Quality, Value, ValueType},
+    value::{Value, ValueType},
 };
 
 use super::{
@@ -25,7 +26,7 @@ use super::{
 use crate::fault::Fault;
 
 pub(super) const TIMES: usize = 0;
-const QUALITY: usize = 1;
+const MARKS: usize = 1;
 pub(super) const EVENTS: usize = 2;
 const VALUES: usize = 3;
 const TEXTS: usize = 4;
@@ -112,14 +113,14 @@ fn value_of<'a>(of: ValueType, code: i64, text: impl FnOnce() -> &'a [u8]) -> Va
     }
 }
 
-pub(super) fn encode_quality(quality: impl Iterator<Item = Quality>) -> Vec<u8> {
-    let codes: Vec<i64> = quality.map(|quality| quality as i64).collect();
+pub(super) fn encode_marks(marks: impl Iterator<Item = Marks>) -> Vec<u8> {
+    let codes: Vec<i64> = marks.map(Marks::code).collect();
     if codes.iter().all(|code| *code == 0) { Vec::new() } else { encode_integers(&codes) }
 }
 
-pub(super) fn quality(columns: &Columns<'_>, page: &Page) -> Result<Vec<Quality>, Fault> {
-    let codes = if columns.has(page, QUALITY) { columns.integers(page, QUALITY)? } else { Vec::new() };
-    codes.into_iter().map(|code| Quality::from_u8(code as u8).ok_or_else(malformed)).collect()
+pub(super) fn marks(columns: &Columns<'_>, page: &Page) -> Result<Vec<Marks>, Fault> {
+    let codes = if columns.has(page, MARKS) { columns.integers(page, MARKS)? } else { Vec::new() };
+    codes.into_iter().map(|code| Marks::from_code(code).ok_or_else(malformed)).collect()
 }
 
 /// The values of a page.
@@ -154,7 +155,7 @@ impl Decoded {
 pub(super) struct Readings {
     pub devices: Devices,
     times: Rc<Vec<i64>>,
-    quality: Vec<Quality>,
+    marks: Vec<Marks>,
     values: Decoded,
 }
 
@@ -163,7 +164,7 @@ impl Readings {
         Ok(Readings {
             devices: columns.devices(page)?,
             times: columns.shared_integers(page, TIMES)?,
-            quality: quality(columns, page)?,
+            marks: marks(columns, page)?,
             values: Decoded::read(columns, page, of)?,
         })
     }
@@ -184,12 +185,12 @@ impl Readings {
                 Values::Any(&any)
             }
         };
-        let quality = self.quality.get(rows.clone()).unwrap_or_default();
-        see(&Run { times: &self.times[rows], values, quality, ..like });
+        let marks = self.marks.get(rows.clone()).unwrap_or_default();
+        see(&Run { times: &self.times[rows], values, marks, ..like });
     }
 }
 
 /// A run without readings.
 pub(super) fn labeled<'a>(device: &'a str, metric: &'a str, unit: &'a str, order: u64) -> Run<'a> {
-    Run { device, metric, unit, times: &[], values: Values::Any(&[]), quality: &[], order }
+    Run { device, metric, unit, times: &[], values: Values::Any(&[]), marks: &[], order }
 }

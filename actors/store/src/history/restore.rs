@@ -8,9 +8,10 @@ use millpond_core::{
     clock::ClockState,
     ids::{Incarnation, Seq, device_hash},
     limits::{BLOCK_TEXT_BYTES_MAX, CELLS_PER_BATCH_MAX, METRICS_PER_EVENT_MAX},
+    marks::Marks,
     record::{Hlc, RecordKind},
     time::Timestamp,
-    value::{Quality, Value},
+    value::Value,
 };
 
 use super::{
@@ -37,7 +38,7 @@ pub(crate) struct Restored {
     /// By row.
     devices: Vec<u32>,
     times: Vec<i64>,
-    quality: Vec<Quality>,
+    marks: Vec<Marks>,
     seqs: Vec<Option<u64>>,
     /// The rows that have the metric, and the codes of their values.
     metrics: Vec<(Vec<u32>, Vec<i64>)>,
@@ -96,8 +97,8 @@ impl Restored {
             self.devices.resize(first + rows.end, self.names.code(Value::Text(device)) as u32);
         }
         self.times.extend(columns.integers(page, TIMES)?);
-        self.quality.extend(readings::quality(columns, page)?);
-        self.quality.resize(self.times.len(), Quality::Good);
+        self.marks.extend(readings::marks(columns, page)?);
+        self.marks.resize(self.times.len(), Marks::NONE);
         if columns.has(page, HAS_SEQ) {
             self.seqs.resize(first, None);
             self.seqs.extend(seqs(columns, page)?);
@@ -192,8 +193,8 @@ impl Restored {
         if seqs.clone().any(|seq| seq.is_some()) {
             batch.seqs.extend(seqs);
         }
-        if rows.clone().any(|row| self.quality[row] != Quality::Good) {
-            batch.quality.extend(rows.clone().map(|row| self.quality[row]));
+        if rows.clone().any(|row| self.marks[row] != Marks::NONE) {
+            batch.marks.extend(rows.clone().map(|row| self.marks[row]));
         }
         let mut left = BLOCK_TEXT_BYTES_MAX;
         for ((column, metric), table) in batch.columns.iter_mut().zip(shape.metrics()).zip(metrics) {

@@ -6,7 +6,7 @@
 //! steps that include their start, and those of PromQL, which include their end.
 //!
 //! Columns: slot, count, sum, what it lacks, minimum, maximum, first value, its time, last value, its time. Times count
-//! from n × length.
+//! from n × length. A table with repeats also has their count and their sum.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,11 +16,12 @@ use std::{
 use millpond_core::{
     batch::Metric,
     forgotten::Coverage,
+    marks::Marks,
     ranges::RangeSet,
-    readings::{Aggregate, Part, Run, add_exactly},
+    readings::{Aggregate, Part, Repeats, Run, add_exactly},
     signal::Sample,
     time::Timestamp,
-    value::{Quality, ValueType},
+    value::ValueType,
 };
 
 use super::{
@@ -30,7 +31,7 @@ use super::{
     digests::{self, Hours},
     newest::by_name,
     numbers::{POWERS, encode_floats, encode_integers},
-    readings::{Codes, TIMES, encode_quality, is_number},
+    readings::{Codes, TIMES, encode_marks, is_number},
     search::Rows,
     stored,
     tiers::Rollup,
@@ -43,6 +44,8 @@ pub(super) const HOUR: i64 = 3_600_000_000_000;
 pub(super) const MINUTES: [i64; 2] = [HOUR / 60, HOUR / 12];
 /// An aggregate takes as much space as ten readings. Minutes must stand for this many on average.
 const READINGS_MIN: usize = 20;
+/// The first column about repeats.
+const REPEATS: usize = 10;
 /// About so many rows of a metric are combined at once.
 const ROWS_AT_ONCE: usize = 1 << 16;
 
@@ -76,7 +79,7 @@ struct Series {
 #[derive(Clone, Copy)]
 struct Newest {
     time: i64,
-    quality: Quality,
+    marks: Marks,
     code: i64,
     /// The type, and the code of the unit.
     form: (u8, i64),
@@ -165,8 +168,7 @@ impl<'a> Input<'a> {
             units.add(run.device, run.unit, (run.times[0], time));
             if length == HOUR && series.newest.is_none_or(|newest| newest.time <= time) {
                 let form = (run.value(row).value_type() as u8, codes.code(millpond_core::value::Value::Text(run.unit)));
-                series.newest =
-                    Some(Newest { time, quality: run.quality_of(row), code: codes.code(run.value(row)), form });
+                series.newest = Some(Newest { time, marks: run.marks_of(row), code: codes.code(run.value(row)), form });
             }
         })?;
         let mut samples = BTreeMap::<String, Vec<Sample>>::new();
@@ -308,7 +310,9 @@ fn slot_of(time: i64, length: i64) -> i64 {
 fn fold(run: &Run<'_>, length: i64, out: &mut Vec<Aggregate>) {
     let mut end = i64::MIN;
     for (row, &time) in run.times.iter().enumerate() {
-        let Some(one) = run.number(row).map(|number| Aggregate::of(time, number)) else { continue };
+        let Some(number) = run.number(row) else { continue };
+        let is_repeat = run.marks_of(row).is_repeat();
+        let one = if is_repeat { Aggregate::of_repeat(time, number) } else { Aggregate::of(time, number) };
         match out.last_mut().filter(|_| time < end) {
             Some(last) => last.merge(&one),
             None => {
@@ -340,7 +344,7 @@ fn write_aggregates(writer: &mut Writer, all: &mut BTreeMap<String, Series>, len
             let integers = |of: &dyn Fn(&Aggregate) -> i64| encode_integers(&rows.iter().map(of).collect::<Vec<_>>());
             let floats = |of: fn(&Aggregate) -> f64| encode_floats(&rows.iter().map(of).collect::<Vec<_>>());
             let (sums, lost) = sums(rows);
-            vec![
+            let mut columns = vec![
                 integers(&|one| slot_of(one.first.0, length)),
                 integers(&|one| one.count as i64),
                 encode_floats(&sums),
@@ -351,7 +355,11 @@ fn write_aggregates(writer: &mut Writer, all: &mut BTreeMap<String, Series>, len
                 integers(&|one| one.first.0.rem_euclid(length)),
                 floats(|one| one.last.1),
                 integers(&|one| one.last.0.rem_euclid(length)),
-            ]
+            ];
+            if rows.iter().any(|one| one.repeats.count > 0) {
+                columns.extend([integers(&|one| one.repeats.count as i64), floats(|one| one.repeats.sum)]);
+            }
+            columns
         },
     );
 }
@@ -378,7 +386,7 @@ fn write_newest(writer: &mut Writer, metric: &Metric, rows: &[(String, Newest)],
             let rows = rows[some].iter().map(|(_, one)| one);
             let [values, texts] = codes.encode(metric.value_type, rows.clone().map(|one| one.code));
             let times = encode_integers(&rows.clone().map(|one| one.time).collect::<Vec<_>>());
-            vec![times, encode_quality(rows.map(|one| one.quality)), Vec::new(), values, texts]
+            vec![times, encode_marks(rows.map(|one| one.marks)), Vec::new(), values, texts]
         },
     );
     writer.end_table(Kind::Readings, metric);
@@ -403,6 +411,10 @@ pub(super) fn aggregates(
     if needs(Part::Sum) {
         let both = columns.floats(page, 2)?.into_iter().zip(columns.floats(page, 3)?);
         all.iter_mut().zip(both).for_each(|(one, both)| (one.sum, one.lost) = both);
+    }
+    if (needs(Part::Count) || needs(Part::Sum)) && columns.has(page, REPEATS) {
+        let both = columns.integers(page, REPEATS)?.into_iter().zip(columns.floats(page, REPEATS + 1)?);
+        all.iter_mut().zip(both).for_each(|(one, (count, sum))| one.repeats = Repeats { count: count as u64, sum });
     }
     if needs(Part::Min) {
         all.iter_mut().zip(columns.floats(page, 4)?).for_each(|(one, min)| one.min = min);

@@ -238,6 +238,12 @@ impl Search<'_> {
                 for page in columns.pages(&table, is_wanted)? {
                     let all = rollup::aggregates(columns, &page, rollup.length, None)?;
                     for (device, rows) in columns.devices(&page)?.iter().filter(|(device, _)| self.wants(device)) {
+                        // A digest does not tell a repeat from an equal amount.
+                        if let Some(own) = found.get_mut(device).filter(|_| purpose == Purpose::Amounts) {
+                            for one in all[rows.clone()].iter().filter(|one| one.repeats.count > 0) {
+                                own.remove(&hour_of(one.first.0));
+                            }
+                        }
                         let is_digested = |one: &&Aggregate| {
                             found.get(device).is_some_and(|own| own.contains_key(&hour_of(one.first.0)))
                         };
@@ -481,8 +487,8 @@ impl Search<'_> {
         let order = record.seq.0;
         if let Some([device]) = self.devices.filter(|_| !self.excluded.events.has(order)) {
             let like = labeled(device, metric, block::unit(record.payload, metric)?, order);
-            let mut point = |time: Timestamp, quality, value: Value<'_>| {
-                see(&Run { times: &[time.0], values: Values::Any(&[value]), quality: &[quality], ..like });
+            let mut point = |time: Timestamp, marks, value: Value<'_>| {
+                see(&Run { times: &[time.0], values: Values::Any(&[value]), marks: &[marks], ..like });
             };
             return block::read_series(record.payload, device, metric, &mut point).map(drop);
         }
@@ -491,7 +497,7 @@ impl Search<'_> {
         let times: Vec<i64> = readings.times.iter().map(|time| time.0).collect();
         let excluded = self.excluded.events.rows_of_metric(order, readings);
         let is_plain = readings.is_plain() && excluded.is_empty();
-        let quality: Vec<_> = rows.clone().take_while(|_| !is_plain).map(|row| readings.quality_of(row)).collect();
+        let marks: Vec<_> = rows.clone().take_while(|_| !is_plain).map(|row| readings.marks_of(row)).collect();
         let any: Vec<Value<'_>>;
         let values = match &column.values {
             ColumnValues::F64(values) => Values::F64(values),
@@ -506,7 +512,7 @@ impl Search<'_> {
             while let Some(start) = rows.find(|row| counts(*row)) {
                 rows.start = rows.clone().find(|row| !counts(*row) || times[*row] < times[row - 1]).unwrap_or(rows.end);
                 let all =
-                    Run { times: &times, values, quality: &quality, ..labeled(device, metric, &readings.unit, order) };
+                    Run { times: &times, values, marks: &marks, ..labeled(device, metric, &readings.unit, order) };
                 see(&all.slice(start..rows.start));
             }
         }

@@ -3,7 +3,7 @@
 //! ```text
 //!  0 81  its row in the index
 //! 81  …  tables (columns.rs):
-//!        events    a row for each: times, quality, whether it has a sequence number, that number
+//!        events    a row for each: times, marks, whether it has a sequence number, that number
 //!        readings  one for each metric, type and unit (readings.rs)
 //!        records   one page with a row for each: the fields of `Field`, then
 //!                  clock    0 or 1, integers: ms of the hybrid logical clock; with 1, less the latest event time
@@ -17,15 +17,16 @@ use millpond_core::{
     batch::{Batch, Metric, Shape},
     ids::{Incarnation, Origin, Seq},
     map::{FixedMap, FixedSet},
+    marks::Marks,
     record::Class,
     time::Timestamp,
-    value::{Quality, Value},
+    value::Value,
 };
 
 use super::{
     columns::{Kind, Writer, named},
     numbers::{encode_integers, put},
-    readings::{Codes, encode_quality},
+    readings::{Codes, encode_marks},
 };
 use crate::{
     index::{Facts, Filter, IndexRow, SEALED_ROW},
@@ -79,7 +80,7 @@ pub(crate) struct Builder {
     /// Of each event, in order of arrival. `seqs` end with the last one that has a number.
     devices: Vec<u32>,
     times: Vec<i64>,
-    quality: Vec<Quality>,
+    marks: Vec<Marks>,
     seqs: Vec<Option<u64>>,
     /// Each with its readings: the event, and the code of the value.
     metrics: Vec<(Metric, Vec<u32>, Vec<i64>)>,
@@ -131,7 +132,7 @@ impl Builder {
             self.devices.resize(first + run.end as usize, self.names.code(Value::Text(batch.device(run))) as u32);
         }
         self.times.extend(batch.times.iter().map(|time| time.0));
-        self.quality.extend((0..batch.rows()).map(|row| batch.quality_of(row)));
+        self.marks.extend((0..batch.rows()).map(|row| batch.marks_of(row)));
         if !batch.seqs.is_empty() {
             self.seqs.resize(first, None);
             self.seqs.extend(&batch.seqs);
@@ -227,12 +228,18 @@ impl Builder {
         let devices: Vec<u32> = sorted.iter().map(|event| self.devices[*event as usize]).collect();
         // By first row and count: consecutive rows are compressed once for all metrics that have them.
         let mut known = FixedMap::default();
+        let has_event_marks = self.marks.iter().any(|marks| marks.of_reading() != *marks);
         let mut table =
-            |writer: &mut Writer, rows: &[(u32, i64)], bytes, rest: &dyn Fn(&[(u32, i64)]) -> Vec<Vec<u8>>| {
+            |writer: &mut Writer, kind, rows: &[(u32, i64)], bytes, rest: &dyn Fn(&[(u32, i64)]) -> Vec<Vec<u8>>| {
                 let runs = rows.chunk_by(|a, b| devices[a.0 as usize] == devices[b.0 as usize]);
                 let name = |row: u32| self.names.text(devices[row as usize] as usize);
                 let runs: Vec<_> = runs.map(|run| (name(run[0].0), run.len())).collect();
                 let time = |(row, _): &(u32, i64)| times[*row as usize];
+                let is_whole = has_event_marks && matches!(kind, Kind::Events);
+                let marks_of = |(row, _): &(u32, i64)| {
+                    let marks = self.marks[sorted[*row as usize] as usize];
+                    if is_whole { marks } else { marks.of_reading() }
+                };
                 writer.rows(
                     &runs,
                     bytes,
@@ -240,10 +247,11 @@ impl Builder {
                     |some| {
                         let rows = &rows[some];
                         let encode = || {
-                            let quality = rows.iter().map(|(row, _)| self.quality[sorted[*row as usize] as usize]);
-                            vec![encode_integers(&rows.iter().map(time).collect::<Vec<_>>()), encode_quality(quality)]
+                            let times = encode_integers(&rows.iter().map(time).collect::<Vec<_>>());
+                            vec![times, encode_marks(rows.iter().map(marks_of))]
                         };
-                        let mut columns = match (rows[rows.len() - 1].0 - rows[0].0) as usize + 1 == rows.len() {
+                        let are_consecutive = (rows[rows.len() - 1].0 - rows[0].0) as usize + 1 == rows.len();
+                        let mut columns = match are_consecutive && !is_whole {
                             true => known.entry((rows[0].0, rows.len())).or_insert_with(encode).clone(),
                             false => encode(),
                         };
@@ -252,9 +260,8 @@ impl Builder {
                     },
                 );
             };
-
         let mut rows: Vec<(u32, i64)> = (0..).zip(sorted).map(|(row, event)| (row, (*event).into())).collect();
-        table(writer, &rows, 0, &|rows| {
+        table(writer, Kind::Events, &rows, 0, &|rows| {
             let seqs = rows.iter().map(|(_, event)| self.seqs.get(*event as usize).copied().flatten());
             let (has, seqs): (Vec<_>, Vec<_>) = seqs.map(|seq| (seq.is_some() as i64, seq.unwrap_or(0) as i64)).unzip();
             if has.contains(&1) { vec![encode_integers(&has), encode_integers(&seqs)] } else { vec![Vec::new(); 2] }
@@ -268,10 +275,16 @@ impl Builder {
                 rows.extend(events.iter().zip(&codes).map(|(event, code)| (positions[*event as usize], *code)));
                 rows.sort_unstable();
             }
-            table(writer, &rows, self.codes.mean_bytes(metric.value_type, codes.into_iter()), &|rows| {
-                let [values, texts] = self.codes.encode(metric.value_type, rows.iter().map(|(_, code)| *code));
-                vec![encode_integers(&rows.iter().map(|(row, _)| (*row).into()).collect::<Vec<_>>()), values, texts]
-            });
+            table(
+                writer,
+                Kind::Readings,
+                &rows,
+                self.codes.mean_bytes(metric.value_type, codes.into_iter()),
+                &|rows| {
+                    let [values, texts] = self.codes.encode(metric.value_type, rows.iter().map(|(_, code)| *code));
+                    vec![encode_integers(&rows.iter().map(|(row, _)| (*row).into()).collect::<Vec<_>>()), values, texts]
+                },
+            );
             writer.end_table(Kind::Readings, &metric);
         }
     }

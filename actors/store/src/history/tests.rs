@@ -19,6 +19,7 @@ use millpond_core::{
     batch::{Batch, Metric, Shape},
     block,
     ids::Seq,
+    marks::Marks,
     ranges::RangeSet,
     readings::{Aggregate, Event, Part, Run, Sink},
     record::{Class, Hlc, RecordKind},
@@ -42,7 +43,7 @@ fn policy() -> Policy {
     Policy { retention: RetentionRule { max_bytes: 256 << 10, ..Default::default() }, keeps_aggregates: true }
 }
 
-/// Record number `at` of three presses: every type, gaps, bad readings, and late, equal and round times.
+/// Record number `at` of three presses: every type, gaps, bad readings, repeats, and late, redated, equal and round times.
 fn record(at: u64) -> Append {
     let dice = &mut Dice(at);
     let force = if dice.below(8) == 0 { ValueType::I64 } else { ValueType::F64 };
@@ -58,7 +59,13 @@ fn record(at: u64) -> Append {
             let late = if dice.below(300) == 0 { dice.below(600) } else { dice.below(7) };
             batch.times.push(Timestamp(START + (5 * at as i64 - late as i64) * SECOND));
             batch.seqs.push((device == 0).then_some(at));
-            batch.quality.push(if dice.below(20) == 0 { Quality::Bad } else { Quality::Good });
+            let marks = Marks::from(if dice.below(20) == 0 { Quality::Bad } else { Quality::Good });
+            // The golden files have the first records.
+            batch.marks.push(match at % 1200 {
+                1000..1040 if late % 2 == 0 => marks.repeated(),
+                1100..1110 => marks.redated_from(Timestamp(at as i64 * SECOND)),
+                _ => marks,
+            });
             let number = match force {
                 ValueType::I64 => Value::I64(dice.below(90) as i64),
                 _ if dice.below(2000) == 0 => Value::F64(f64::NAN),
@@ -142,8 +149,9 @@ impl Sink for Found {
         let run = run.within(&self.range);
         for (row, time) in run.times.iter().enumerate() {
             let key = (run.device.into(), run.metric.into(), *time, run.order);
-            self.readings.push((key, format!("{:?} {:?}", run.value(row), run.quality_of(row))));
-            self.numbers.extend(run.number(row).map(|number| (run.device.into(), Aggregate::of(*time, number))));
+            self.readings.push((key, format!("{:?} {:?}", run.value(row), run.marks_of(row).of_reading())));
+            let aggregate_of = if run.marks_of(row).is_repeat() { Aggregate::of_repeat } else { Aggregate::of };
+            self.numbers.extend(run.number(row).map(|number| (run.device.into(), aggregate_of(*time, number))));
         }
     }
 
@@ -153,7 +161,7 @@ impl Sink for Found {
     }
 
     fn event(&mut self, event: &Event<'_>) {
-        let shown = format!("{:?} {:?} {:?}", event.cells().collect::<BTreeMap<_, _>>(), event.seq, event.quality);
+        let shown = format!("{:?} {:?} {:?}", event.cells().collect::<BTreeMap<_, _>>(), event.seq, event.marks);
         self.readings.push(((event.device.into(), String::new(), event.time.0, event.order), shown));
     }
 }

@@ -28,6 +28,8 @@ pub const ID_MAX: i32 = 2_000_000_000;
 /// No file has this column. All rows of a file have the same units, so readers take them from its partition.
 pub const UNITS: &str = "metric_units";
 const UNITS_ID: i32 = 10;
+/// That column is not in the table.
+const MARKS_ID: i32 = 11;
 
 pub fn partitioning() -> Value {
     let day = json!({ "source-id": fixed_id("time"), "field-id": 1000, "name": "day", "transform": "day" });
@@ -43,6 +45,9 @@ pub fn units(metrics: &[MetricOf]) -> String {
 }
 
 pub fn fixed_id(column: &str) -> Option<i32> {
+    if column == names::MARKS_COLUMN {
+        return Some(MARKS_ID);
+    }
     FIXED.iter().position(|(name, _)| *name == column).map(|at| at as i32 + 1)
 }
 

@@ -3,9 +3,10 @@
 use std::{borrow::Cow, ops::Range};
 
 use millpond_core::{
+    marks::Marks,
     readings::{Aggregate, Event, Run, Values},
     time::Timestamp,
-    value::{Quality, Value, ValueType},
+    value::{Value, ValueType},
 };
 use millpond_query::{ApiError, QueryAggregate};
 
@@ -16,8 +17,8 @@ use super::{
 use crate::{
     column::{Cells, ChunkReader},
     error::{LakeError, Result},
-    group::{read_qualities, read_records, read_seqs, read_sources, read_times},
-    shape::{QUALITY, RECORD, SEQ, SOURCE, TIME},
+    group::{read_marks, read_numbers, read_records, read_sources, read_times},
+    shape::{RECORD, SEQ, SOURCE, TIME},
 };
 
 /// Number of values that are decoded at once, and the least number of rows.
@@ -37,8 +38,8 @@ struct Batch<'a> {
     device: &'a str,
     first_row: usize,
     times: &'a [i64],
-    /// Empty when all are good.
-    quality: Vec<Quality>,
+    /// Empty when none has any.
+    marks: Vec<Marks>,
     routes: Vec<Route>,
 }
 
@@ -65,10 +66,7 @@ impl Fetched<'_> {
                 if (metrics.is_empty() && !search.is_of_events()) || !search.reaches((times[0], last)) {
                     continue;
                 }
-                let quality = match self.group.is_all_good() {
-                    true => Vec::new(),
-                    false => read_qualities(readers.at(QUALITY, first_row)?, times.len())?,
-                };
+                let marks = readers.marks(first_row, times.len())?;
                 let mut routes = readers.routes(search, part, first_row, times.len())?;
                 if search.is_reversed() {
                     // A record can continue in the next row group, which the collector has got first.
@@ -76,7 +74,7 @@ impl Fetched<'_> {
                         .iter_mut()
                         .for_each(|route| route.order = route.order << GROUP_BITS | self.group.number as u64);
                 }
-                let batch = Batch { device: &part.device, first_row, times, quality, routes };
+                let batch = Batch { device: &part.device, first_row, times, marks, routes };
                 match search.is_of_events() {
                     true => readers.feed_events(search, &batch)?,
                     false => metrics.iter().try_for_each(|column| readers.feed_values(search, &batch, *column))?,
@@ -102,7 +100,7 @@ impl Fetched<'_> {
             let (time, value) =
                 if search.query.aggregate == Some(QueryAggregate::First) { sum.first } else { sum.last };
             let (times, values, order) = (&[time], Values::F64(&[value]), self.order_of(part));
-            search.collectors[place].add(&Run { device, metric, unit: "", times, values, quality: &[], order })?;
+            search.collectors[place].add(&Run { device, metric, unit: "", times, values, marks: &[], order })?;
         } else {
             search.collectors[place].add_aggregate(device, sum)?;
         }
@@ -160,6 +158,15 @@ impl Readers<'_> {
         read_times(footer, both.remove(0), both.pop(), rows.len())
     }
 
+    fn marks(&mut self, row: usize, rows: usize) -> Result<Vec<Marks>> {
+        let columns = self.fetched.group.columns_of_marks();
+        let mut readers = self.all_at(&columns, row)?.into_iter();
+        match readers.next() {
+            Some(quality) => read_marks(quality, readers.next(), rows),
+            None => Ok(Vec::new()),
+        }
+    }
+
     fn routes(
         &mut self,
         search: &mut Search<'_>,
@@ -192,7 +199,7 @@ impl Readers<'_> {
         let (metric, reader) = (self.fetched.group.metric(column), self.at(column, batch.first_row)?);
         let wrong = reader.wrong_type();
         let (cells, levels) = reader.read(batch.times.len())?;
-        let (times, quality) = (present(batch.times, levels), present(&batch.quality, levels));
+        let (times, marks) = (present(batch.times, levels), present(&batch.marks, levels));
         let others = match cells {
             Cells::F64(_) | Cells::I64(_) => Vec::new(),
             _ => values_of(cells, metric.value_type, wrong)?,
@@ -213,7 +220,7 @@ impl Readers<'_> {
                     Cells::I64(values) => Values::I64(&values[at.clone()]),
                     _ => Values::Any(&others[at.clone()]),
                 },
-                quality: quality.get(at.clone()).unwrap_or_default(),
+                marks: marks.get(at.clone()).unwrap_or_default(),
                 order: *order,
             })?;
         }
@@ -222,7 +229,7 @@ impl Readers<'_> {
 
     fn feed_events(&mut self, search: &mut Search<'_>, batch: &Batch<'_>) -> Result<(), ApiError> {
         let (Fetched { group, metrics, .. }, rows) = (self.fetched, batch.times.len());
-        let seqs = read_seqs(self.at(SEQ, batch.first_row)?, rows)?;
+        let seqs = read_numbers(self.at(SEQ, batch.first_row)?, rows)?;
         let mut columns = Vec::new();
         for (column, reader) in metrics.iter().zip(self.all_at(metrics, batch.first_row)?) {
             let (metric, wrong) = (group.metric(*column), reader.wrong_type());
@@ -239,7 +246,7 @@ impl Readers<'_> {
                 device: batch.device,
                 time: Timestamp(batch.times[row]),
                 seq: seqs[row],
-                quality: batch.quality.get(row).copied().unwrap_or(Quality::Good),
+                marks: batch.marks.get(row).copied().unwrap_or_default(),
                 cells: &cells,
                 order: route.order,
             })?;

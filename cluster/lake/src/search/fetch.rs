@@ -90,8 +90,18 @@ impl<'a> Group<'a> {
             .sum()
     }
 
-    pub fn is_all_good(self) -> bool {
-        self.bounds(QUALITY).is_none()
+    /// The column of qualities and that of other marks, as far as they are needed.
+    pub fn columns_of_marks(self) -> Vec<usize> {
+        match self.other_marks() {
+            Some(column) => vec![QUALITY, column],
+            None if self.bounds(QUALITY).is_some() => vec![QUALITY],
+            None => Vec::new(),
+        }
+    }
+
+    /// The column of marks, if a row has more than a quality.
+    fn other_marks(self) -> Option<usize> {
+        self.footer.marks.filter(|column| self.bounds(*column).is_some())
     }
 
     pub async fn fetch(self, lake: &Lake, search: &Search<'_>, metrics: Vec<usize>) -> Result<Fetched<'a>> {
@@ -108,7 +118,7 @@ impl<'a> Group<'a> {
         let mut pieces = Arc::new(Pieces { bytes: self.footer.bytes, pieces: Vec::new() });
         if let (Some(first), Some(last)) = (parts.first(), parts.last()) {
             let mut columns = [&[TIME], &metrics[..], self.footer.nanosecond.as_slice()].concat();
-            columns.extend((!self.is_all_good()).then_some(QUALITY));
+            columns.extend(self.columns_of_marks());
             if search.is_of_events() {
                 columns.push(SEQ);
             }
@@ -195,11 +205,12 @@ impl<'a> Group<'a> {
         })
     }
 
-    /// Stored sums include bad readings and all sources, and order values of equal time by size.
+    /// Stored sums include bad readings, repeats and all sources, and order values of equal time by size.
     fn can_use_sums(self, search: &Search<'_>, part: &Part<'_>) -> bool {
         // `bad` sorts before the other qualities.
         let has_bad = self.bounds(QUALITY).is_some_and(|(least, _)| quality_of(least) == Some(Quality::Bad));
-        search.query.aggregate.is_some() && !has_bad && !part.needs_sources && !part.needs_records
+        let is_plain = !has_bad && self.other_marks().is_none();
+        search.query.aggregate.is_some() && is_plain && !part.needs_sources && !part.needs_records
     }
 
     /// The sums of the row group, or of its hours, that lie within one step each, and the rest of `rows`.

@@ -89,7 +89,7 @@ fn duckdb_reads_the_lake_as_it_lies() {
         devices.len(),
         rows.iter().filter(|said| said.3.is_some()).count(),
         rows.iter().map(|said| said.4).sum::<u64>(),
-        rows.iter().filter(|said| said.5 != Quality::Good).count(),
+        rows.iter().filter(|said| said.5.quality() != Quality::Good).count(),
         rows.iter().filter(|said| cell(said, "running").as_deref() == Some("Bool(true)")).count(),
         rows.iter().map(|said| said.2).min(),
         rows.iter().map(|said| said.2).max(),

@@ -15,6 +15,7 @@ fn released() -> Vec<Piece> {
     let mut pieces = records(1, 6);
     for (piece, beside) in pieces.iter_mut().zip([0, 0, 5_000, 5_000, 5, 5]) {
         piece.batch.times.iter_mut().for_each(|time| time.0 += beside);
+        piece.batch.change_marks(|_, marks| marks.only_quality());
     }
     pieces
 }
@@ -173,7 +174,7 @@ fn a_time_is_exact_to_the_nanosecond() {
         let lake = open(&memory()).await;
         let mut piece =
             piece(1, &(0..40).map(|at| event("press-1", T0 + at, at as u64, at as f64)).collect::<Vec<_>>());
-        piece.batch.quality.clear();
+        piece.batch.marks.clear();
         let first = T0 * 1_000_000 - 1_500;
         piece.batch.times.iter_mut().zip(0..).for_each(|(time, at)| time.0 = first + at * 100);
         lake.append(std::slice::from_ref(&piece), &[taken(1, 1)], T0).await.unwrap();

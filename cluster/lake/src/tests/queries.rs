@@ -26,16 +26,16 @@ fn naive(pieces: &[Piece], site: Option<&str>, query: &Query) -> PartialResult {
             let columns = batch.shape.metrics().iter().zip(&batch.columns);
             let cells =
                 &Vec::from_iter(columns.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?))));
-            let (time, seq, quality, order) = (batch.times[row], batch.seq(row), batch.quality_of(row), record.seq.0);
+            let (time, seq, marks, order) = (batch.times[row], batch.seq(row), batch.marks_of(row), record.seq.0);
             if query.metric == WHOLE_EVENTS {
                 collector
-                    .add_event(&millpond_core::readings::Event { device, time, seq, quality, cells, order })
+                    .add_event(&millpond_core::readings::Event { device, time, seq, marks, cells, order })
                     .unwrap();
             }
             for (metric, value) in cells.iter().filter(|(metric, _)| [*metric, NEWEST_VALUES].contains(&&*query.metric))
             {
-                let (times, values, quality) = (&[time.0], Values::Any(std::slice::from_ref(value)), &[quality]);
-                collector.add(&Run { device, metric, unit: "", times, values, quality, order }).unwrap();
+                let (times, values, marks) = (&[time.0], Values::Any(std::slice::from_ref(value)), &[marks]);
+                collector.add(&Run { device, metric, unit: "", times, values, marks, order }).unwrap();
             }
         }
     }
@@ -138,7 +138,7 @@ proptest! {
     ) {
         block_on(async {
             let (lake, mut pieces) = (open(&memory()).await, pieces_of(&input, nodes, grid));
-            pieces.iter_mut().filter(|_| is_all_good).for_each(|piece| piece.batch.quality.clear());
+            pieces.iter_mut().filter(|_| is_all_good).for_each(|piece| piece.batch.marks.clear());
             for some in pieces.chunks(together) {
                 append(&lake, some).await;
             }
@@ -165,7 +165,8 @@ async fn counted(store: &Arc<dyn ObjectStore>) -> (Lake, Faulty) {
 async fn stored_sums_come_to_the_same_as_their_values() {
     let seconds = (0..86_400).step_by(10).filter(|s| s % 7_000 > 900 && !is_bad(T0 + s * 1000));
     let events = seconds.map(|s| event("press-1", T0 + s * 1000, s as u64, (s * 7919 % 1013) as f64 / 10.0));
-    let ((lake, store), pieces) = (counted(&memory()).await, [piece(1, &Vec::from_iter(events))]);
+    let ((lake, store), mut pieces) = (counted(&memory()).await, [piece(1, &Vec::from_iter(events))]);
+    pieces[0].batch.marks.clear();
     append(&lake, &pieces).await;
     assert!(lake.footer(&files(&lake).await[0]).await.unwrap().hours(0).is_some());
     let before = store.operations();

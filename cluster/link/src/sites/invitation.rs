@@ -129,6 +129,7 @@ mod tests {
                 unpacks: None,
                 tip: None,
                 clock: None,
+                level: None,
             };
             let offered = [(journal_id, [RangeSet::default(), RangeSet::from_iter([events])])].into();
             catch_up.look(at(second), ME, offered, &[brought]);

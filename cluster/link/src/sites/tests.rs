@@ -46,7 +46,7 @@ fn block_of(rows: &Rows) -> Record {
         batch.push_run(device, 1);
         batch.times.push(Timestamp(*time));
         batch.seqs.push(Some(*seq));
-        batch.quality.push(Quality::Good);
+        batch.marks.push(Quality::Good.into());
         batch.columns[0].values.push(Some(Value::F64(*value)));
     }
     let payload = block::encoded(&batch).expect("a block");

@@ -412,6 +412,7 @@ impl<S> Intake<S> {
             pause_ms: None,
             unpacks: None,
             clock: None,
+            level: None,
             tip: None,
         }
     }

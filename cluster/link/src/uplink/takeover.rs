@@ -68,6 +68,7 @@ mod tests {
             pause_ms: None,
             unpacks: None,
             clock: None,
+            level: None,
             tip: None,
         };
         let here = |last| [[(1, 9)].into_iter().collect(), [(1, last)].into_iter().collect()];

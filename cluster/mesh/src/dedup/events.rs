@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millpond_core::{
-    admission::Known,
+    admission::{Known, is_slot},
     ids::{Origin, Seq},
     ranges::RangeSet,
     record::LeftOut,
@@ -33,6 +33,8 @@ pub struct OwnEvent {
     pub event: Claimed,
     /// How many times its device had moved when this node accepted it.
     pub moves: u64,
+    /// Its time may be that of its receipt, so another node may have given it another one.
+    pub may_have_time_of_receipt: bool,
 }
 
 /// Those of a peer's events that this node may also have, in the order of the request.
@@ -64,7 +66,7 @@ pub fn doubles(own: &[OwnEvent], claimed: &[Claimed], finality: Finality) -> Vec
     let mut by_seq: BTreeMap<u64, Vec<&OwnEvent>> = BTreeMap::new();
     own.iter().for_each(|own| by_seq.entry(own.event.seq).or_default().push(own));
     let same = |claimed: &Claimed| {
-        let own = by_seq.get(&claimed.seq)?.iter().find(|own| is_same(&own.event, claimed))?;
+        let own = by_seq.get(&claimed.seq)?.iter().find(|own| is_same(own, claimed))?;
         let standing = finality.of(own.record);
         let (settled, provisional) = (standing > Standing::Open, standing == Standing::Provisional);
         Some(Double { seq: claimed.seq, moves: own.moves, settled, provisional })
@@ -72,11 +74,14 @@ pub fn doubles(own: &[OwnEvent], claimed: &[Claimed], finality: Finality) -> Vec
     claimed.iter().filter_map(same).collect()
 }
 
-/// Compares content and time too, because a device that restarts its numbering reuses sequence numbers. With the same
-/// number and time the values may differ, as they do when two nodes poll a device in one time slot.
-fn is_same(one: &Claimed, other: &Claimed) -> bool {
+/// Compares content and time too, because a device that restarts its numbering reuses sequence numbers. The values may
+/// differ when two nodes have polled a device in one time slot.
+fn is_same(own: &OwnEvent, other: &Claimed) -> bool {
+    let one = &own.event;
     let apart = one.time.since(other.time).0.unsigned_abs();
-    one.seq == other.seq && (apart == 0 || one.values == other.values && apart <= APART.0.unsigned_abs())
+    let has_same_time = apart == 0 || own.may_have_time_of_receipt && apart <= APART.0.unsigned_abs();
+    let has_same_values = one.values == other.values || apart == 0 && is_slot(one.time, one.seq);
+    one.seq == other.seq && has_same_time && has_same_values
 }
 
 /// The events of a device to exclude, by record, according to the response of `other`.
@@ -121,7 +126,7 @@ mod tests {
     }
 
     fn own(record: u64, seq: u64, moves: u64) -> OwnEvent {
-        OwnEvent { record: Seq(record), event: event(seq, 7), moves }
+        OwnEvent { record: Seq(record), event: event(seq, 7), moves, may_have_time_of_receipt: true }
     }
 
     #[test]
@@ -154,6 +159,14 @@ mod tests {
         let at = |millis, event| Claimed { time: Timestamp::from_millis(millis), ..event };
         let claimed = [at(500, event(10, 8)), at(86_400_000, event(11, 7))];
         assert_eq!(doubles(&[own(4, 10, 1), own(4, 11, 1)], &claimed, Finality::through(Seq(0))), []);
+    }
+
+    #[test]
+    fn a_number_and_its_values_are_one_event_only_with_the_same_time_of_the_device() {
+        let later = Claimed { time: Timestamp::from_millis(500), ..event(10, 7) };
+        let of_device = OwnEvent { may_have_time_of_receipt: false, ..own(4, 10, 1) };
+        let count = |own: OwnEvent| doubles(&[own], &[later], Finality::through(Seq(0))).len();
+        assert_eq!([count(own(4, 10, 1)), count(of_device)], [1, 0]);
     }
 
     #[test]

@@ -235,7 +235,7 @@ mod tests {
 
     fn own(record: u64, seq: u64) -> OwnEvent {
         let event = Claimed { seq, time: Timestamp(0), values: 7 };
-        OwnEvent { record: Seq(record), event, moves: 1 }
+        OwnEvent { record: Seq(record), event, moves: 1, may_have_time_of_receipt: true }
     }
 
     fn claim(first: u64, last: u64) -> Claim {

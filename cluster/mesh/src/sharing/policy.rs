@@ -22,6 +22,7 @@ use millpond_core::{
     batch::Batch,
     block, content,
     correction::{Book, Correction, Entry, Signature},
+    level::Level,
     planted::{self, Bug},
     record::{self, Class, Home, LeftOut, RecordKind, Track},
     rule::{Condition, RuleSpec},
@@ -203,6 +204,8 @@ pub struct Filter {
     devices: Option<Vec<Pattern>>,
     by_device: ByDevice,
     masking: Option<Masking>,
+    /// The format level of the receiver.
+    level: Level,
     decoder: block::Decoder,
 }
 
@@ -215,12 +218,19 @@ impl Filter {
             devices: (!terms.has_all_devices()).then(patterns),
             by_device,
             masking: Masking::new(&terms.masks),
+            level: Level::TOP,
             decoder: block::Decoder::new(),
         };
         if planted::is(Bug::ForgetTerms) {
             (filter.classes, filter.devices, filter.masking) = (Class::ALL.to_vec(), None, None);
         }
         filter
+    }
+
+    /// The same, which also removes what a receiver of this format level cannot store.
+    #[must_use]
+    pub fn for_level(self, level: Level) -> Filter {
+        Filter { level, ..self }
     }
 
     /// The permitted part of a run.
@@ -302,10 +312,21 @@ impl Filter {
         }
         let gets_all_values = self.classes.contains(&Class::Raw) && self.masking.is_none() && self.devices.is_none();
         let record = self.of_devices(if gets_all_values { record } else { without_rules(record)? })?;
+        let record = self.without_marks(&record).unwrap_or(record);
         match &self.masking {
             Some(masking) => masking.record(record, &self.by_device, &mut self.decoder),
             None => Some(record),
         }
+    }
+
+    /// `None` when the receiver can have the record as it is.
+    fn without_marks(&mut self, record: &Record) -> Option<Record> {
+        if self.level >= Level::MARKS || record.kind != RecordKind::Events || !block::has_marks(&record.payload) {
+            return None;
+        }
+        let mut batch = self.decoder.decode(&record.payload).ok()?;
+        batch.change_marks(|_, marks| marks.only_quality());
+        Some(Record { payload: block::encoded(&batch).ok()?.into(), ..record.clone() })
     }
 
     fn of_devices(&mut self, record: Record) -> Option<Record> {

@@ -6,6 +6,7 @@
 use millpond_core::{
     epoch::Timeline,
     ids::{Incarnation, Seq},
+    level::Level,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,9 @@ pub struct Kept {
     pub timeline: Told,
     /// When a node has last delivered it, in epoch milliseconds.
     pub heard_ms: Option<i64>,
+    /// The format level of the cloud. Version 0.5 does not tell it.
+    #[serde(default)]
+    pub level: Option<Level>,
 }
 
 /// Gives each record of a path a journal. The family must have its trunk, and `last` is the last record that matters.

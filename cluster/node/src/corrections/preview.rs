@@ -50,7 +50,7 @@ pub async fn of(floor: &Floor, made: Arc<Correction>, meter: Meter) -> Result<Co
     let Range { start, end } = whole_days(&plant.clock, made.start.saturating_sub(tick)..made.end.saturating_sub(tick));
     let query =
         Query { device_id: made.device.clone(), metric: made.metric.clone(), limit: 1, meter, ..Query::default() };
-    let within = Query { start: made.start, end: made.end, ..query.clone() };
+    let within = Query { start: made.start, end: made.end, counts_repeats: true, ..query.clone() };
     let (readings, _) = aggregate(floor, &within, QueryAggregate::Count).await?;
     let readings = readings.unwrap_or_default() as u64;
     let reach = whole_days(&plant.clock, reach(floor, &within).await?);

@@ -56,7 +56,11 @@ impl State {
             let mut timeline = entry.timeline.clone()?;
             timeline.raise([account.head.head; 2]);
             let heard_ms = Some(account.head.wall_ms.saturating_sub(account.clock_ahead_ms)).filter(|ms| *ms > 0);
-            Some(Kept { timeline: Told::new(&timeline, offer.extent), heard_ms })
+            Some(Kept {
+                timeline: Told::new(&timeline, offer.extent),
+                heard_ms,
+                level: Some(self.shared.plane.site.level()),
+            })
         };
         let _ = reply.send(Some(self.journals.values().filter_map(kept).collect()));
     }

@@ -1,6 +1,6 @@
 //! Reads the events that deduplication compares from the journal.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use millpond_core::{
     admission::content,
@@ -9,6 +9,7 @@ use millpond_core::{
     content::HOMES,
     exclusions::{Exclusions, Positions},
     ids::{Seq, device_hash},
+    level::Level,
     plant::Plant,
     planted::{self, Bug},
     record::{Class, RecordKind},
@@ -24,6 +25,15 @@ use millpond_mesh::{
     wire::{Claimed, Reply, Request, Timed},
 };
 use millpond_store::{ReadError, Reader, RecordRef};
+
+/// What tells how an event was sent.
+#[derive(Clone)]
+pub(super) struct AsSent {
+    /// It knows the metrics that the node has computed.
+    pub plant: Arc<Plant>,
+    /// Below [`Level::MARKS`], an event does not show who has given it its time.
+    pub level: Level,
+}
 
 /// The extent of the events in the records `first..=last`, for the wanted devices.
 pub(super) fn numbers(
@@ -54,9 +64,10 @@ pub(super) fn events(
     (first, last): (Seq, Seq),
     wanted: &BTreeMap<String, Extent>,
     arrivals: &Arrivals,
-    plant: &Plant,
+    as_sent: &AsSent,
 ) -> Result<BTreeMap<String, Own>, ReadError> {
-    let mut search = Search { wanted, arrivals, plant, exclusions: reader.exclusions(first)?, found: BTreeMap::new() };
+    let mut search =
+        Search { wanted, arrivals, as_sent, exclusions: reader.exclusions(first)?, found: BTreeMap::new() };
     reader.scan(Class::Raw, first, batches_through(last, |record, batch| search.add(record, batch)))?;
     Ok(search.found)
 }
@@ -65,12 +76,12 @@ pub(super) fn events(
 pub(super) fn compare(
     reader: &Reader,
     arrivals: &Arrivals,
-    plant: &Plant,
+    as_sent: &AsSent,
     finality: Finality,
     request: &Request,
 ) -> Option<Reply> {
     let read = |device: &String, wanted: Extent, times: Option<_>| {
-        let own = times.map(|times| events_of(reader, (device.clone(), wanted), times, arrivals, plant));
+        let own = times.map(|times| events_of(reader, (device.clone(), wanted), times, arrivals, as_sent));
         Some(own.transpose().ok()?.unwrap_or_default())
     };
     match request {
@@ -93,7 +104,7 @@ pub(super) fn compare(
 /// duplicates then count twice.
 pub(super) fn compare_replicas(
     readers: &[Reader],
-    plant: &Plant,
+    as_sent: &AsSent,
     finality: Finality,
     request: &Request,
 ) -> Option<Reply> {
@@ -110,7 +121,7 @@ pub(super) fn compare_replicas(
             ControlFlow::Continue(())
         });
         scanned.ok()?;
-        compare(reader, &[(device.clone(), arrivals)].into(), plant, finality, request)
+        compare(reader, &[(device.clone(), arrivals)].into(), as_sent, finality, request)
     };
     Some(readers.iter().filter_map(of_replica).fold(nothing, round::joined))
 }
@@ -121,11 +132,11 @@ fn events_of(
     (device, wanted): (String, Extent),
     (first, last): (Timestamp, Timestamp),
     arrivals: &Arrivals,
-    plant: &Plant,
+    as_sent: &AsSent,
 ) -> Result<Own, ReadError> {
     let (hash, wanted) = (device_hash(&device), [(device, wanted)].into());
     let mut search =
-        Search { wanted: &wanted, arrivals, plant, exclusions: reader.exclusions(Seq(0))?, found: BTreeMap::new() };
+        Search { wanted: &wanted, arrivals, as_sent, exclusions: reader.exclusions(Seq(0))?, found: BTreeMap::new() };
     let add = batches_through(Seq(u64::MAX), |record, batch| search.add(record, batch));
     reader.scan_series(first, last.saturating_add(Span(1)), hash, add)?;
     Ok(search.found.into_values().next().unwrap_or_default())
@@ -134,7 +145,7 @@ fn events_of(
 struct Search<'a> {
     wanted: &'a BTreeMap<String, Extent>,
     arrivals: &'a Arrivals,
-    plant: &'a Plant,
+    as_sent: &'a AsSent,
     exclusions: Exclusions,
     found: BTreeMap<String, Own>,
 }
@@ -157,7 +168,7 @@ impl Search<'_> {
             return;
         }
         let (excluded, mut values, mut contents) = (self.exclusions.rows(record.0, batch), Vec::new(), Vec::new());
-        let sent = self.plant.as_sent(batch);
+        let sent = self.as_sent.plant.as_sent(batch);
         content::values(&sent, &mut values);
         content::hashes(&sent, &mut contents);
         for (device, row, position) in rows {
@@ -167,7 +178,10 @@ impl Search<'_> {
             match batch.seq(row) {
                 Some(_) if is_excluded => {}
                 Some(seq) => {
-                    own.numbered.push(OwnEvent { record, event: Claimed { seq, time, values: values[row] }, moves })
+                    let event = Claimed { seq, time, values: values[row] };
+                    let may_have_time_of_receipt =
+                        self.as_sent.level < Level::MARKS || batch.marks_of(row).has_time_of_receipt();
+                    own.numbered.push(OwnEvent { record, event, moves, may_have_time_of_receipt });
                 }
                 None => {
                     let event = Timed { time, content: contents[row] };

@@ -59,11 +59,15 @@ impl Serialize for Content<'_> {
             return document.serialize(serializer);
         }
         let (has_quality, has_units) = (item.quality != Quality::Good, item.units(true).next().is_some());
-        let mut map = serializer.serialize_map(Some(4 + usize::from(has_quality) + usize::from(has_units)))?;
+        let optional = usize::from(has_quality) + usize::from(item.is_repeat) + usize::from(has_units);
+        let mut map = serializer.serialize_map(Some(4 + optional))?;
         map.serialize_entry("device", item.device)?;
         map.serialize_entry("metrics", &Metrics(item))?;
         if has_quality {
             map.serialize_entry("quality", item.quality_name())?;
+        }
+        if item.is_repeat {
+            map.serialize_entry("repeated", &true)?;
         }
         map.serialize_entry("seq", &item.seq)?;
         map.serialize_entry("ts", &item.time.as_millis())?;

@@ -75,7 +75,7 @@ impl Payloads {
             Some(address) => {
                 let dating = Dating { earliest: self.earliest, time: time.unwrap_or_else(|| self.node.env.wall()) };
                 let key = record.key.as_deref().unwrap_or_default();
-                doubt = match self.intake.record(value, &address, dating, &place, &origin).await? {
+                doubt = match self.intake.record(value, &address, &partition.topic, dating, &place, &origin).await? {
                     TimedBy::Dating if time.is_none() => Some(Doubt::Untimed),
                     TimedBy::Payload if self.recent.add(key, value) => Some(Doubt::Equal),
                     _ => None,

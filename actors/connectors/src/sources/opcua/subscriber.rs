@@ -283,8 +283,12 @@ impl Connected<'_> {
             }
             for (leaf, value) in leaves.drain(..).filter(|(leaf, _)| leaf == name || !self.positions.contains_key(leaf))
             {
-                let reading =
-                    Reading { name: leaf, value, unit: variable.unit.clone(), time, quality: values::quality(status) };
+                let reading = Reading {
+                    unit: variable.unit.clone(),
+                    time,
+                    quality: values::quality(status),
+                    ..Reading::new(leaf, value)
+                };
                 self.changes.take(reading, arrival, now, &mut out);
             }
         }

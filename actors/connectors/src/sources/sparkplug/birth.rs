@@ -89,6 +89,8 @@ impl Birth {
         }
         let (time, quality) = (metric.timestamp.map_or(around.time, time), metric.quality().max(around.quality));
         let null = Reading {
+            is_repeat: false,
+            sent_time: None,
             name,
             value: Datum::Float(f64::NAN),
             unit: metric.unit().unwrap_or(unit).to_owned(),

@@ -294,6 +294,8 @@ impl Packer {
             && pane.metrics.iter().all(|metric| {
                 let of_record = || metric.quantiles.iter().map(|(q, _)| q.to_bits()).eq(bits(&self.quantiles));
                 let is_plain = metric.integers.is_empty() && (1..=METRIC_NAME_BYTES_MAX).contains(&metric.name.len());
+                // Columns have no aggregates without a count, as repeats alone have them.
+                let is_plain = is_plain && (metric.count > 0 || !metric.has_aggregates());
                 is_plain && metric.doubts.is_empty() && (metric.quantiles.is_empty() || of_record())
             })
     }

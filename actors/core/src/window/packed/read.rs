@@ -131,5 +131,14 @@ fn plain_stats(count: u64, skipped: u64, bounds: [Option<f64>; 4], value: Option
         _ => return None,
     };
     let sum = ExactSum::of_pair(high, low);
-    (high.is_finite() && low.is_finite()).then_some(Stats { count, skipped, sum, min, max, extra: None, large: None })
+    (high.is_finite() && low.is_finite()).then_some(Stats {
+        count,
+        skipped,
+        sum,
+        min,
+        max,
+        extra: None,
+        large: None,
+        repeats: None,
+    })
 }

@@ -132,6 +132,7 @@ impl Slicer {
         if exact_times {
             return add_columns(&mut self.slots, &mut self.scratch, block, mapping, batch, rows);
         }
+        note_repeats(&mut self.slots, block, mapping, batch, rows.clone());
         for row in rows {
             let at = [Timestamp(event_time(batch.times[row], received))];
             for (column, slot) in mapping.pairs.iter() {
@@ -450,6 +451,22 @@ fn add_columns(
             }
         },
     );
+    if !batch.marks.is_empty() {
+        note_repeats(slots, block, mapping, batch, rows);
+    }
+}
+
+/// Notes which of the values that a block has got are repeats.
+#[inline(never)]
+fn note_repeats(slots: &mut Slots, block: Block, mapping: &Mapping, batch: &Batch, rows: std::ops::Range<usize>) {
+    for row in rows.filter(|row| batch.marks_of(*row).is_repeat()) {
+        for (column, slot) in mapping.pairs.iter() {
+            let number = batch.columns[*column as usize].value(row).and_then(|value| value.as_f64());
+            if let Some(number) = number.filter(|number| number.is_finite()) {
+                slots.note_repeat(block, *slot, number);
+            }
+        }
+    }
 }
 
 impl Scratch {

@@ -110,7 +110,8 @@ fn aggregates_go_with_their_events_when_summaries_replace_these() {
     assert!(!store.commit(&Commit { retain, ..Commit::default() }).unwrap().dropped.is_empty());
     let single =
         Found::of(&store.reader(), ALWAYS, &RangeSet::default(), |of, to| of.metric("force", None, to).unwrap());
-    assert_eq!(steps(&store.reader(), ALWAYS, HOUR, Part::Count).0.values().sum::<f64>(), single.numbers.len() as f64);
+    let counted: f64 = single.numbers.iter().map(|(_, one)| one.count as f64).sum();
+    assert_eq!(steps(&store.reader(), ALWAYS, HOUR, Part::Count).0.values().sum::<f64>(), counted);
 }
 
 #[test]

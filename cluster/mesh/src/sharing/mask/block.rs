@@ -94,8 +94,8 @@ impl Masking {
                 if !batch.seqs.is_empty() {
                     part.seqs.push(batch.seq(row));
                 }
-                if !batch.quality.is_empty() {
-                    part.quality.push(batch.quality_of(row));
+                if !batch.marks.is_empty() {
+                    part.marks.push(batch.marks_of(row));
                 }
                 rows += 1;
             }

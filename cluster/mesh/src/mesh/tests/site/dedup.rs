@@ -120,7 +120,12 @@ impl Site {
             }
             let moves = arrivals.get(&device).map_or(0, |arrivals| moves_at(arrivals, record.seq));
             let event = Claimed { seq, time: Timestamp(0), values: 7 };
-            found.entry(device).or_default().push(OwnEvent { record: record.seq, event, moves });
+            found.entry(device).or_default().push(OwnEvent {
+                record: record.seq,
+                event,
+                moves,
+                may_have_time_of_receipt: true,
+            });
         }
         found
     }
