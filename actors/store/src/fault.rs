@@ -12,6 +12,8 @@ pub(crate) enum Fault {
     Corrupt(String),
     /// The database was closed during a read.
     Closed,
+    /// Another access to the device has failed. redb refuses all work until the writer has reopened the database.
+    Interrupted,
 }
 
 impl Fault {
@@ -28,6 +30,7 @@ impl Fault {
             Fault::Full(error) | Fault::Io(error) => error.to_string(),
             Fault::Corrupt(detail) => detail.clone(),
             Fault::Closed => "the store is closed".into(),
+            Fault::Interrupted => "an earlier access failed".into(),
         }
     }
 }
@@ -36,7 +39,7 @@ impl From<redb::Error> for Fault {
     fn from(error: redb::Error) -> Fault {
         match error {
             redb::Error::Io(error) => Fault::io(error),
-            redb::Error::PreviousIo => Fault::Io(io::Error::other("an earlier access failed")),
+            redb::Error::PreviousIo => Fault::Interrupted,
             redb::Error::DatabaseClosed => Fault::Closed,
             other => Fault::Corrupt(other.to_string()),
         }

@@ -86,6 +86,8 @@ enum Health {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub db: RwLock<Option<Database>>,
+    /// The writer holds this until a reopened database has the commits of the log again. Readers wait for it.
+    pub reopening: RwLock<()>,
     pub watch: Arc<Watch>,
     pub suspect: Mutex<Option<(Class, u64)>>,
     pub caches: Mutex<Caches>,
@@ -395,13 +397,13 @@ impl File {
             self.health = Health::Corrupt(detail.clone());
             return Err(fault);
         }
-        let full = self.shared.watch.take_full();
+        let was_full = self.shared.watch.take_full();
         self.reopen();
         match done {
             // The failure happened after the transaction was durable.
             Some(value) if self.state.usage.commits == state.usage.commits => Ok(value),
             _ => Err(match fault {
-                Fault::Io(error) if full => Fault::Full(io::Error::new(io::ErrorKind::StorageFull, error)),
+                Fault::Io(_) | Fault::Interrupted if was_full => Fault::Full(full(&fault.detail())),
                 other => other,
             }),
         }
@@ -448,47 +450,39 @@ impl File {
 
     /// Closes the database and opens it again at the last good commit.
     fn reopen(&mut self) {
-        let mut db = self.shared.db.write();
-        drop(db.take());
+        let shared = self.shared.clone();
+        let _readers_wait = shared.reopening.write();
         self.reopened += 1;
-        let shared = &self.shared;
-        let again = |watch: Arc<Watch>, wrap: fn(Box<dyn BlockDevice>) -> io::Result<Box<dyn BlockDevice>>| {
-            let device = (self.open)().and_then(wrap).map_err(Fault::io)?;
-            let (db, _) = open_database(device, watch, &self.options)?;
-            // A file that was never initialized has nothing to load.
-            let found = load(&db, &shared.watch)?;
-            Ok((db, found))
-        };
+        shared.db.write().take();
         shared.watch.take_full();
-        let mut result = again(shared.watch.clone(), Ok);
-        self.health = match &result {
-            Ok(_) => Health::Good,
-            Err(Fault::Corrupt(detail)) => Health::Corrupt(detail.clone()),
+        self.health = match self.open_again(shared.watch.clone(), Ok) {
+            Ok(()) => Health::Good,
+            Err(Fault::Corrupt(detail)) => Health::Corrupt(detail),
             Err(fault) if shared.watch.take_full() => Health::ReadOnly(fault.detail()),
             Err(fault) => Health::Closed(fault.detail()),
         };
         if matches!(self.health, Health::ReadOnly(_)) {
             let in_memory = |device| Ok(Box::new(Overlay::new(Arc::from(device))?) as Box<dyn BlockDevice>);
-            result = again(Arc::new(shared.watch.detached()), in_memory);
-        }
-        match result {
-            Ok((reopened, found)) => {
-                *db = Some(reopened);
-                if let Some(found) = found {
-                    (self.state, self.ballast) = (found.state, found.ballast);
-                }
-            }
-            Err(fault) if matches!(self.health, Health::ReadOnly(_)) => self.health = Health::Closed(fault.detail()),
-            Err(_) => {}
-        }
-        drop(db);
-        if matches!(self.health, Health::Good | Health::ReadOnly(_)) {
-            match self.replay() {
-                Ok(()) => {}
-                Err(Fault::Full(error)) => self.health = Health::ReadOnly(error.to_string()),
-                Err(fault) => self.health = Health::Closed(fault.detail()),
+            if let Err(fault) = self.open_again(Arc::new(shared.watch.detached()), in_memory) {
+                self.health = Health::Closed(fault.detail());
             }
         }
+    }
+
+    /// Opens the closed database and applies the log. After a failure it stays closed, because it may lack commits.
+    fn open_again(
+        &mut self,
+        watch: Arc<Watch>,
+        wrap: fn(Box<dyn BlockDevice>) -> io::Result<Box<dyn BlockDevice>>,
+    ) -> Result<(), Fault> {
+        let device = (self.open)().and_then(wrap).map_err(Fault::io)?;
+        let (db, _) = open_database(device, watch, &self.options)?;
+        // A file that was never initialized has nothing to load.
+        if let Some(found) = load(&db, &self.shared.watch)? {
+            (self.state, self.ballast) = (found.state, found.ballast);
+        }
+        *self.shared.db.write() = Some(db);
+        self.replay().inspect_err(|_| *self.shared.db.write() = None)
     }
 
     /// Makes the store usable after an earlier failure, if possible.
@@ -654,6 +648,7 @@ impl Shared {
     fn new(db: Database, watch: Arc<Watch>) -> Arc<Shared> {
         Arc::new(Shared {
             db: RwLock::new(Some(db)),
+            reopening: RwLock::default(),
             watch,
             suspect: Mutex::default(),
             caches: Mutex::default(),
@@ -785,6 +780,6 @@ pub(crate) fn open_error(fault: Fault) -> OpenError {
         }
         Fault::Io(error) => OpenError::Device(error),
         Fault::Corrupt(detail) => OpenError::Corrupt { detail },
-        Fault::Closed => OpenError::Device(io::Error::other("the store is closed")),
+        Fault::Closed | Fault::Interrupted => OpenError::Device(io::Error::other(fault.detail())),
     }
 }

@@ -35,7 +35,7 @@ pub struct Reader {
 /// The call failed, possibly after some results. The reader can still be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The store was closed, or reopened after a failure during the call. In the second case a retry helps.
+    /// The store was closed, or a failure during the call makes the writer reopen it. In the second case a retry helps.
     #[error("the store is closed")]
     Closed,
     #[error("the disk failed")]
@@ -345,6 +345,7 @@ impl Reader {
         if let Some(pinned) = &self.pinned {
             return Ok(pinned.clone());
         }
+        let _is_not_reopening = self.shared.reopening.read();
         let db = self.shared.db.read();
         Ok(Arc::new(db.as_ref().ok_or(Fault::Closed)?.begin_read()?))
     }
@@ -370,7 +371,7 @@ pub(crate) fn missing(class: Class, first: u64) -> Fault {
 impl From<Fault> for ReadError {
     fn from(fault: Fault) -> ReadError {
         match fault {
-            Fault::Closed => ReadError::Closed,
+            Fault::Closed | Fault::Interrupted => ReadError::Closed,
             Fault::Io(error) | Fault::Full(error) => ReadError::Io(error),
             Fault::Corrupt(detail) => ReadError::Corrupt { detail },
         }

@@ -60,3 +60,31 @@ fn quota(class: Class, max_bytes: u64) -> Option<Retention> {
     retention.rules[class as usize].max_bytes = max_bytes;
     Some(retention)
 }
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a reader must meet the writer at any moment")]
+fn a_reader_misses_no_logged_commit_while_the_store_reopens() {
+    let file = crate::testing::Disk::default();
+    let of_log = file.beside();
+    let mut store = log::open_both(&file, &of_log);
+    for tag in 1..=20 {
+        store.commit(&log::reading(tag)).expect("a commit");
+    }
+    let reader = store.reader();
+    let writer = std::thread::spawn(move || {
+        for _ in 0..50 {
+            // The commit is too large for the log, so it fails in the file.
+            file.fail_syncs(1);
+            let records = vec![append(RecordKind::Events, vec![0; 1 << 20])];
+            assert!(store.commit(&Commit { records, ..Commit::default() }).is_err());
+        }
+        store
+    });
+    while !writer.is_finished() {
+        match reader.get(crate::Table::Cursors, b"reader") {
+            Ok(cursor) => assert_eq!(cursor.as_deref(), Some(&b"20"[..])),
+            Err(error) => assert!(matches!(error, crate::ReadError::Closed), "{error:?}"),
+        }
+    }
+    assert_eq!(everything(&writer.join().expect("the writer ends").reader()).len(), 20);
+}

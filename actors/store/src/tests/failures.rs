@@ -76,7 +76,7 @@ fn a_scan_during_a_reopening_ends_with_an_error_or_is_right() {
         }
         ControlFlow::Continue(())
     });
-    assert!(matches!(ended, Err(ReadError::Closed | ReadError::Io(_))), "{ended:?}");
+    assert!(matches!(ended, Err(ReadError::Closed)), "{ended:?}");
     assert_eq!(found, (1..=found.len() as u64).collect::<Vec<_>>());
     assert_eq!(seqs(&reader, Class::Raw).len(), 120);
 }

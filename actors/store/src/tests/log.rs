@@ -12,11 +12,11 @@ use crate::{
     with_log,
 };
 
-fn open_both(file: &Disk, log: &Disk) -> Store {
+pub(super) fn open_both(file: &Disk, log: &Disk) -> Store {
     Store::open_with_log(file.opener(), log.opener(), small_options(), ORIGIN).expect("the store opens").0
 }
 
-fn reading(tag: u64) -> Commit {
+pub(super) fn reading(tag: u64) -> Commit {
     let cursor = Put { table: Table::Cursors, key: b"reader".to_vec(), value: Some(tag.to_string().into()) };
     let records = vec![append(RecordKind::Events, format!("reading {tag}"))];
     Commit { records, puts: vec![cursor], now_ms: tag as i64, ..Commit::default() }
