@@ -38,7 +38,10 @@ const GROUPS: [(&str, &[&str]); 10] = [
     ("Commands for logins and security", &["token", "hash-password", "certificate", "auth", "audit", "seal", "open"]),
     (
         "Commands to maintain and repair",
-        &["doctor", "explain", "losses", "budget", "backup", "restore", "update", "upgrade", "journal", "support"],
+        &[
+            "doctor", "actors", "explain", "losses", "budget", "backup", "restore", "update", "upgrade", "journal",
+            "support",
+        ],
     ),
     ("Commands to simulate and measure", &["sim", "bench"]),
     ("Other commands", &["completions", "version"]),
@@ -111,6 +114,7 @@ enum Command {
     #[command(after_help = entries::help::RECEIVER)]
     Receiver(entries::Args),
     Duties(commands::duties::Args),
+    Actors(commands::actors::Args),
     Update(commands::update::Args),
     Upgrade(commands::upgrade::Args),
     Losses(commands::losses::Args),
@@ -224,6 +228,7 @@ impl Cli {
             Command::Losses(args) => commands::losses::run(args).await,
             Command::Update(args) => commands::update::run(args).await,
             Command::Upgrade(args) => commands::upgrade::run(args).await,
+            Command::Actors(args) => commands::actors::run(args).await,
             Command::Duties(args) => commands::duties::run(args).await,
             Command::Query(args) => commands::query::run(args).await,
             Command::Sql(args) => commands::sql::run(args).await,

@@ -2,6 +2,7 @@
 //!
 //! Data goes to stdout, text to stderr. A [`UserError`](crate::exit::UserError) has cause, hint, code and exit code.
 
+pub mod actors;
 pub mod alerts;
 pub mod apply;
 pub mod audit;

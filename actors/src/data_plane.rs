@@ -34,7 +34,6 @@ use millpond_store::{
 };
 use parking_lot::Mutex;
 use prometheus::Registry;
-use ractor::{Actor, ActorRef};
 use rand::RngExt;
 use tokio::sync::oneshot;
 
@@ -58,6 +57,7 @@ use crate::{
     pipeline::recovery::Recovered,
     settings::{Ack, Current, Settings},
     site::Site,
+    supervision::Address,
     supervision::Supervisor,
 };
 
@@ -75,7 +75,7 @@ pub struct OpenJournal {
     args: root::Arguments,
     recovered: Recovered,
     has_site_definitions: bool,
-    journal: ActorRef<JournalMsg>,
+    journal: Address<JournalMsg>,
     registry: Registry,
     pub opened: Opened,
 }
@@ -167,8 +167,9 @@ impl OpenJournal {
                 tracer,
             };
             let recovered = root::recover(&args, None, None).await.map_err(tree)?;
-            let (journal, _) =
-                Actor::spawn(None, Journal, root::journal_arguments(&args, &recovered)).await.map_err(tree)?;
+            let place = args.supervisor.tree.place(&["root", "journal"]);
+            let journal = supervision::spawn(place, None, Journal, root::journal_arguments(&args, &recovered));
+            let journal = journal.await.map_err(tree)?;
             let writer = JournalWriter::new(journal.clone());
             Ok(OpenJournal {
                 reader,
@@ -242,7 +243,8 @@ impl OpenJournal {
                 ..
             } = args;
             let (end, ended) = oneshot::channel();
-            let (root, _) = Actor::spawn(None, Root, (self, publisher, end)).await.map_err(tree)?;
+            let place = supervisor.tree.place(&["root"]);
+            let root = supervision::spawn(place, None, Root, (self, publisher, end)).await.map_err(tree)?;
             let (reply, refs) = oneshot::channel();
             let _ = root.cast(RootMsg::Refs(reply));
             let refs = refs.await.map_err(|_| tree(ROOT_STOPPED))?;

@@ -11,7 +11,6 @@ use std::{
     },
 };
 
-use async_trait::async_trait;
 use millpond_core::{
     record::Class,
     time::{Span, Timestamp},
@@ -19,14 +18,14 @@ use millpond_core::{
 use millpond_env::{Env, Mono};
 use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::Mutex;
-use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus};
+use ractor::ActorStatus;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::{
     journal::{JournalMsg, Unit, Work},
     monitoring::metrics::DeviceMetrics,
-    supervision::{Child, Run, Scope},
+    supervision::{Actor, Address, Child, Handled, Run, Scope, Vitals, spawn},
 };
 
 /// A device actor without work is passivated after this time.
@@ -93,15 +92,17 @@ pub enum DirectoryMsg {
 
 #[derive(Clone)]
 pub struct Arguments {
+    /// The place in the tree that the actors of all devices share.
+    pub devices: Arc<Vitals>,
     pub env: Env,
     pub reader: Reader,
-    pub journal: ActorRef<JournalMsg>,
+    pub journal: Address<JournalMsg>,
     pub metrics: DeviceMetrics,
 }
 
 /// The actor of a device. When this is dropped, it handles its remaining messages and stops.
 struct Active {
-    actor: ActorRef<DeviceMsg>,
+    actor: Address<DeviceMsg>,
     used: Mono,
     /// Number of messages to the actor.
     messages: u64,
@@ -115,24 +116,23 @@ impl Drop for Active {
 
 impl Child for Directory {}
 
-#[async_trait]
 impl Actor for Directory {
     type Msg = DirectoryMsg;
     type State = DirectoryState;
     type Arguments = Run;
 
-    async fn pre_start(&self, me: ActorRef<DirectoryMsg>, run: Run) -> Result<DirectoryState, ActorProcessingErr> {
+    async fn pre_start(&self, me: &Address<DirectoryMsg>, run: Run) -> Handled<DirectoryState> {
         let scope = run.enter(me.get_cell());
-        scope.send_every(TICK, me, || DirectoryMsg::Tick);
+        scope.send_every(TICK, me.clone(), || DirectoryMsg::Tick);
         Ok(DirectoryState { scope, active: BTreeMap::new() })
     }
 
     async fn handle(
         &self,
-        me: ActorRef<DirectoryMsg>,
+        me: &Address<DirectoryMsg>,
         msg: DirectoryMsg,
         DirectoryState { scope, active }: &mut DirectoryState,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> Handled {
         match msg {
             DirectoryMsg::To(device, msg) => self.forward(me, device.into(), msg, active).await?,
             DirectoryMsg::Connected(devices, reply) => {
@@ -159,11 +159,11 @@ impl Directory {
 
     async fn forward(
         &self,
-        me: ActorRef<DirectoryMsg>,
+        me: &Address<DirectoryMsg>,
         device: Arc<str>,
         msg: DeviceMsg,
         active: &mut BTreeMap<Arc<str>, Active>,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> Handled {
         let now = self.args.env.now();
         let was_connected = match msg {
             DeviceMsg::Presence { connected: true } => !self.connected.lock().insert(device.clone()),
@@ -172,7 +172,8 @@ impl Directory {
         };
         // An actor that has failed restarts from its row.
         if active.get(&device).is_none_or(|active| active.actor.get_status() >= ActorStatus::Stopping) {
-            let (actor, _) = Actor::spawn(None, Device, (device.clone(), was_connected, me, self.args.clone())).await?;
+            let arguments = (device.clone(), was_connected, me.clone(), self.args.clone());
+            let actor = spawn(self.args.devices.clone(), None, Device, arguments).await?;
             active.insert(device.clone(), Active { actor, used: now, messages: 0 });
         }
         if let Some(active) = active.get_mut(&device) {
@@ -188,7 +189,7 @@ struct Device;
 
 struct DeviceState {
     name: Arc<str>,
-    directory: ActorRef<DirectoryMsg>,
+    directory: Address<DirectoryMsg>,
     args: Arguments,
     /// The row that this actor has saved last. It counts only while `unsaved` is not zero.
     written: DeviceRow,
@@ -199,28 +200,22 @@ struct DeviceState {
     messages: u64,
 }
 
-#[async_trait]
 impl Actor for Device {
     type Msg = DeviceMsg;
     type State = DeviceState;
     /// The device's name, and whether it is connected.
-    type Arguments = (Arc<str>, bool, ActorRef<DirectoryMsg>, Arguments);
+    type Arguments = (Arc<str>, bool, Address<DirectoryMsg>, Arguments);
 
     async fn pre_start(
         &self,
-        _: ActorRef<DeviceMsg>,
+        _: &Address<DeviceMsg>,
         (name, is_connected, directory, args): Self::Arguments,
-    ) -> Result<DeviceState, ActorProcessingErr> {
+    ) -> Handled<DeviceState> {
         let written = DeviceRow::default();
         Ok(DeviceState { name, directory, args, written, unsaved: Arc::default(), is_connected, messages: 0 })
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<DeviceMsg>,
-        msg: DeviceMsg,
-        state: &mut DeviceState,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: &Address<DeviceMsg>, msg: DeviceMsg, state: &mut DeviceState) -> Handled {
         state.messages += 1;
         match msg {
             DeviceMsg::Presence { connected } => {

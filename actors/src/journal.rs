@@ -32,7 +32,6 @@ pub(crate) mod writer;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use delivered::Delivered;
 use group::{Group, Next, Room};
@@ -48,7 +47,6 @@ use millpond_store::{Commit, CommitError, Committed, NodeLog, Put, Reader, Shed,
 use pace::Limit;
 use parking_lot::Mutex;
 use parties::Parties;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use saved::{CheckpointRow, Saved, part_key};
 use tokio::sync::oneshot;
 use unit::give_back;
@@ -64,6 +62,7 @@ use crate::{
     pipeline::{Party, Pipeline},
     settings::Settings,
     site::Site,
+    supervision::{Actor, Address, Handled},
 };
 
 /// A checkpoint that is not complete after this time is abandoned, and a new one starts.
@@ -230,14 +229,13 @@ struct OpenCheckpoint {
     kept: Option<Saved>,
 }
 
-#[async_trait]
 impl Actor for Journal {
     type Msg = JournalMsg;
     type State = State;
     type Arguments = Arguments;
 
-    async fn pre_start(&self, me: ActorRef<JournalMsg>, args: Arguments) -> Result<State, ActorProcessingErr> {
-        crate::every(&args.env, TICK, me, || JournalMsg::Tick);
+    async fn pre_start(&self, me: &Address<JournalMsg>, args: Arguments) -> Handled<State> {
+        crate::every(&args.env, TICK, me.clone(), || JournalMsg::Tick);
         let reader = args.store.lock().reader();
         let log = args.store.lock().log();
         let may_give_way = args.settings.store.when_full == crate::settings::WhenFull::DropOldest;
@@ -275,16 +273,11 @@ impl Actor for Journal {
         })
     }
 
-    async fn handle(
-        &self,
-        me: ActorRef<JournalMsg>,
-        msg: JournalMsg,
-        state: &mut State,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, me: &Address<JournalMsg>, msg: JournalMsg, state: &mut State) -> Handled {
         state.env.schedule_point().await;
         match msg {
             JournalMsg::Append(unit) => state.append(unit),
-            JournalMsg::Done(outcome) => state.done(outcome, &me),
+            JournalMsg::Done(outcome) => state.done(outcome, me),
             JournalMsg::Part { checkpoint, name, state: part } => state.part(checkpoint, name, part),
             JournalMsg::Pipeline { plane, is_stale } => {
                 state.parties.connect(plane);
@@ -304,9 +297,9 @@ impl Actor for Journal {
                 state.checkpoints.wanted.push(reply);
                 state.barrier_if_due();
             }
-            JournalMsg::Tick => state.tick(&me),
+            JournalMsg::Tick => state.tick(me),
         }
-        state.commit_if_due(&me);
+        state.commit_if_due(me);
         state.answer_drains();
         Ok(())
     }
@@ -323,7 +316,7 @@ impl State {
         }
     }
 
-    fn commit_if_due(&mut self, me: &ActorRef<JournalMsg>) {
+    fn commit_if_due(&mut self, me: &Address<JournalMsg>) {
         match self.group.next(self.env.now()) {
             Next::Commit { units, give_way } => self.commit(units, give_way, me),
             Next::WaitUntil(at) if self.waking_at.is_none_or(|other| at < other) => {
@@ -338,7 +331,7 @@ impl State {
         }
     }
 
-    fn commit(&mut self, mut units: Vec<Unit>, give_way: bool, me: &ActorRef<JournalMsg>) {
+    fn commit(&mut self, mut units: Vec<Unit>, give_way: bool, me: &Address<JournalMsg>) {
         let wall_ms = self.env.wall().as_millis();
         let mut commit = Commit { now_ms: self.ages.stamp_ms(), ..Commit::default() };
         for unit in &mut units {
@@ -414,7 +407,7 @@ impl State {
         self.progress.delivered().map(|delivered| delivered.max(replicated))
     }
 
-    fn done(&mut self, outcome: Outcome, me: &ActorRef<JournalMsg>) {
+    fn done(&mut self, outcome: Outcome, me: &Address<JournalMsg>) {
         let (now, at) = (self.env.now(), outcome.at);
         self.metrics.commit_seconds.observe(outcome.took.as_secs_f64());
         match outcome.result {
@@ -516,7 +509,7 @@ impl State {
         self.show_room();
     }
 
-    fn tick(&mut self, me: &ActorRef<JournalMsg>) {
+    fn tick(&mut self, me: &Address<JournalMsg>) {
         let now = self.env.now();
         if self.waking_at.is_some_and(|at| at <= now) {
             self.waking_at = None;

@@ -35,7 +35,7 @@ pub use settings::Settings;
 fn every<M: ractor::Message>(
     env: &Env,
     period: Span,
-    to: ractor::ActorRef<M>,
+    to: supervision::Address<M>,
     message: impl Fn() -> M + Send + 'static,
 ) {
     let timers = env.clone();

@@ -15,7 +15,6 @@ use std::{
     },
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_core::{
     alert::{self, Alert, Notification, NotificationKind, Reported, Standing, Step},
@@ -29,7 +28,6 @@ use millpond_core::{
 };
 use millpond_env::{Env, Mono, StdRng};
 use millpond_store::{Put, Reader, Table};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rand::RngExt;
 
 use self::{
@@ -56,7 +54,7 @@ use crate::{
     pipeline::alert::{ALERTS, AlertMsg},
     settings::{Current, Settings},
     site::Site,
-    supervision::{Child, Run, Scope},
+    supervision::{Actor, Address, Child, Handled, Run, Scope},
 };
 
 mod digests;
@@ -131,7 +129,7 @@ pub struct Arguments {
     pub current: Current,
     pub reader: Reader,
 
-    pub journal: ActorRef<JournalMsg>,
+    pub journal: Address<JournalMsg>,
     pub metrics: NotifierMetrics,
     pub tracer: Option<Arc<Tracer>>,
     pub latencies: Arc<Latencies>,
@@ -228,15 +226,14 @@ impl Pause {
 
 impl Child for Notifier {}
 
-#[async_trait]
 impl Actor for Notifier {
     type Msg = NotifierMsg;
     type State = State;
     type Arguments = Run;
 
-    async fn pre_start(&self, me: ActorRef<NotifierMsg>, run: Run) -> Result<State, ActorProcessingErr> {
+    async fn pre_start(&self, me: &Address<NotifierMsg>, run: Run) -> Handled<State> {
         let scope = run.enter(me.get_cell());
-        scope.send_every(TICK, me, || NotifierMsg::Tick);
+        scope.send_every(TICK, me.clone(), || NotifierMsg::Tick);
         let args = Arguments { env: scope.env.clone(), ..self.0.clone() };
         let settings = args.current.now();
         Ok(State {
@@ -252,12 +249,7 @@ impl Actor for Notifier {
         })
     }
 
-    async fn handle(
-        &self,
-        me: ActorRef<NotifierMsg>,
-        message: NotifierMsg,
-        state: &mut State,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, me: &Address<NotifierMsg>, message: NotifierMsg, state: &mut State) -> Handled {
         state.scope.turn().await;
         state.follow_receivers();
         state.follow_site();
@@ -268,7 +260,7 @@ impl Actor for Notifier {
             NotifierMsg::Tick => {}
         }
         for hook in 0..state.lines.len() {
-            state.advance(hook, &me);
+            state.advance(hook, me);
         }
         Ok(())
     }
@@ -312,7 +304,7 @@ impl State {
     }
 
     /// Starts the next attempt for a receiver if it is due.
-    fn advance(&mut self, hook: usize, me: &ActorRef<NotifierMsg>) {
+    fn advance(&mut self, hook: usize, me: &Address<NotifierMsg>) {
         let (line, now) = (&self.lines[hook], self.args.env.now());
         if line.trying || now < line.pause.until || !self.site.is_current() {
             return;

@@ -13,10 +13,9 @@ pub(crate) mod shard;
 mod site_window;
 pub(crate) mod window;
 
-use ractor::ActorRef;
-
 use self::{alert::AlertMsg, shard::ShardMsg, window::WindowMsg};
 use crate::journal::Verdict;
+use crate::supervision::Address;
 
 /// The sender of work for the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,10 +39,10 @@ impl Party {
 pub struct Pipeline {
     /// Identifies the generation, so that messages from an earlier one can be recognized.
     pub generation: u64,
-    pub shards: Vec<ActorRef<ShardMsg>>,
-    pub windows: Vec<ActorRef<WindowMsg>>,
+    pub shards: Vec<Address<ShardMsg>>,
+    pub windows: Vec<Address<WindowMsg>>,
     pub window_names: Vec<String>,
-    pub alerts: ActorRef<AlertMsg>,
+    pub alerts: Address<AlertMsg>,
 }
 
 impl Pipeline {

@@ -27,6 +27,7 @@ mod windows;
 use std::sync::Arc;
 
 use millpond_actors::DataPlaneHandle;
+use millpond_actors::supervision::Address;
 use millpond_api::calls::Handlers;
 use millpond_core::{
     ids::{Origin, Seq},
@@ -39,7 +40,6 @@ use millpond_env::{Env, Mono};
 use millpond_link::uplink::{Brought, beat};
 use millpond_mesh::replication::JournalId;
 use parking_lot::{Mutex, MutexGuard};
-use ractor::{Actor, ActorRef};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -59,7 +59,7 @@ const PAUSE_OF_SITE_MS: u32 = 200;
 #[derive(Clone)]
 pub struct Intake {
     shared: Arc<Shared>,
-    root: ActorRef<RootMsg>,
+    root: Address<RootMsg>,
 }
 
 /// What an intake gets from the rest of its node.
@@ -114,7 +114,10 @@ impl Intake {
             receiver,
             stop,
         });
-        let (root, _) = Actor::spawn(None, root::Root, shared.clone()).await.map_err(|error| error.to_string())?;
+        let place = shared.plane.supervisor.tree.place(&[root::NAME]);
+        let root = millpond_actors::supervision::spawn(place, None, root::Root, shared.clone())
+            .await
+            .map_err(|error| error.to_string())?;
         let intake = Intake { shared, root };
         for site in intake.shared.replicas.sites() {
             intake.site(&site).await;
@@ -211,7 +214,7 @@ impl Intake {
         self.ask(site, SiteMsg::Ledger).await
     }
 
-    async fn site(&self, site: &str) -> Option<ActorRef<SiteMsg>> {
+    async fn site(&self, site: &str) -> Option<Address<SiteMsg>> {
         let (reply, answer) = oneshot::channel();
         self.root.cast(RootMsg::Site { site: site.to_owned(), reply }).ok()?;
         answer.await.ok()?

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use millpond_actors::DataPlaneHandle;
+use millpond_actors::supervision::Address;
 use millpond_core::{
     epoch::EpochId,
     ids::{Seq, device_hash},
@@ -12,7 +13,6 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_mesh::lineage::{Fork, PROBES_MAX, Relation, Search, Stamp};
 use millpond_store::{ReadError, Reader, TIMELINE};
-use ractor::ActorRef;
 use rand::RngExt;
 
 use crate::mesh::MeshMsg;
@@ -65,7 +65,7 @@ impl Difference {
 /// [`Fork::last_common`]. After a failure, the next comparison finds the same difference.
 pub(crate) async fn declare_epoch(
     node: &DataPlaneHandle,
-    mesh: &ActorRef<MeshMsg>,
+    mesh: &Address<MeshMsg>,
     difference: Difference,
     confirmed: Option<Seq>,
 ) -> Option<()> {

@@ -72,12 +72,13 @@ mod twins;
 use std::{net::SocketAddr, sync::Arc};
 
 use millpond_actors::DataPlaneHandle;
+use millpond_actors::supervision::Address;
 use millpond_api::{Publisher, audit::AuditApi, broker::SiteBroker, peers::PeerApi};
 use millpond_core::{definitions::DefinitionSet, time::Span};
 use millpond_env::{Boxed, Env, catalog::Register};
 use millpond_mesh::{documents::Kind, identity::Known};
 use millpond_query::budget::Budgets;
-use ractor::{Actor, ActorRef, ActorStatus};
+use ractor::ActorStatus;
 use rustls::crypto::CryptoProvider;
 use tokio::sync::{mpsc, oneshot};
 
@@ -126,7 +127,7 @@ pub struct MeshHandle {
     pub api: Arc<MeshApi>,
     /// The requests of other sites, until the node is open to them.
     of_other_sites: mpsc::UnboundedReceiver<Event>,
-    actor: ActorRef<MeshMsg>,
+    actor: Address<MeshMsg>,
     transport: Transport,
     sites: Sites,
     env: Env,
@@ -225,8 +226,14 @@ impl MeshHandle {
                 found,
                 sites,
             };
-            let started = Actor::spawn(None, MeshActor, arguments).await;
-            let (actor, _) = started.map_err(|error| MeshError::Actor(error.to_string()))?;
+            let started = millpond_actors::supervision::spawn(
+                running.supervisor.tree.place(&["mesh"]),
+                None,
+                MeshActor,
+                arguments,
+            )
+            .await;
+            let actor = started.map_err(|error| MeshError::Actor(error.to_string()))?;
             let api = call(&actor, |mesh, reply| drop(reply.send(mesh.context.api.clone()))).await;
             let api = Arc::new(api.ok_or_else(|| MeshError::Actor("it has stopped".into()))?);
             let sites = api.sites.clone();

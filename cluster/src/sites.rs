@@ -31,7 +31,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Branch};
+use millpond_actors::{DataPlaneHandle, audit::Trail, settings::Current, supervision::Address, supervision::Branch};
 use millpond_api::{
     Services,
     calls::Handlers,
@@ -54,7 +54,6 @@ use millpond_link::{
 use millpond_mesh::{replication::JournalId, sharing::policy::SharingPolicy};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
-use ractor::ActorRef;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -121,7 +120,7 @@ pub(crate) struct Inner {
     pub uplink_linger: Span,
     pub env: Env,
     pub transport: Transport,
-    pub mesh: ActorRef<MeshMsg>,
+    pub mesh: Address<MeshMsg>,
     pub settings: Current,
     pub replicas: Arc<SiteReplicas>,
     pub metrics: Metrics,
@@ -214,7 +213,7 @@ impl Sites {
         node: &DataPlaneHandle,
         journal_id: JournalId,
         transport: Transport,
-        mesh: ActorRef<MeshMsg>,
+        mesh: Address<MeshMsg>,
         Parts { replicas, trail, uplink_linger }: Parts,
     ) -> Result<Sites, prometheus::Error> {
         Ok(Sites(Arc::new(Inner {

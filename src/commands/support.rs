@@ -21,7 +21,8 @@ use crate::{
 };
 
 /// Responses of a running node that are part of the file, and their names in it.
-const ROUTES: [(&str, &str); 11] = [
+const ROUTES: [(&str, &str); 12] = [
+    ("/v1/actors", "actors.json"),
     ("/v1/overview", "overview.json"),
     ("/v1/journal", "journal.json"),
     ("/v1/drops", "drops.json"),

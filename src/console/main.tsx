@@ -81,6 +81,7 @@ function Page() {
   if (page === 'export') return <WithTools>{({ Export }) => <Export />}</WithTools>;
   if (page === 'help') return <WithTools>{({ Help }) => <Help />}</WithTools>;
   if (page === 'language') return <LanguagePage />;
+  if (page === 'actors') return <WithTools>{({ Actors }) => <Actors />}</WithTools>;
   if (page === 'audit') return <WithTools>{({ Audit }) => <Audit />}</WithTools>;
   if (page === 'cloud') return <WithTools>{({ Cloud }) => <Cloud />}</WithTools>;
   return (

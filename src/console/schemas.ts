@@ -4,6 +4,21 @@ export type Acceptance = {
   policy?: SharingPolicyRequest;
   token: string;
 }
+export type ActorFailure = {
+  at: number;
+  message: string;
+}
+export type ActorState = {
+  last_failure: ActorFailure | null;
+  mailbox: number;
+  path: string[];
+  restarts: number;
+  running: number;
+}
+export type Actors = {
+  actors: ActorState[];
+  node: string;
+}
 export type Adopted = {
   former_owner: string | null;
   tenants: {
@@ -1870,6 +1885,13 @@ export type Resolved = {
   name: string;
   path: string;
   value: Json;
+}
+export type Restart = {
+  after: number;
+  before: number;
+}
+export type Restarts = {
+  restarts: Restart[];
 }
 export type Revised = {
   at: number;

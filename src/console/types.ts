@@ -49,6 +49,7 @@ export type DefinitionKind = 'rules' | 'windows' | 'schemas' | 'device_types';
 export type Action =
   | 'acknowledge'
   | 'shelve'
+  | 'actors'
   | 'audit'
   | 'command'
   | 'define'

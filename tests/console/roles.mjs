@@ -44,6 +44,9 @@ try {
   await page.locator('details[open] figure', { hasText: 'Before' }).getByText(rule(50)).waitFor();
   await page.locator('details[open] figure', { hasText: 'After' }).getByText(rule(51)).waitFor();
   await picture('history');
+
+  await open('Actors');
+  await page.getByRole('listitem').filter({ hasText: 'pipeline › alerts' }).getByText('restarts 0').waitFor();
   expectErrors(LOGGED_OUT);
   await page.getByRole('button', { name: 'Log out' }).click();
   await page.getByLabel('User').waitFor();

@@ -18,6 +18,9 @@ pub trait JournalApi: Send + Sync {
     async fn seal(&self) -> Result<(), ApiError>;
     async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError>;
 
+    /// Those that have a record before and after them, oldest first.
+    async fn restarts(&self) -> Result<Vec<Restart>, ApiError>;
+
     async fn budget(&self, change: BudgetChange) -> Result<Budget, ApiError>;
 }
 
@@ -39,6 +42,20 @@ pub struct Journal {
     /// The limit for events and their aggregates: `retention.raw.max_bytes`.
     pub raw_max_bytes: u64,
     pub sealed: Sealed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Restarts {
+    pub restarts: Vec<Restart>,
+}
+
+/// The node has stopped and started again between two of its records. Times are epoch milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Restart {
+    /// When the last record before the stop was written.
+    pub after: i64,
+    /// When the first record after the start was written.
+    pub before: i64,
 }
 
 /// How far back a resolution reaches.

@@ -1,6 +1,7 @@
 //! The operations of a node, of a site and of a cloud. Each subject has one file with its types and its trait. Responses
 //! reflect committed state only.
 
+pub mod actors;
 pub mod alert_journal;
 pub mod alerts;
 pub mod audit;

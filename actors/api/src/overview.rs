@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    actors::ActorState,
     duties::Duty,
     fleet::{Diagnosis, NewDiagnostics},
 };
@@ -188,6 +189,9 @@ pub trait StatusApi: Send + Sync {
 
     /// The Prometheus text format.
     fn metrics(&self) -> String;
+
+    /// The supervision tree.
+    fn actors(&self) -> Vec<ActorState>;
 }
 
 impl Health {

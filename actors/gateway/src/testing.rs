@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millpond_api::{
     Services, SiteApi,
+    actors::ActorState,
     alert_journal::{AlertJournalApi, JournalQuery},
     alerts::{Alert, AlertAction, AlertApi, AlertQuery, Alerts},
     audit::{AuditApi, AuditPage, AuditQuery, AuditRecord, Author, Begun, Recorded},
@@ -22,7 +23,7 @@ use millpond_api::{
         Piece,
     },
     ingest::IngestApi,
-    journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi},
+    journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi, Restart},
     machines,
     members::{Ledger, MemberApi, Members, Removal},
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
@@ -440,6 +441,10 @@ impl JournalApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
+    async fn restarts(&self) -> Result<Vec<Restart>, ApiError> {
+        Ok(Vec::new())
+    }
+
     async fn drop_ranges(&self, _: usize) -> Result<Vec<DroppedRecords>, ApiError> {
         Err(ApiError::Unavailable)
     }
@@ -461,6 +466,10 @@ impl StatusApi for Unavailable {
 
     async fn activity(&self) -> Result<Activity, ApiError> {
         Ok(Activity::default())
+    }
+
+    fn actors(&self) -> Vec<ActorState> {
+        Vec::new()
     }
 
     fn metrics(&self) -> String {

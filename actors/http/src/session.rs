@@ -29,7 +29,7 @@ use crate::{
 const COOKIE: &str = "millpond_session";
 
 /// What a page may offer, and the route that does it.
-const ABILITIES: [(&str, &str, &str); 26] = [
+const ABILITIES: [(&str, &str, &str); 27] = [
     ("acknowledge", "post", "/v1/alerts/{alert}/acknowledge"),
     ("shelve", "post", "/v1/alerts/{alert}/shelve"),
     ("audit", "get", "/v1/audit"),
@@ -53,6 +53,7 @@ const ABILITIES: [(&str, &str, &str); 26] = [
     ("replay", "post", "/v1/dead-letters/replay"),
     ("sources", "get", "/v1/sources"),
     ("sinks", "get", "/v1/sinks"),
+    ("actors", "get", "/v1/actors"),
     ("sinks_change", "post", "/v1/sinks/{sink}/skip"),
     ("rollout", "put", "/v1/cloud/heads"),
     ("undo", "post", "/v1/cloud/rollouts/{number}/undo"),

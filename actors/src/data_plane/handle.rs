@@ -24,7 +24,6 @@ use millpond_query::ApiError;
 use millpond_store::{CommitError, NodeLog, Opened, Reader, Store};
 use parking_lot::Mutex;
 use prometheus::Registry;
-use ractor::ActorRef;
 use tokio::sync::oneshot;
 
 use super::supervision::Supervisor;
@@ -56,6 +55,7 @@ use crate::{
     },
     settings::{Ack, Current},
     site::Site,
+    supervision::Address,
 };
 
 const STORE_TIMEOUT: Span = Span::from_secs(2);
@@ -91,7 +91,7 @@ pub struct DataPlaneHandle {
     pub(super) ingress: Arc<Ingress>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) refs: Refs,
-    pub(super) root: ActorRef<RootMsg>,
+    pub(super) root: Address<RootMsg>,
     /// The journal's actor keeps it open.
     pub sealing: Arc<crate::journal::sealing::Sealing>,
     pub(super) store: Weak<Mutex<Store>>,

@@ -1,17 +1,20 @@
 //! The size of the journal, and what it deletes.
 
+use std::ops::ControlFlow;
+
 use millpond_api::journal::{
-    Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, Reach, ResolutionBudget, Sealed,
+    Budget, BudgetChange, ClassUsage, DroppedRecords, Journal, JournalApi, Reach, ResolutionBudget, Restart, Sealed,
 };
 use millpond_core::{
     content,
+    ids::Seq,
     record::Class,
     schema::Importance,
     summary::{Head, Limits, Resolution, forecast},
 };
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
-use millpond_store::{Dropped, Usage, history};
+use millpond_store::{Dropped, ReadError, Reader, Usage, history};
 
 use crate::{
     DataPlaneHandle,
@@ -35,6 +38,15 @@ impl JournalApi for DataPlaneHandle {
                 found.len() < limit
             })?;
             Ok(found)
+        })
+        .await
+    }
+
+    async fn restarts(&self) -> Result<Vec<Restart>, ApiError> {
+        self.read(|reader| {
+            let epochs = reader.timeline().unwrap_or_default().epochs;
+            let found = epochs.as_slice().iter().filter_map(|epoch| restart_before(reader, epoch.first).transpose());
+            found.collect::<Result<_, _>>().map_err(unreadable)
         })
         .await
     }
@@ -87,6 +99,19 @@ impl JournalApi for DataPlaneHandle {
             sealed: Sealed { bytes: sealed.bytes, events: sealed.events, segments: sealed.segments },
         })
     }
+}
+
+/// Each start begins an epoch. `first` is the number of its first record.
+fn restart_before(reader: &Reader, first: Seq) -> Result<Option<Restart>, ReadError> {
+    let (mut earlier, mut later) = (Vec::new(), Vec::new());
+    for class in Class::ALL {
+        reader.scan_newest(class, first, |record| {
+            earlier.push(record.hlc.wall_ms());
+            ControlFlow::Break(())
+        })?;
+        later.extend(reader.stamp_from(class, first)?.map(|(_, hlc)| hlc.wall_ms()));
+    }
+    Ok(earlier.into_iter().max().zip(later.into_iter().min()).map(|(after, before)| Restart { after, before }))
 }
 
 /// Estimates how long the node keeps its events at each resolution.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_api::Publisher;
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
@@ -16,13 +15,13 @@ use millpond_env::Env;
 use millpond_payload::tap::Tap;
 use millpond_store::{Put, Reader, Store};
 use parking_lot::Mutex;
-use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::{ActorCell, ActorId, SupervisionEvent};
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     OpenJournal,
-    supervision::{Branch, Rebuilds, Supervisor},
+    supervision::{Branch, Rebuilds, Supervisor, spawn},
 };
 use crate::{
     device::{self, Directory, DirectoryMsg, quarantine_put},
@@ -49,6 +48,7 @@ use crate::{
     },
     settings::{Current, Settings},
     site::Site,
+    supervision::{Actor, Address, Handled},
 };
 
 /// How long the journal may take to finish its queue before the data plane is rebuilt.
@@ -57,6 +57,8 @@ const DRAIN_TIMEOUT: Span = Span::from_secs(10);
 const REDEFINED_TIMEOUT: Span = Span::from_secs(5);
 /// Maximum number of records that one recovery may exclude before the node stops.
 const POISON_MAX: usize = 64;
+
+const DIRECTORY: &str = "of devices";
 
 pub struct Root;
 
@@ -104,18 +106,18 @@ pub enum RootMsg {
 /// The actors that other parts of the node use.
 #[derive(Clone)]
 pub struct Refs {
-    pub journal: ActorRef<JournalMsg>,
-    pub directory: ActorRef<DirectoryMsg>,
-    pub notifier: ActorRef<NotifierMsg>,
+    pub journal: Address<JournalMsg>,
+    pub directory: Address<DirectoryMsg>,
+    pub notifier: Address<NotifierMsg>,
 }
 
 pub struct State {
     args: Arguments,
     publisher: Arc<dyn Publisher>,
     ended: Option<oneshot::Sender<String>>,
-    journal: ActorRef<JournalMsg>,
-    directory: ActorRef<DirectoryMsg>,
-    notifier: ActorRef<NotifierMsg>,
+    journal: Address<JournalMsg>,
+    directory: Address<DirectoryMsg>,
+    notifier: Address<NotifierMsg>,
     /// Stops the directory and the notifier.
     _children: DropGuard,
     plane: Option<Arc<Pipeline>>,
@@ -129,7 +131,6 @@ pub struct State {
     stopping: bool,
 }
 
-#[async_trait]
 impl Actor for Root {
     type Msg = RootMsg;
     type State = State;
@@ -138,14 +139,14 @@ impl Actor for Root {
 
     async fn pre_start(
         &self,
-        me: ActorRef<RootMsg>,
+        me: &Address<RootMsg>,
         (OpenJournal { args, recovered, journal, has_site_definitions, .. }, publisher, ended): Self::Arguments,
-    ) -> Result<State, ActorProcessingErr> {
+    ) -> Handled<State> {
         journal.get_cell().link(me.get_cell());
         let is_linked = journal.try_get_supervisor().is_some();
         let children = CancellationToken::new();
         let directory = Directory::new(directory_arguments(&args, &journal));
-        let directory = args.supervisor.spawn(Branch::Directory, "of devices", &children, directory);
+        let directory = args.supervisor.spawn(Branch::Directory, DIRECTORY, &children, directory);
         let notifier = Notifier(notifier_arguments(&args, &journal));
         let notifier = args.supervisor.spawn(Branch::Notifier, "of alerts", &children, notifier);
         let members = vec![(journal.get_id(), Branch::Journal, journal.get_cell())];
@@ -165,7 +166,7 @@ impl Actor for Root {
             has_resumed: false,
             stopping: false,
         };
-        state.start_plane(&me, recovered).await?;
+        state.start_plane(me, recovered).await?;
         // The journal has run without a supervisor since it was opened. An actor that has failed cannot be linked.
         if !is_linked {
             state.end(format!("{:?} failed during the start", Branch::Journal));
@@ -173,22 +174,22 @@ impl Actor for Root {
         Ok(state)
     }
 
-    async fn handle(&self, me: ActorRef<RootMsg>, msg: RootMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, me: &Address<RootMsg>, msg: RootMsg, state: &mut State) -> Handled {
         match msg {
             RootMsg::Rebuild(reply) => {
                 if !state.stopping {
-                    state.rebuild_or_end(&me, None).await;
+                    state.rebuild_or_end(me, None).await;
                 }
                 let _ = reply.send(());
             }
             RootMsg::Reconfigure(settings, reply) => {
-                let _ = reply.send(state.reconfigure(&me, *settings).await);
+                let _ = reply.send(state.reconfigure(me, *settings).await);
             }
             RootMsg::FollowPlant(reply) => {
                 // The site's first definitions are applied to the plant of their time.
                 if state.has_resumed {
                     let same = Settings::clone(&state.args.settings);
-                    if let Err(problems) = state.reconfigure(&me, same).await {
+                    if let Err(problems) = state.reconfigure(me, same).await {
                         tracing::error!(?problems, "the definitions do not fit the changed plant");
                     }
                 }
@@ -211,12 +212,7 @@ impl Actor for Root {
         Ok(())
     }
 
-    async fn handle_supervisor_evt(
-        &self,
-        me: ActorRef<RootMsg>,
-        event: SupervisionEvent,
-        state: &mut State,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn supervise(&self, me: &Address<RootMsg>, event: SupervisionEvent, state: &mut State) -> Handled {
         let SupervisionEvent::ActorFailed(cell, error) = event else { return Ok(()) };
         let Some(at) = state.members.iter().position(|(id, _, _)| *id == cell.get_id()) else { return Ok(()) };
         let (_, branch, _) = state.members.remove(at);
@@ -226,7 +222,7 @@ impl Actor for Root {
         tracing::error!(?branch, %error, "actor failed");
         state.args.metrics.restarts.with_label_values(&[branch.name()]).inc();
         if branch == Branch::Pipeline && state.rebuilds.allow(state.args.env.now()) {
-            state.rebuild_or_end(&me, None).await;
+            state.rebuild_or_end(me, None).await;
         } else {
             state.end(format!("{branch:?} failed: {error}"));
         }
@@ -235,7 +231,7 @@ impl Actor for Root {
 }
 
 impl State {
-    async fn rebuild_or_end(&mut self, me: &ActorRef<RootMsg>, before: Option<Arc<Settings>>) {
+    async fn rebuild_or_end(&mut self, me: &Address<RootMsg>, before: Option<Arc<Settings>>) {
         if let Err(error) = self.rebuild_plane(me, before).await {
             self.end(format!("cannot rebuild the data plane: {error}"));
         }
@@ -243,7 +239,7 @@ impl State {
 
     /// New windows and rules start with the next event, unchanged ones continue. When a node starts, the first
     /// definitions that its site agreed on are not new: they continue from the checkpoint.
-    async fn reconfigure(&mut self, me: &ActorRef<RootMsg>, wanted: Settings) -> Result<(), Vec<SpecProblem>> {
+    async fn reconfigure(&mut self, me: &Address<RootMsg>, wanted: Settings) -> Result<(), Vec<SpecProblem>> {
         // The plant may have changed since they were sent.
         let wanted = wanted.with_definitions(wanted.definitions());
         if self.args.settings.has_definitions_of(&wanted) {
@@ -271,11 +267,7 @@ impl State {
     }
 
     /// `before` are the settings until now, if the definitions have changed.
-    async fn rebuild_plane(
-        &mut self,
-        me: &ActorRef<RootMsg>,
-        before: Option<Arc<Settings>>,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn rebuild_plane(&mut self, me: &Address<RootMsg>, before: Option<Arc<Settings>>) -> Handled {
         self.args.ingress.hold();
         self.args.health.rebuilding(self.args.env.now());
         self.stop_plane().await;
@@ -303,10 +295,11 @@ impl State {
     }
 
     /// Starts the alerts first, then windows, then shards: each needs references to those before it.
-    async fn start_plane(&mut self, me: &ActorRef<RootMsg>, recovered: Recovered) -> Result<(), ActorProcessingErr> {
+    async fn start_plane(&mut self, me: &Address<RootMsg>, recovered: Recovered) -> Handled {
         self.generation += 1;
         let (args, generation) = (&self.args, self.generation);
         let (records, events) = (recovered.records, recovered.events);
+        let place = |name: &str| args.supervisor.tree.place(&["root", Branch::Pipeline.name(), name]);
         let mut members: Vec<ActorCell> = Vec::new();
         let alerted = Alerted::default();
         let mut backlog = recovered.signals;
@@ -339,7 +332,7 @@ impl State {
             tally: args.tally.clone(),
             ages: args.ages.clone(),
         };
-        let (alerts, _) = me.spawn_linked(None, AlertActor, arguments).await?;
+        let alerts = spawn(place("alerts"), Some(me.get_cell()), AlertActor, arguments).await?;
         members.push(alerts.get_cell());
         let mut windows = Vec::new();
         for (index, (core, backlog)) in recovered.windows.into_iter().zip(recovered.effects).enumerate() {
@@ -359,9 +352,10 @@ impl State {
                 own: (args.journal_id, args.reader.clone()),
                 metrics: args.metrics.window(&args.settings.windows[index].name),
             };
-            windows.push(me.spawn_linked(None, Window, arguments).await?.0);
+            let name = format!("window {}", args.settings.windows[index].name);
+            windows.push(spawn(place(&name), Some(me.get_cell()), Window, arguments).await?);
         }
-        members.extend(windows.iter().map(ActorRef::get_cell));
+        members.extend(windows.iter().map(Address::get_cell));
         let mut shards = Vec::new();
         for (index, core) in recovered.shards.into_iter().enumerate() {
             let arguments = shard::Arguments {
@@ -383,9 +377,9 @@ impl State {
                 latencies: args.latencies.clone(),
                 site: args.site.clone(),
             };
-            shards.push(me.spawn_linked(None, Shard, arguments).await?.0);
+            shards.push(spawn(place(&format!("shard {index}")), Some(me.get_cell()), Shard, arguments).await?);
         }
-        members.extend(shards.iter().map(ActorRef::get_cell));
+        members.extend(shards.iter().map(Address::get_cell));
         self.members.extend(members.into_iter().map(|cell| (cell.get_id(), Branch::Pipeline, cell)));
         let window_names = args.settings.windows.iter().map(|spec| spec.name.clone()).collect();
         let plane = Arc::new(Pipeline { generation, shards, windows, window_names, alerts });
@@ -440,8 +434,8 @@ impl State {
 pub async fn recover(
     args: &Arguments,
     before: Option<Arc<Settings>>,
-    journal: Option<&ActorRef<JournalMsg>>,
-) -> Result<Recovered, ActorProcessingErr> {
+    journal: Option<&Address<JournalMsg>>,
+) -> Handled<Recovered> {
     for _ in 0..POISON_MAX {
         let (settings, reader, before) = (args.settings.clone(), args.reader.clone(), before.clone());
         let trips = Trips::of(args.env.trace.as_ref());
@@ -506,8 +500,10 @@ pub fn journal_arguments(args: &Arguments, recovered: &Recovered) -> journal::Ar
     }
 }
 
-fn directory_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> device::Arguments {
+fn directory_arguments(args: &Arguments, journal: &Address<JournalMsg>) -> device::Arguments {
+    let [supervisor, branch, directory] = Supervisor::path(Branch::Directory, DIRECTORY);
     device::Arguments {
+        devices: args.supervisor.tree.place(&[supervisor, branch, directory, "devices"]),
         env: args.env.clone(),
         reader: args.reader.clone(),
         journal: journal.clone(),
@@ -515,7 +511,7 @@ fn directory_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> devi
     }
 }
 
-fn notifier_arguments(args: &Arguments, journal: &ActorRef<JournalMsg>) -> notifier::Arguments {
+fn notifier_arguments(args: &Arguments, journal: &Address<JournalMsg>) -> notifier::Arguments {
     notifier::Arguments {
         env: args.env.clone(),
         current: args.current.clone(),

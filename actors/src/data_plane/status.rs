@@ -1,5 +1,6 @@
 //! The state of the data plane.
 
+use millpond_api::actors::ActorState;
 use millpond_api::overview::{Activity, Health, StatusApi, Topic};
 use millpond_core::dead_letter::Reason;
 use millpond_core::{age::EARLIEST, clock::judge::TrustedTime, time::Span};
@@ -61,6 +62,10 @@ impl StatusApi for DataPlaneHandle {
             .degraded_by(Topic::Clock, of_clock)
             .degraded_by(Topic::Unreadable, rows)
             .degraded_by(Topic::Unreadable, self.env.state_file_problems().await)
+    }
+
+    fn actors(&self) -> Vec<ActorState> {
+        self.supervisor.tree.list()
     }
 
     fn metrics(&self) -> String {

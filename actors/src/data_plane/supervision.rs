@@ -23,19 +23,23 @@
 //! mesh                     fails → the node ends: only a start reads the state of the mesh from disk
 //! ```
 //!
-//! When the node stops, shards stop first and the journal last.
+//! `millpond actors` shows this [`Tree`]. When the node stops, shards stop first and the journal last.
 
+mod actor;
 mod outages;
 mod subject;
 mod supervisor;
+mod tree;
 
 use millpond_core::time::Span;
 use millpond_env::Mono;
 
 pub(crate) use self::outages::Outages;
 pub use self::{
+    actor::{Actor, Address, Handled, Stopped, spawn},
     subject::{Inbox, Mailbox, Owner, Published, Subject, View},
     supervisor::{Child, Run, Scope, Supervisor, Work},
+    tree::{Tree, Vitals},
 };
 
 /// The node ends after more failures of the pipeline than this within the time, because further rebuilds would not help.

@@ -41,7 +41,6 @@ use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use millpond_store::{Append, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::Mutex;
-use ractor::ActorRef;
 
 use super::ingress::Ingress;
 use crate::site::names::{Polled, Reservation};
@@ -49,6 +48,7 @@ use crate::{
     journal::{JournalMsg, Unit, Work},
     pipeline::shard::ShardMsg,
     site::Site,
+    supervision::Address,
 };
 
 /// How long a device's events wait for the responses of other nodes.
@@ -85,7 +85,7 @@ pub trait Homes: Send + Sync {
 /// Tracks the devices whose home node this is.
 pub struct Handover {
     state: Mutex<State>,
-    journal: ActorRef<JournalMsg>,
+    journal: Address<JournalMsg>,
     site: Arc<Site>,
     unverified: AtomicU64,
 }
@@ -113,7 +113,7 @@ enum Way {
 
 impl Handover {
     /// At first no device has its home here: each may have been at another node since the last run.
-    pub(crate) fn new(journal: ActorRef<JournalMsg>, site: Arc<Site>) -> Handover {
+    pub(crate) fn new(journal: Address<JournalMsg>, site: Arc<Site>) -> Handover {
         Handover { state: Mutex::default(), journal, site, unverified: AtomicU64::new(0) }
     }
 

@@ -2,19 +2,19 @@
 
 use millpond_core::record::Class;
 use millpond_store::{Append, Put};
-use ractor::ActorRef;
 use tokio::sync::oneshot;
 
 use super::{JournalMsg, Unit, Work};
+use crate::supervision::Address;
 
 /// Writes to the node's journal and state tables. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct JournalWriter {
-    journal: ActorRef<JournalMsg>,
+    journal: Address<JournalMsg>,
 }
 
 impl JournalWriter {
-    pub(crate) fn new(journal: ActorRef<JournalMsg>) -> JournalWriter {
+    pub(crate) fn new(journal: Address<JournalMsg>) -> JournalWriter {
         JournalWriter { journal }
     }
 

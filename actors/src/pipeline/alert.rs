@@ -7,7 +7,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::{self as api, Publisher};
 use millpond_core::{
@@ -19,7 +18,6 @@ use millpond_core::{
 use millpond_env::Env;
 use millpond_store::{Append, Put, Reader, RowKind, Rows};
 use parking_lot::Mutex;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
 use super::{ALERTS_PART, Alignment, Party, alerted::Alerted, definition_version::Defined};
@@ -35,6 +33,7 @@ use crate::{
     pipeline::shard::ShardMsg,
     settings::{Current, Settings},
     site::Site,
+    supervision::{Actor, Address, Handled},
 };
 
 /// By id.
@@ -90,8 +89,8 @@ pub struct Arguments {
     pub agreed: bool,
     /// Signals from the recovery. Those that are already known change nothing.
     pub backlog: Vec<Signal>,
-    pub journal: ActorRef<JournalMsg>,
-    pub notifier: ActorRef<NotifierMsg>,
+    pub journal: Address<JournalMsg>,
+    pub notifier: Address<NotifierMsg>,
     pub publisher: Arc<dyn Publisher>,
     pub metrics: AlertMetrics,
     pub tracer: Option<Arc<Tracer>>,
@@ -124,14 +123,13 @@ pub struct State {
     waiting: Vec<(u64, oneshot::Sender<bool>)>,
 }
 
-#[async_trait]
 impl Actor for AlertActor {
     type Msg = AlertMsg;
     type State = State;
     type Arguments = Arguments;
 
-    async fn pre_start(&self, me: ActorRef<AlertMsg>, mut args: Arguments) -> Result<State, ActorProcessingErr> {
-        crate::every(&args.env, TICK, me, || AlertMsg::Tick);
+    async fn pre_start(&self, me: &Address<AlertMsg>, mut args: Arguments) -> Handled<State> {
+        crate::every(&args.env, TICK, me.clone(), || AlertMsg::Tick);
         let backlog = std::mem::take(&mut args.backlog);
         let senders = args.settings.shards + args.settings.windows.len();
         let is_firing = |alert: &&Alert| alert.state == AlertState::Firing;
@@ -152,7 +150,7 @@ impl Actor for AlertActor {
         Ok(state)
     }
 
-    async fn handle(&self, _: ActorRef<AlertMsg>, msg: AlertMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: &Address<AlertMsg>, msg: AlertMsg, state: &mut State) -> Handled {
         state.args.env.schedule_point().await;
         state.args.alerts.set_site(state.args.site.view());
         match msg {

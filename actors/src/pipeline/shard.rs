@@ -28,7 +28,6 @@ use std::{
     sync::Arc,
 };
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::ingest::{Refusal, Source};
 use millpond_core::{
@@ -50,7 +49,6 @@ use millpond_core::{
 use millpond_env::{Env, Mono};
 use millpond_payload::{Inbound, tap::Tap};
 use millpond_store::{Append, Reader};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
 use self::{
@@ -83,6 +81,7 @@ use crate::{
     monitoring::{latency::Latencies, metrics::ShardMetrics, traces::Traced},
     settings::Settings,
     site::Site,
+    supervision::{Actor, Address, Handled},
 };
 
 const TICK: Span = Span::from_millis(200);
@@ -145,10 +144,10 @@ pub struct Arguments {
     pub index: usize,
     pub generation: u64,
     pub core: ShardCore,
-    pub journal: ActorRef<JournalMsg>,
+    pub journal: Address<JournalMsg>,
     pub reader: Reader,
-    pub windows: Vec<ActorRef<WindowMsg>>,
-    pub alerts: ActorRef<AlertMsg>,
+    pub windows: Vec<Address<WindowMsg>>,
+    pub alerts: Address<AlertMsg>,
     pub alerted: Alerted,
     pub tap: Arc<Tap>,
     pub acks: Arc<PendingAcks>,
@@ -199,14 +198,13 @@ struct InFlight {
     causes: Causes,
 }
 
-#[async_trait]
 impl Actor for Shard {
     type Msg = ShardMsg;
     type State = State;
     type Arguments = Arguments;
 
-    async fn pre_start(&self, me: ActorRef<ShardMsg>, args: Arguments) -> Result<State, ActorProcessingErr> {
-        crate::every(&args.env, TICK, me, || ShardMsg::Tick);
+    async fn pre_start(&self, me: &Address<ShardMsg>, args: Arguments) -> Handled<State> {
+        crate::every(&args.env, TICK, me.clone(), || ShardMsg::Tick);
         let clocks = (args.env.now(), args.env.wall());
         let importances = args.settings.importances();
         Ok(State {
@@ -234,19 +232,19 @@ impl Actor for Shard {
         })
     }
 
-    async fn handle(&self, me: ActorRef<ShardMsg>, msg: ShardMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, me: &Address<ShardMsg>, msg: ShardMsg, state: &mut State) -> Handled {
         state.args.env.schedule_point().await;
         match msg {
             ShardMsg::Events(part) => {
-                state.receive(part, &mut Stored::default(), &me)?;
-                state.look_up(&me);
+                state.receive(part, &mut Stored::default(), me)?;
+                state.look_up(me);
             }
             ShardMsg::Found(mut stored) => {
                 for part in state.doubted.release() {
-                    state.receive(part, &mut stored, &me)?;
+                    state.receive(part, &mut stored, me)?;
                 }
                 state.doubted.keep_doubts(stored.asked());
-                state.look_up(&me);
+                state.look_up(me);
                 if !state.drains.is_empty() {
                     state.flush();
                 }
@@ -256,7 +254,7 @@ impl Actor for Shard {
                 // While the journal is busy the shard continues to collect rows: large units save more than early ones
                 // gain.
                 if state.in_flight.is_empty() || state.args.env.now() < state.held_until() {
-                    state.flush_or_hold(&me);
+                    state.flush_or_hold(me);
                 }
             }
             ShardMsg::Due(no) if no == state.next_no => state.flush(),
@@ -266,7 +264,7 @@ impl Actor for Shard {
                 state.read_clocks();
                 state.holds_until = Mono(verdict.next_due.0.saturating_sub(AHEAD.0 as u64));
                 state.verdict(verdict).await;
-                state.flush_or_hold(&me);
+                state.flush_or_hold(me);
                 state.answer_known();
             }
             ShardMsg::Known { devices, reply } => state.ask_known(devices, reply),
@@ -332,7 +330,7 @@ impl State {
             && part.batches.iter().any(|inbound| is_critical(&inbound.batch))
     }
 
-    fn receive(&mut self, part: Part, stored: &mut Stored, me: &ActorRef<ShardMsg>) -> Result<(), ActorProcessingErr> {
+    fn receive(&mut self, part: Part, stored: &mut Stored, me: &Address<ShardMsg>) -> Handled {
         let unasked = self.doubted.unasked(&part, stored.asked());
         if self.doubted.holds(&part) || !unasked.is_empty() {
             self.doubted.hold(part, unasked);
@@ -360,11 +358,7 @@ impl State {
     }
 
     /// Passes the batches of a part through the gate. `None` when the part waits, because some events must be looked up.
-    fn admit(
-        &mut self,
-        mut part: Part,
-        stored: &mut Stored,
-    ) -> Result<Option<(Part, Vec<Admitted>)>, ActorProcessingErr> {
+    fn admit(&mut self, mut part: Part, stored: &mut Stored) -> Handled<Option<(Part, Vec<Admitted>)>> {
         self.args.core.gate.set_dates(self.args.ages.dates());
         stored.set_kept_since(self.args.site.kept_since());
         stored.are_polled = part.ticket.is_polled;
@@ -416,7 +410,7 @@ impl State {
     }
 
     /// Searches the events in doubt among those in memory, in the journal, and in the rest of the site.
-    fn look_up(&mut self, me: &ActorRef<ShardMsg>) {
+    fn look_up(&mut self, me: &Address<ShardMsg>) {
         let Some(mut stored) = self.doubted.begin() else { return };
         let doubts = stored.asked().clone();
         for (batch, admitted) in self.in_flight.iter().flat_map(|unit| &unit.admissions).chain(&self.gather.admissions)
@@ -531,7 +525,7 @@ impl State {
         }
     }
 
-    fn flush_or_hold(&mut self, me: &ActorRef<ShardMsg>) {
+    fn flush_or_hold(&mut self, me: &Address<ShardMsg>) {
         let (env, now) = (&self.args.env, self.args.env.now());
         let due = if now < self.held_until() {
             self.held_until()

@@ -4,7 +4,6 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use millpond_api::Publisher;
 use millpond_core::{
@@ -17,7 +16,6 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_store::{Append, Reader};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
 use super::{
@@ -32,6 +30,7 @@ use crate::{
     panes::site_panes::{self, Source},
     settings::Settings,
     site::Site,
+    supervision::{Actor, Address, Handled},
 };
 
 const TICK: Span = Span::from_millis(250);
@@ -106,8 +105,8 @@ pub struct Arguments {
     pub core: WindowCore,
     /// Effects of the recovery that must be carried out first.
     pub backlog: Vec<WindowEffect>,
-    pub journal: ActorRef<JournalMsg>,
-    pub alerts: ActorRef<AlertMsg>,
+    pub journal: Address<JournalMsg>,
+    pub alerts: Address<AlertMsg>,
     pub publisher: Arc<dyn Publisher>,
     pub metrics: WindowMetrics,
     pub site: Arc<Site>,
@@ -151,14 +150,13 @@ struct InFlight {
     _credit: Option<Credit>,
 }
 
-#[async_trait]
 impl Actor for Window {
     type Msg = WindowMsg;
     type State = State;
     type Arguments = Arguments;
 
-    async fn pre_start(&self, me: ActorRef<WindowMsg>, mut args: Arguments) -> Result<State, ActorProcessingErr> {
-        crate::every(&args.env, TICK, me, || WindowMsg::Tick);
+    async fn pre_start(&self, me: &Address<WindowMsg>, mut args: Arguments) -> Handled<State> {
+        crate::every(&args.env, TICK, me.clone(), || WindowMsg::Tick);
         let backlog = std::mem::take(&mut args.backlog);
         let alignment = Alignment::new(args.settings.shards);
         let (in_flight, packer) = (VecDeque::new(), Packer::default());
@@ -168,12 +166,7 @@ impl Actor for Window {
         Ok(state)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<WindowMsg>,
-        msg: WindowMsg,
-        state: &mut State,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: &Address<WindowMsg>, msg: WindowMsg, state: &mut State) -> Handled {
         state.args.env.schedule_point().await;
         match msg {
             WindowMsg::Deltas { shard, deltas, credit } => {

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use millpond_actors::{DataPlaneHandle, audit::Trail, panes::skipped};
 use millpond_api::{
+    actors::ActorState,
     calls::{Call, CallError, Handlers},
     fleet::{DIAGNOSTICS_BYTES_MAX, Diagnosis, NewDiagnostics},
     members::MemberApi,
@@ -198,6 +199,10 @@ impl StatusApi for Status {
 
     async fn activity(&self) -> Result<Activity, ApiError> {
         self.plane.activity().await
+    }
+
+    fn actors(&self) -> Vec<ActorState> {
+        self.plane.actors()
     }
 
     fn metrics(&self) -> String {

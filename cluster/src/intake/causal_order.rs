@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
+use millpond_actors::supervision::Address;
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
@@ -12,7 +13,6 @@ use millpond_core::{
 use millpond_link::uplink::causal_order::{Applied, Progress, select};
 use millpond_mesh::{replication::JournalId, wire::Record};
 use millpond_store::{ReadError, Reader, RecordRef};
-use ractor::ActorRef;
 use tokio::sync::{Notify, oneshot};
 
 use super::{Shared, site::SiteMsg};
@@ -41,7 +41,7 @@ pub(super) type Published = Arc<tokio::sync::Mutex<BTreeMap<JournalId, Seq>>>;
 pub(super) async fn apply(
     shared: Arc<Shared>,
     site: String,
-    actor: ActorRef<SiteMsg>,
+    actor: Address<SiteMsg>,
     wake: Arc<Notify>,
     published: Published,
 ) {

@@ -1,10 +1,10 @@
 //! The supervisor of the site actors. It starts the actor of a site when it is first needed, and again after a failure.
 //! The actor's state is on disk.
 
+use millpond_actors::supervision::{Actor, Address, Handled, spawn};
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
-use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::SupervisionEvent;
 use tokio::sync::oneshot;
 
 use super::{
@@ -14,28 +14,30 @@ use super::{
 };
 
 pub(super) enum RootMsg {
-    Site { site: String, reply: oneshot::Sender<Option<ActorRef<SiteMsg>>> },
+    Site { site: String, reply: oneshot::Sender<Option<Address<SiteMsg>>> },
 }
+
+/// Its name in the tree.
+pub(super) const NAME: &str = "deliveries";
 
 pub(super) struct Root;
 
 pub(super) struct State {
     shared: Arc<Shared>,
-    sites: BTreeMap<String, ActorRef<SiteMsg>>,
+    sites: BTreeMap<String, Address<SiteMsg>>,
     published: BTreeMap<String, Published>,
 }
 
-#[async_trait]
 impl Actor for Root {
     type Msg = RootMsg;
     type State = State;
     type Arguments = Arc<Shared>;
 
-    async fn pre_start(&self, _: ActorRef<RootMsg>, shared: Arc<Shared>) -> Result<State, ActorProcessingErr> {
+    async fn pre_start(&self, _: &Address<RootMsg>, shared: Arc<Shared>) -> Handled<State> {
         Ok(State { shared, sites: BTreeMap::new(), published: BTreeMap::new() })
     }
 
-    async fn handle(&self, me: ActorRef<RootMsg>, msg: RootMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, me: &Address<RootMsg>, msg: RootMsg, state: &mut State) -> Handled {
         let RootMsg::Site { site, reply } = msg;
         if let Some(known) = state.sites.get(&site) {
             let _ = reply.send(Some(known.clone()));
@@ -44,8 +46,9 @@ impl Actor for Root {
         state.shared.receiver.note(&site, Happened::Started);
         let published = state.published.entry(site.clone()).or_default().clone();
         let arguments = (state.shared.clone(), site.clone(), published);
-        let actor = match Actor::spawn_linked(None, Site, arguments, me.get_cell()).await {
-            Ok((actor, _)) => Some(actor),
+        let place = state.shared.plane.supervisor.tree.place(&[NAME, &site]);
+        let actor = match spawn(place, Some(me.get_cell()), Site, arguments).await {
+            Ok(actor) => Some(actor),
             Err(error) => {
                 tracing::error!(site, %error, "the actor of a site could not be started");
                 None
@@ -58,12 +61,7 @@ impl Actor for Root {
         Ok(())
     }
 
-    async fn handle_supervisor_evt(
-        &self,
-        me: ActorRef<RootMsg>,
-        event: SupervisionEvent,
-        state: &mut State,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn supervise(&self, me: &Address<RootMsg>, event: SupervisionEvent, state: &mut State) -> Handled {
         let (gone, why) = match &event {
             SupervisionEvent::ActorFailed(who, error) => (who.get_id(), error.to_string()),
             SupervisionEvent::ActorTerminated(who, _, why) => (who.get_id(), why.clone().unwrap_or_default()),

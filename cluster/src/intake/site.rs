@@ -5,7 +5,7 @@ mod timelines;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
+use millpond_actors::supervision::{Actor, Address, Handled};
 use millpond_core::{
     epoch::Timeline,
     ids::{Origin, Seq},
@@ -32,7 +32,6 @@ use millpond_store::{
     Rows, TIMELINE, Usage,
 };
 use prometheus::IntCounter;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 
 pub(super) use self::timelines::Telling;
@@ -126,7 +125,7 @@ pub(super) struct Site;
 pub(super) struct State {
     shared: Arc<Shared>,
     site: String,
-    me: ActorRef<SiteMsg>,
+    me: Address<SiteMsg>,
     journals: BTreeMap<JournalId, Entry>,
     streams: BTreeMap<u64, (JournalId, Origin)>,
     next_stream: u64,
@@ -154,7 +153,6 @@ struct Entry {
     intake: Intake<Sender>,
 }
 
-#[async_trait]
 impl Actor for Site {
     type Msg = SiteMsg;
     type State = State;
@@ -162,9 +160,9 @@ impl Actor for Site {
 
     async fn pre_start(
         &self,
-        me: ActorRef<SiteMsg>,
+        me: &Address<SiteMsg>,
         (shared, site, published): (Arc<Shared>, String, Published),
-    ) -> Result<State, ActorProcessingErr> {
+    ) -> Handled<State> {
         let known = shared.replicas.journals_of(&site);
         let apply = Arc::new(Notify::new());
         shared.env.spawn(causal_order::apply(shared.clone(), site.clone(), me.clone(), apply.clone(), published));
@@ -176,7 +174,7 @@ impl Actor for Site {
             measured_at: shared.env.now(),
             shared,
             site,
-            me,
+            me: me.clone(),
             apply,
         };
         // A ledger without them would make the site send everything again.
@@ -191,7 +189,7 @@ impl Actor for Site {
         Ok(state)
     }
 
-    async fn handle(&self, _: ActorRef<SiteMsg>, msg: SiteMsg, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: &Address<SiteMsg>, msg: SiteMsg, state: &mut State) -> Handled {
         state.shared.env.schedule_point().await;
         state.shared.env.trace.panic_point("cloud_site");
         match msg {
@@ -219,7 +217,7 @@ impl Actor for Site {
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<SiteMsg>, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, state: &mut State) -> Handled {
         // Wakes the applier, which ends when the actor no longer responds.
         state.apply.notify_one();
         Ok(())

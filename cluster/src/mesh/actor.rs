@@ -2,9 +2,14 @@
 
 use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc};
 
-use async_trait::async_trait;
 use futures_util::FutureExt;
-use millpond_actors::{DataPlaneHandle, journal::replica::Replica, retention_of, settings::Ack};
+use millpond_actors::{
+    DataPlaneHandle,
+    journal::replica::Replica,
+    retention_of,
+    settings::Ack,
+    supervision::{Actor, Address, Handled},
+};
 use millpond_api::{Publisher, broker::SiteBroker, peers::Peer};
 use millpond_core::{
     content,
@@ -22,7 +27,6 @@ use millpond_mesh::{
 };
 use millpond_query::{ApiError, budget::Budgets};
 use millpond_store::{ReadError, Reader};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::{Notify, oneshot};
 
@@ -85,7 +89,7 @@ pub(crate) enum MeshMsg {
 
 /// Runs `ask` in the mesh's actor, which replies at once or later. `None` when the mesh has stopped.
 pub(crate) async fn call<T: Send + 'static>(
-    actor: &ActorRef<MeshMsg>,
+    actor: &Address<MeshMsg>,
     ask: impl FnOnce(&mut Mesh, oneshot::Sender<T>) + Send + 'static,
 ) -> Option<T> {
     let (reply, answer) = oneshot::channel();
@@ -129,7 +133,7 @@ pub(super) struct Context {
     pub publisher: Arc<dyn Publisher>,
     pub broker: Arc<dyn SiteBroker>,
     pub budgets: Arc<Budgets>,
-    pub actor: ActorRef<MeshMsg>,
+    pub actor: Address<MeshMsg>,
     /// For tasks.
     pub api: MeshApi,
     pub transport: Transport,
@@ -194,7 +198,7 @@ struct Followed {
 }
 
 impl Mesh {
-    fn new(args: Arguments, actor: ActorRef<MeshMsg>, busy: Arc<Notify>) -> Result<Mesh, MeshError> {
+    fn new(args: Arguments, actor: Address<MeshMsg>, busy: Arc<Notify>) -> Result<Mesh, MeshError> {
         let me = JournalId { origin: args.identity.origin, incarnation: args.node.opened.incarnation };
         let fixed = start::settings(&args, me);
         let Arguments {
@@ -499,13 +503,12 @@ impl Mesh {
     }
 }
 
-#[async_trait]
 impl Actor for MeshActor {
     type Msg = MeshMsg;
     type State = Mesh;
     type Arguments = Arguments;
 
-    async fn pre_start(&self, me: ActorRef<MeshMsg>, args: Arguments) -> Result<Mesh, ActorProcessingErr> {
+    async fn pre_start(&self, me: &Address<MeshMsg>, args: Arguments) -> Handled<Mesh> {
         let (env, to, progress, busy) =
             (args.env.clone(), me.clone(), args.node.progress.clone(), Arc::new(Notify::new()));
         let is_busy = busy.clone();
@@ -520,10 +523,10 @@ impl Actor for MeshActor {
                 }
             }
         });
-        Ok(Mesh::new(args, me, busy)?)
+        Ok(Mesh::new(args, me.clone(), busy)?)
     }
 
-    async fn handle(&self, _: ActorRef<MeshMsg>, msg: MeshMsg, mesh: &mut Mesh) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: &Address<MeshMsg>, msg: MeshMsg, mesh: &mut Mesh) -> Handled {
         let env = mesh.context.env.clone();
         let handle = async {
             env.schedule_point().await;

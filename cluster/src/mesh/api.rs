@@ -8,6 +8,7 @@ use millpond_actors::{
     ingest::handover::{Arrived, Homes},
     journal::replica::Replica,
     site::names::{Polled, Reservation},
+    supervision::Address,
 };
 use millpond_api::{SiteApi, broker::SiteBroker, peers::Peer};
 use millpond_core::{
@@ -20,7 +21,6 @@ use millpond_macros::boxed_async;
 use millpond_mesh::mesh::{Arrival, Asked, Input, Time};
 use millpond_query::{ApiError, budget::Budgets};
 use prometheus::IntCounter;
-use ractor::ActorRef;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -68,7 +68,7 @@ pub struct MeshApi {
     pub(super) node: DataPlaneHandle,
     pub(super) me: Peer,
     pub(super) has_saved_identity: bool,
-    pub(super) actor: ActorRef<MeshMsg>,
+    pub(super) actor: Address<MeshMsg>,
 
     pub(super) published: Arc<Published>,
     pub(super) sites: Sites,

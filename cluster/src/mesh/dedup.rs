@@ -9,6 +9,7 @@ use millpond_actors::{
     DataPlaneHandle,
     journal::{progress::JournalProgress, saved::Saved},
     panes::skipped,
+    supervision::Address,
 };
 use millpond_core::{
     admission::Known,
@@ -30,7 +31,6 @@ use millpond_mesh::{
     wire::{Claim, Reply, Request},
 };
 use millpond_store::{Append, FirstNumbers, ReadError, Reader, RowKind, Rows};
-use ractor::ActorRef;
 
 use super::{
     MeshMsg,
@@ -49,7 +49,7 @@ const SETTLED: Rows<(Incarnation, Seq)> = Rows::new(RowKind::Settled);
 struct Task {
     as_sent: scan::AsSent,
     env: Env,
-    actor: ActorRef<MeshMsg>,
+    actor: Address<MeshMsg>,
     reader: Reader,
     me: Origin,
     /// From the first record that was not compared with all of `peers` to the end of the journal.
@@ -342,7 +342,7 @@ fn report_forwarded(excluded: &[LeftOut], forwarded: Seq) -> u64 {
 }
 
 /// Queries a node for the devices that have published to it, up to the end of its journal, and passes them to the mesh.
-async fn homes_of(env: &Env, actor: &ActorRef<MeshMsg>, link: &Link, query: HomesQuery) -> Option<Shared> {
+async fn homes_of(env: &Env, actor: &Address<MeshMsg>, link: &Link, query: HomesQuery) -> Option<Shared> {
     let mut after = query.after;
     loop {
         let answer = ask(env, link, ANSWER, &Request::Homes { after }).await;

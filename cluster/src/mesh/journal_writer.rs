@@ -1,13 +1,13 @@
 //! Writes the mesh's own records and rows to the node's journal and tables, in order.
 
 use millpond_actors::JournalWriter;
+use millpond_actors::supervision::Address;
 use millpond_api::twins;
 use millpond_core::{backoff::Backoff, record::Class};
 use millpond_env::Env;
 use millpond_mesh::{commands::CommandId, documents::SaveId, twins::Reported};
 use millpond_query::{ApiError, budget::Charge};
 use millpond_store::{Append, Put};
-use ractor::ActorRef;
 use tokio::sync::{mpsc, oneshot};
 
 use super::MeshMsg;
@@ -59,7 +59,7 @@ pub(super) struct JournalQueues {
 }
 
 impl JournalQueues {
-    pub fn new(env: &Env, writer: &JournalWriter, actor: &ActorRef<MeshMsg>) -> JournalQueues {
+    pub fn new(env: &Env, writer: &JournalWriter, actor: &Address<MeshMsg>) -> JournalQueues {
         let queue = |insists| {
             let (queue, jobs) = mpsc::unbounded_channel();
             let actor = actor.clone();

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use bytes::Bytes;
+use millpond_actors::supervision::Address;
 use millpond_actors::supervision::Branch;
 use millpond_core::{ids::Origin, record::Class, time::Span};
 use millpond_env::{Marks, catalog::Register};
@@ -11,7 +12,6 @@ use millpond_mesh::{
     paths::Paths,
     wire::{self, Message, Reply},
 };
-use ractor::ActorRef;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -32,7 +32,7 @@ const TIMEOUT: Span = Span::from_secs(5);
 #[derive(Default)]
 pub(super) struct Connections {
     links: BTreeMap<Origin, Link>,
-    actors: BTreeMap<Origin, ActorRef<PeerMsg>>,
+    actors: BTreeMap<Origin, Address<PeerMsg>>,
     ended: CancellationToken,
 }
 

@@ -3,7 +3,7 @@
 //! After a panic the link is closed. The core then handles that like any lost link: it dials again, and the two nodes
 //! exchange what each one lacks. The links to other peers stay as they are.
 
-use async_trait::async_trait;
+use millpond_actors::supervision::{Actor, Address, Handled};
 use millpond_actors::supervision::{Child, Run, Scope};
 use millpond_core::{ids::Origin, record::Track};
 use millpond_env::Env;
@@ -13,7 +13,6 @@ use millpond_mesh::{
     replication::{FetchEnd, FetchId, JournalId, RunKey},
 };
 use millpond_store::Reader;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::mpsc;
 
 use super::{
@@ -41,7 +40,7 @@ pub(super) enum PeerMsg {
 #[derive(Clone)]
 pub(super) struct PeerActor {
     peer: Origin,
-    mesh: ActorRef<MeshMsg>,
+    mesh: Address<MeshMsg>,
     /// This node's journal.
     me: JournalId,
     reader: Reader,
@@ -68,7 +67,7 @@ impl PeerActor {
     /// Passes inputs to the core.
     fn reporter(&self) -> impl Fn(Input) + use<> {
         let mesh = self.mesh.clone();
-        move |input| drop(mesh.cast(MeshMsg::Input(input)))
+        move |input| _ = mesh.cast(MeshMsg::Input(input))
     }
 
     fn connect(&self, env: &Env, link: Link) -> Connection {
@@ -93,22 +92,16 @@ impl PeerActor {
     }
 }
 
-#[async_trait]
 impl Actor for PeerActor {
     type Msg = PeerMsg;
     type State = State;
     type Arguments = Run;
 
-    async fn pre_start(&self, me: ActorRef<PeerMsg>, run: Run) -> Result<State, ActorProcessingErr> {
+    async fn pre_start(&self, me: &Address<PeerMsg>, run: Run) -> Handled<State> {
         Ok(State { scope: run.enter(me.get_cell()), connection: None })
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<PeerMsg>,
-        message: PeerMsg,
-        state: &mut State,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: &Address<PeerMsg>, message: PeerMsg, state: &mut State) -> Handled {
         state.scope.turn().await;
         let env = &state.scope.env;
         match (message, &state.connection) {

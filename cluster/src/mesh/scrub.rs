@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use millpond_actors::{Fill, site::Site};
+use millpond_actors::{Fill, site::Site, supervision::Address};
 use millpond_core::{
     ids::Seq,
     planted::{self, Bug},
@@ -26,7 +26,7 @@ use millpond_mesh::{
 };
 use millpond_store::{Append, Checked, Hole, Position, ReadError, Reader};
 use prometheus::IntCounter;
-use ractor::{ActorRef, ActorStatus};
+use ractor::ActorStatus;
 
 use super::{
     MeshMsg,
@@ -50,7 +50,7 @@ const HOLES_MAX: usize = 1000;
 
 struct Scrub {
     env: Env,
-    actor: ActorRef<MeshMsg>,
+    actor: Address<MeshMsg>,
     own: (JournalId, Reader),
     site: Arc<Site>,
     repaired: IntCounter,

@@ -135,6 +135,7 @@ export const SUBJECTS: Record<string, string> = {
     backup server, single point`,
   'guides/address': 'virtual ip, floating ip, vip, vrrp, keepalived, shared ip, change ip, dhcp, static ip, hostname',
   'guides/replace': 'die, broken, new hardware, new box, move box, swap box, move new, new ipc, new pc, new server',
+  'guides/bad-day': 'assertion, recording, regression',
   'guides/rehearse': 'simulate, chaos',
   'guides/cloud': `multi site, multiple site, multiple plant, central, store forward, internet, bandwidth, cellular, 4g,
     lte, tenant, all plant, compare plant, several plant, same settings, all factory, send cloud`,

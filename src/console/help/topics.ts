@@ -40,6 +40,7 @@ export const OF_PAGES: Record<string, string> = {
   corrections: TOPICS.corrections,
   cloud: 'guides/fleet',
   setup: 'guides/plant',
+  actors: 'operations/troubleshooting#which-actor-is-slow-or-fails',
   audit: 'guides/audit',
   language: 'guides/console#languages',
 };

@@ -44,6 +44,7 @@ export const texts: typeof english.texts = {
     sinks: 'Ziele',
     cloud: 'Cloud',
     audit: 'Protokoll',
+    actors: 'Aktoren',
     export: 'Export',
     help: 'Hilfe',
     language: 'Sprache',
@@ -197,6 +198,11 @@ export const texts: typeof english.texts = {
       `Zu viele falsche Anmeldungen. Versuchen Sie es in ${plural(seconds, 'Sekunde', 'Sekunden')} erneut.`,
   },
 
+  actors: {
+    running: (actors) => `${actors} aktiv`,
+    figures: (mailbox, restarts) => `Postfach ${mailbox}, Neustarts ${restarts}`,
+    lastFailure: 'Letzter Ausfall',
+  },
   audit: {
     records: 'Änderungen und fehlgeschlagene Anmeldungen',
     history: 'Verlauf',

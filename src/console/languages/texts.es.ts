@@ -43,6 +43,7 @@ export const texts: typeof english.texts = {
     sinks: 'Destinos',
     cloud: 'Nube',
     audit: 'Auditoría',
+    actors: 'Actores',
     export: 'Exportar',
     help: 'Ayuda',
     language: 'Idioma',
@@ -196,6 +197,11 @@ export const texts: typeof english.texts = {
       `Demasiados intentos fallidos. Vuelva a intentarlo en ${plural(seconds, 'segundo', 'segundos')}.`,
   },
 
+  actors: {
+    running: (actors) => `${actors} en marcha`,
+    figures: (mailbox, restarts) => `buzón ${mailbox}, reinicios ${restarts}`,
+    lastFailure: 'Último fallo',
+  },
   audit: {
     records: 'Cambios e inicios de sesión fallidos',
     history: 'Historial',

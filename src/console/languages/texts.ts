@@ -56,6 +56,7 @@ export const texts = {
     sinks: 'Sinks',
     cloud: 'Cloud',
     audit: 'Audit',
+    actors: 'Actors',
     export: 'Export',
     help: 'Help',
     language: 'Language',
@@ -210,6 +211,11 @@ export const texts = {
     wait: (seconds: number) => `Too many wrong logins. Try again in ${plural(seconds, 'second', 'seconds')}.`,
   },
 
+  actors: {
+    running: (actors: string) => `${actors} running`,
+    figures: (mailbox: string, restarts: string) => `mailbox ${mailbox}, restarts ${restarts}`,
+    lastFailure: 'Last failure',
+  },
   audit: {
     records: 'Changes and failed logins',
     history: 'History',

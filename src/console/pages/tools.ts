@@ -1,4 +1,5 @@
 // The pages that a shift does not need. The console loads them when the first one is opened.
+export { Actors } from './actors';
 export { Audit } from './audit';
 export { Cloud } from './cloud';
 export { Definitions } from './definitions';

@@ -21,7 +21,7 @@ const GROUPS: Group[] = [
   { name: 'production', pages: ['plant', 'operate', 'alerts'] },
   { name: 'analysis', pages: ['reports', 'explore', 'export'] },
   { name: 'setup', pages: ['setup', 'devices', 'rules', 'sources', 'sinks', 'firmware'] },
-  { name: 'system', pages: ['overview', 'cloud', 'updates', 'audit'] },
+  { name: 'system', pages: ['overview', 'cloud', 'updates', 'audit', 'actors'] },
 ];
 
 function isOffered(page: Page): boolean {
@@ -42,6 +42,7 @@ function isOffered(page: Page): boolean {
     case 'sources':
     case 'sinks':
     case 'audit':
+    case 'actors':
       return can(page);
     case 'cloud':
       return session.value?.node.is_cloud ?? false;

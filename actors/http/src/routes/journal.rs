@@ -1,6 +1,6 @@
 //! Routes: the journal of the node.
 
-use millpond_api::journal::{Budgets, Drops, NodeBudget};
+use millpond_api::journal::{Budgets, Drops, NodeBudget, Restarts};
 
 use crate::{
     Access::{Admin, Viewer},
@@ -44,6 +44,13 @@ pub(super) fn routes() -> Vec<Route> {
             Viewer,
             "Returns sequence numbers, sizes, cursors and quotas of the journal.",
             |call| async move { Ok(call.node().journal.journal().await?) },
+        ),
+        endpoint(
+            "get",
+            "/v1/journal/restarts",
+            Viewer,
+            "Lists the restarts of this node, as far as its journal reaches back.",
+            |call| async move { Ok(Restarts { restarts: call.node().journal.restarts().await? }) },
         ),
         endpoint(
             "post",

@@ -4,13 +4,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::{
     Services,
+    actors::ActorState,
     alerts::{Alert, AlertAction, AlertApi, AlertOrder, AlertQuery, Alerts},
     audit::Author,
     configuration::{self, Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, Replay, Replayed},
     devices::{Deleted, Device, DeviceApi, DeviceQuery},
     ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
-    journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi},
+    journal::{Budget, BudgetChange, DroppedRecords, Journal, JournalApi, Restart},
     notifications::NewAlert,
     overview::{Activity, Health, StatusApi, Topic},
     queries::QueryApi,
@@ -361,6 +362,10 @@ impl JournalApi for MemoryBackend {
         Err(ApiError::Unavailable)
     }
 
+    async fn restarts(&self) -> Result<Vec<Restart>, ApiError> {
+        Ok(Vec::new())
+    }
+
     async fn drop_ranges(&self, limit: usize) -> Result<Vec<DroppedRecords>, ApiError> {
         self.called(format!("drops {limit}"));
         Ok(vec![])
@@ -385,6 +390,10 @@ impl StatusApi for MemoryBackend {
 
     async fn activity(&self) -> Result<Activity, ApiError> {
         Ok(Activity::default())
+    }
+
+    fn actors(&self) -> Vec<ActorState> {
+        Vec::new()
     }
 
     fn metrics(&self) -> String {

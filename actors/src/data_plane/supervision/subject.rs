@@ -9,17 +9,18 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use millpond_core::time::Span;
 use millpond_env::Boxed;
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{Branch, Child, Run, Scope, Supervisor};
+use super::{
+    Actor, Address, Branch, Child, Handled, Run, Scope, Supervisor,
+    tree::{Count, Ticket},
+};
 
 #[boxed_async]
 pub trait Subject: Send + 'static {
@@ -31,13 +32,14 @@ pub trait Subject: Send + 'static {
 
 /// The address of a subject's actor. Jobs wait in it until the actor has started.
 pub struct Mailbox<S> {
-    jobs: mpsc::UnboundedSender<Job<S>>,
+    jobs: mpsc::UnboundedSender<(Job<S>, Ticket)>,
+    waiting: Count,
     wake: Arc<Notify>,
 }
 
 /// The actor's end of a [`Mailbox`].
 pub struct Inbox<S> {
-    jobs: mpsc::UnboundedReceiver<Job<S>>,
+    jobs: mpsc::UnboundedReceiver<(Job<S>, Ticket)>,
     mailbox: Mailbox<S>,
 }
 
@@ -70,8 +72,9 @@ impl Supervisor {
         inbox: Inbox<S>,
         subject: S,
     ) {
+        let waiting = inbox.mailbox.waiting.clone();
         let served: Box<dyn Serve> = Box::new(Served { subject, inbox });
-        self.spawn(branch, name, stop, Server(Arc::new(served.into())));
+        *self.spawn(branch, name, stop, Server(Arc::new(served.into()))).vitals.jobs.lock() = waiting;
     }
 
     /// The same for a struct that only changes by jobs.
@@ -93,7 +96,7 @@ impl Supervisor {
 impl<S> Mailbox<S> {
     /// Does not wait for the job.
     pub fn tell(&self, job: impl FnOnce(&mut S) + Send + 'static) {
-        let _ = self.jobs.send(Job::Change(Box::new(job)));
+        let _ = self.jobs.send((Job::Change(Box::new(job)), self.waiting.ticket()));
     }
 
     /// # Errors
@@ -122,7 +125,7 @@ impl<S> Mailbox<S> {
 
     /// The same without waiting for the job.
     pub fn start(&self, job: impl for<'a> FnOnce(&'a mut S) -> Boxed<'a, ()> + Send + 'static) {
-        let _ = self.jobs.send(Job::Work(Box::new(job)));
+        let _ = self.jobs.send((Job::Work(Box::new(job)), self.waiting.ticket()));
     }
 
     /// Ends the present pause between two ticks, or the next one.
@@ -186,13 +189,13 @@ impl<T: Send + Sync + 'static> Subject for Published<T> {}
 impl<S> Default for Inbox<S> {
     fn default() -> Inbox<S> {
         let (sender, jobs) = mpsc::unbounded_channel();
-        Inbox { jobs, mailbox: Mailbox { jobs: sender, wake: Arc::default() } }
+        Inbox { jobs, mailbox: Mailbox { jobs: sender, waiting: Count::default(), wake: Arc::default() } }
     }
 }
 
 impl<S> Clone for Mailbox<S> {
     fn clone(&self) -> Self {
-        Mailbox { jobs: self.jobs.clone(), wake: self.wake.clone() }
+        Mailbox { jobs: self.jobs.clone(), waiting: self.waiting.clone(), wake: self.wake.clone() }
     }
 }
 
@@ -236,7 +239,7 @@ impl<S: Subject> Serve for Served<S> {
             scope.turn().await;
             let pause = subject.tick().await;
             for _ in 0..jobs.len() {
-                let Ok(job) = jobs.try_recv() else { break };
+                let Ok((job, _)) = jobs.try_recv() else { break };
                 job.run(subject).await;
             }
             if pause == Some(Span::ZERO) {
@@ -249,7 +252,7 @@ impl<S: Subject> Serve for Served<S> {
                     biased;
                     () = &mut timer => break,
                     () = mailbox.wake.notified() => break,
-                    Some(job) = jobs.recv() => job.run(subject).await,
+                    Some((job, _)) = jobs.recv() => job.run(subject).await,
                 }
                 scope.turn().await;
             }
@@ -260,17 +263,16 @@ impl<S: Subject> Serve for Served<S> {
 #[derive(Clone)]
 struct Server(Arc<tokio::sync::Mutex<Box<dyn Serve>>>);
 
-#[async_trait]
 impl Actor for Server {
     type Msg = ();
     type State = Scope;
     type Arguments = Run;
 
-    async fn pre_start(&self, me: ActorRef<()>, run: Run) -> Result<Scope, ActorProcessingErr> {
+    async fn pre_start(&self, me: &Address<()>, run: Run) -> Handled<Scope> {
         Ok(run.enter(me.get_cell()))
     }
 
-    async fn post_start(&self, _: ActorRef<()>, scope: &mut Scope) -> Result<(), ActorProcessingErr> {
+    async fn post_start(&self, _: &Address<()>, scope: &mut Scope) -> Handled {
         self.0.lock().await.serve(scope).await;
         Ok(())
     }

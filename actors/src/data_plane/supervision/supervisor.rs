@@ -19,12 +19,15 @@ use millpond_env::{Env, Spawner, StdRng};
 use millpond_macros::boxed_async;
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
-use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, Message, SupervisionEvent};
+use ractor::{ActorCell, ActorRef, ActorRuntime, Message, SupervisionEvent};
 use rand::RngExt;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::Branch;
+use super::{
+    Actor, Address, Branch, Handled, Tree, Vitals,
+    actor::{self, Letter, message_of},
+};
 use crate::monitoring::health::HealthState;
 
 /// The reason with which a child stops when its work is done for good.
@@ -40,6 +43,7 @@ pub trait Child: Actor<Arguments = Run> + Clone {
 /// Restarts children after growing pauses, counts their panics, and names them in health. One per node; cheap to clone.
 #[derive(Clone)]
 pub struct Supervisor {
+    pub tree: Tree,
     env: Env,
     health: Arc<HealthState>,
     panics: IntCounterVec,
@@ -48,15 +52,22 @@ pub struct Supervisor {
 
 impl Supervisor {
     pub(crate) fn new(env: Env, health: Arc<HealthState>, panics: IntCounterVec) -> Supervisor {
-        Supervisor { jitter: Arc::new(Mutex::new(env.rng("supervisor"))), env, health, panics }
+        Supervisor {
+            tree: Tree::new(env.clone()),
+            jitter: Arc::new(Mutex::new(env.rng("supervisor"))),
+            env,
+            health,
+            panics,
+        }
     }
 
     /// Runs a child until `stop` is cancelled.
     ///
     /// # Panics
     /// Never: ractor refuses only an actor whose name is taken, and these have none.
-    pub fn spawn<C: Child>(&self, branch: Branch, name: &str, stop: &CancellationToken, child: C) -> ActorRef<C::Msg> {
-        let parent = Parent { supervisor: self.clone(), branch, name: name.to_owned(), child };
+    pub fn spawn<C: Child>(&self, branch: Branch, name: &str, stop: &CancellationToken, child: C) -> Address<C::Msg> {
+        let vitals = self.tree.place(&Supervisor::path(branch, name));
+        let parent = Parent { supervisor: self.clone(), branch, name: name.to_owned(), vitals: vitals.clone(), child };
         let (parent, _) = ActorRuntime::spawn_instant(None, parent, ()).expect("an actor without a name starts");
         let supervisor = self.clone();
         let name = name.to_owned();
@@ -67,7 +78,12 @@ impl Supervisor {
             cell.kill();
             supervisor.works(branch, &name);
         });
-        parent
+        Address { actor: parent, vitals }
+    }
+
+    /// The place of a child in the tree.
+    pub fn path(branch: Branch, name: &str) -> [&str; 3] {
+        ["supervisor", branch.name(), name]
     }
 
     /// Runs an actor that gets no messages, until it returns or `stop` is cancelled. The result resolves when the work has
@@ -111,29 +127,30 @@ struct Parent<C> {
     supervisor: Supervisor,
     branch: Branch,
     name: String,
+    vitals: Arc<Vitals>,
     child: C,
 }
 
 struct Running<M> {
-    child: ActorRef<M>,
+    child: Address<M>,
     /// The message of a panic in one of its tasks.
     task_failure: Arc<Mutex<Option<String>>>,
 }
 
 impl<C: Child> Parent<C> {
-    async fn start(&self, me: &ActorRef<C::Msg>) -> Running<C::Msg> {
+    async fn start(&self, me: &ActorCell) -> Running<C::Msg> {
         loop {
             let task_failure = Arc::<Mutex<Option<String>>>::default();
             let run = Run { env: self.supervisor.env.clone(), branch: self.branch, task_failure: task_failure.clone() };
-            match me.spawn_linked(None, self.child.clone(), run).await {
-                Ok((child, _)) => return Running { child, task_failure },
+            match actor::spawn(self.vitals.clone(), Some(me.clone()), self.child.clone(), run).await {
+                Ok(child) => return Running { child, task_failure },
                 Err(error) => self.pause(&error.to_string()).await,
             }
         }
     }
 
     async fn pause(&self, why: &str) {
-        let Parent { supervisor, branch, name, child } = self;
+        let Parent { supervisor, branch, name, child, .. } = self;
         tracing::error!(branch = branch.name(), name, why, "actor failed; restarting it");
         supervisor.panics.with_label_values(&[branch.name()]).inc();
         let pause = supervisor.failed(*branch, name, true);
@@ -143,31 +160,26 @@ impl<C: Child> Parent<C> {
 }
 
 #[async_trait]
-impl<C: Child> Actor for Parent<C> {
-    type Msg = C::Msg;
+impl<C: Child> ractor::Actor for Parent<C> {
+    type Msg = Letter<C::Msg>;
     type State = Running<C::Msg>;
     type Arguments = ();
 
-    async fn pre_start(&self, me: ActorRef<C::Msg>, (): ()) -> Result<Self::State, ActorProcessingErr> {
+    async fn pre_start(&self, me: ActorRef<Self::Msg>, (): ()) -> Handled<Self::State> {
         Ok(self.start(&me).await)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<C::Msg>,
-        message: C::Msg,
-        running: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        let _ = running.child.send_message(message);
+    async fn handle(&self, _: ActorRef<Self::Msg>, letter: Self::Msg, running: &mut Self::State) -> Handled {
+        let _ = running.child.actor.cast(letter);
         Ok(())
     }
 
     async fn handle_supervisor_evt(
         &self,
-        me: ActorRef<C::Msg>,
+        me: ActorRef<Self::Msg>,
         event: SupervisionEvent,
         running: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> Handled {
         let why = match event {
             SupervisionEvent::ActorTerminated(_, _, Some(reason)) if reason == DONE => {
                 me.stop(None);
@@ -175,7 +187,9 @@ impl<C: Child> Actor for Parent<C> {
             }
             SupervisionEvent::ActorTerminated(_, state, reason) => {
                 drop(state);
-                running.task_failure.lock().take().or(reason).unwrap_or_default()
+                let why = running.task_failure.lock().take().or(reason).unwrap_or_default();
+                self.vitals.failed(why.clone());
+                why
             }
             SupervisionEvent::ActorFailed(_, error) => error.to_string(),
             _ => return Ok(()),
@@ -213,7 +227,7 @@ impl Run {
 
 impl Scope {
     /// Sends an actor a message after each `period`, until the run ends.
-    pub fn send_every<M: Message>(&self, period: Span, actor: ActorRef<M>, message: fn() -> M) {
+    pub fn send_every<M: Message>(&self, period: Span, actor: Address<M>, message: fn() -> M) {
         let env = self.env.clone();
         self.env.spawn(async move {
             loop {
@@ -264,8 +278,7 @@ impl Spawner for Tasks {
                 outcome = task => outcome,
             };
             let Err(panic) = outcome else { return };
-            let why = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-            *run.task_failure.lock() = why.map(str::to_owned);
+            *run.task_failure.lock() = Some(message_of(&*panic));
             actor.kill();
         });
     }
@@ -298,17 +311,16 @@ struct Owned {
     _running: oneshot::Sender<()>,
 }
 
-#[async_trait]
 impl Actor for Worker {
     type Msg = ();
     type State = Scope;
     type Arguments = Run;
 
-    async fn pre_start(&self, me: ActorRef<()>, run: Run) -> Result<Scope, ActorProcessingErr> {
+    async fn pre_start(&self, me: &Address<()>, run: Run) -> Handled<Scope> {
         Ok(run.enter(me.get_cell()))
     }
 
-    async fn post_start(&self, me: ActorRef<()>, scope: &mut Scope) -> Result<(), ActorProcessingErr> {
+    async fn post_start(&self, me: &Address<()>, scope: &mut Scope) -> Handled {
         let mut owned = self.0.lock().await;
         with_panic_points(&scope.env, scope.branch, owned.work.run(scope.env.clone())).await;
         me.stop(Some(DONE.to_owned()));
