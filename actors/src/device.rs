@@ -314,6 +314,11 @@ pub fn set_apart(reader: &Reader) -> Result<Vec<(String, DeviceRow)>, ReadError>
     Ok(found)
 }
 
+/// Whether the row of a device says that it is not in quarantine. One that cannot be read says nothing.
+pub fn is_released(reader: &Reader, device: &str) -> Result<bool, ReadError> {
+    Ok(DEVICES.get(reader, device.as_bytes())?.is_some_and(|row| row.quarantined.is_none()))
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

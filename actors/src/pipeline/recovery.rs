@@ -225,6 +225,13 @@ fn inform_gates(recovered: &mut Recovered, reader: &Reader) -> Result<(), ReadEr
         let shard = shard_of(&known.device, recovered.shards.len());
         recovered.shards[shard].gate.learn(&known, Timestamp::from_millis(recovered.hlc.wall_ms()));
     }
+    // A checkpoint may be older than the release of a device.
+    for shard in &mut recovered.shards {
+        let quarantined = shard.gate.devices().filter(|device| device.quarantined);
+        for name in Vec::from_iter(quarantined.map(|device| device.name.to_owned())) {
+            shard.gate.quarantine(&name, !device::is_released(reader, &name)?);
+        }
+    }
     for (name, row) in device::set_apart(reader)? {
         let shard = shard_of(&name, recovered.shards.len());
         let gate = &mut recovered.shards[shard].gate;
