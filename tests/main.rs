@@ -30,6 +30,7 @@ mod notifications;
 mod one_site;
 mod queries;
 mod recorded;
+mod rehearsal;
 mod replay;
 mod rights;
 mod same_answers;

@@ -28,6 +28,7 @@
 //! | `nobody_impersonates` | records in replicas; records in the journals of their claimed origins |
 //! | `twin_never_lost` | acknowledged changes of twins, devices and rules; the tables of a site's nodes |
 //! | `one_answer` | what the machines of plants have published; the responses at every place, and each other |
+//! | `assertions_hold` | the answers to a scenario's questions; what it expects, or the same run without faults |
 //! | `level_holds` | confirmations of an upgrade; the format levels that nodes report |
 //! | `keeps_to_terms` | replicas of another site's records; its journals and its sharing policy |
 //!
@@ -47,6 +48,7 @@
 //! has touched ([`faults`]). Standard deviations, quantiles, and session windows by type or node are not compared.
 
 mod alerts_once;
+mod assertions;
 mod bits;
 mod calm;
 mod clocks_are_judged;
@@ -64,10 +66,12 @@ mod letters;
 mod losses_are_told;
 mod messages_arrive;
 mod model;
+mod modelled;
 mod names;
 mod nothing_lost;
 mod nothing_twice;
 mod one_answer;
+mod oracle;
 mod outages;
 mod panes;
 mod panes_agree;
@@ -91,6 +95,7 @@ use crate::{
 };
 pub use expected::store_failures;
 use journal::Journal;
+pub use modelled::{checkable, unjudged};
 use panes::Panes;
 pub use places::places_of;
 use tally::Findings;
@@ -169,6 +174,8 @@ pub fn check(evidence: &Evidence) -> (Verdicts, JournalCounts) {
         said.finish(&mut verdicts);
     }
     cloud::check(evidence, &mut found, &mut verdicts);
+    oracle::check(evidence, &mut verdicts);
+    assertions::check(evidence, &mut verdicts);
     verdicts.broken.extend(expected::check(evidence, &found));
     (verdicts, found)
 }
@@ -252,6 +259,7 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
                 | Promise::InstructionsArrive
                 | Promise::CanaryFirst
                 | Promise::UpdatesAreSafe
+                | Promise::AssertionsHold
                 | Promise::Recovers,
                 Ok(_),
             ) => {}

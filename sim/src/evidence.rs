@@ -15,10 +15,12 @@ use millpond_node::config::Config;
 use millpond_store::{Reader, ReplicaStore, Store};
 
 use crate::{
+    asking::Response,
+    oracle::Answer,
     rehearsal::authority,
     scenario::{Fault, Injection, Scenario},
     witness::Witness,
-    world::{bucket::StoreStats, clock::EPOCH, core::Instant, disk::DiskStats, net::NetStats, trace::Divergence},
+    world::{bucket::StoreStats, clock::epoch, core::Instant, disk::DiskStats, net::NetStats, trace::Divergence},
 };
 
 /// One sequence of records: that of a node between two losses of its data.
@@ -39,6 +41,10 @@ pub struct Evidence {
     pub divergence: Option<Divergence>,
     /// `None`: the scenario has no `recovers_within`.
     pub recovery: Option<Recovery>,
+    /// The answers to the assertions in the same run without faults, if these are needed.
+    pub without_faults: Option<BTreeMap<(usize, String), Response>>,
+    /// The answers of the oracle's unfailing node, by the first node of each site.
+    pub unfailing: BTreeMap<String, Vec<Answer>>,
 }
 
 /// The state of the nodes when everything worked again after the faults, or when the time for that was over.
@@ -173,7 +179,7 @@ impl NodeEvidence {
 
     /// Converts a reading of its wall clock to true ms since 1970. Drift is ignored.
     pub fn true_ms(&self, wall_ms: i64) -> i64 {
-        let began = |at: Instant| EPOCH.as_millis() + (at.0 / 1_000_000) as i64;
+        let began = |at: Instant| epoch().as_millis() + (at.0 / 1_000_000) as i64;
         let mut said = self.clock_errors.iter().rev().map(|(at, error)| (*at, wall_ms - error / 1_000_000));
         said.clone().find(|(at, ms)| *ms >= began(*at)).or_else(|| said.next_back()).map_or(wall_ms, |(_, ms)| ms)
     }
@@ -218,7 +224,7 @@ impl Evidence {
 
     /// The node may have deleted events up to this time for their age.
     pub fn aged_until(&self, node: &NodeEvidence) -> Timestamp {
-        let end = EPOCH.saturating_add(Span(self.ended.1.0 as i64));
+        let end = epoch().saturating_add(Span(self.ended.1.0 as i64));
         end.saturating_sub(node.config.retention.raw_max_age())
     }
 

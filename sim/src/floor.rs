@@ -5,6 +5,7 @@
 
 pub(crate) mod analyst;
 mod census;
+mod clerk;
 mod commander;
 mod corrector;
 mod firmware;
@@ -20,6 +21,7 @@ mod probe;
 mod profile;
 mod reader;
 mod receiver;
+mod replay;
 mod rollout;
 mod steering;
 mod subscriber;
@@ -46,7 +48,6 @@ pub use self::{
     subscriber::{chat_topic, client_id},
 };
 use crate::{
-    fleet::Reading,
     promise::Promise,
     scenario::{FleetSpec, NodeSpec, Scenario},
     witness::Witness,
@@ -120,11 +121,22 @@ struct Queue {
     storm: Notify,
 }
 
-/// A reading with the witness's number of its device, or a malformed payload.
+/// A reading, or a malformed payload.
 #[derive(Clone, Debug)]
 enum Item {
-    Reading { device: u32, reading: Reading },
-    Malformed { topic: String, payload: Vec<u8> },
+    Reading {
+        /// The witness's number of its device.
+        device: u32,
+        /// The position of that device in its fleet.
+        machine: usize,
+        seq: u64,
+        /// Of its JSON object, without the name of the device.
+        members: String,
+    },
+    Malformed {
+        topic: String,
+        payload: Vec<u8>,
+    },
 }
 
 impl Floor {
@@ -138,7 +150,7 @@ impl Floor {
                 .cloned()
                 .collect();
             if !to.is_empty() {
-                self.start_fleet(env, fleet, &to, seed);
+                self.start_fleet(env, scenario, fleet, &to, seed);
             }
         }
         plant::start(env, self, scenario, addresses, seed);
@@ -247,7 +259,7 @@ impl Floor {
                 .map(|(node, site)| (node.to_owned(), addresses.config.cloud.site(site).tenant))
                 .collect();
             // Devices with a configured device type have other metrics.
-            let plain = scenario.fleets.iter().filter(|fleet| fleet.device_type.is_none());
+            let plain = scenario.fleets.iter().filter(|fleet| fleet.device_type.is_none() && fleet.events.is_none());
             let plain: BTreeSet<String> = plain.map(|fleet| fleet.name.clone()).collect();
             let tenant_of = move |node: &str, fleet: &str| tenants.get(node).filter(|_| plain.contains(fleet)).cloned();
             env.spawn(census::count(env.clone(), self.clone(), (spec.name.clone(), addresses), tenant_of));
@@ -269,9 +281,10 @@ impl Floor {
         for (node, addresses) in addresses {
             env.spawn(probe::ask(env.clone(), self.clone(), node.clone(), addresses.clone(), scenario.watch));
         }
+        clerk::start(env, self, scenario, addresses);
     }
 
-    fn start_fleet(&self, env: &Env, spec: &FleetSpec, addresses: &[NodeAddresses], seed: u64) {
+    fn start_fleet(&self, env: &Env, scenario: &Scenario, spec: &FleetSpec, addresses: &[NodeAddresses], seed: u64) {
         let lines = if spec.connections == 0 { spec.devices } else { spec.connections.min(spec.devices) };
         let queues: Vec<Arc<Queue>> = (0..lines).map(|_| Arc::default()).collect();
         for (number, queue) in queues.iter().enumerate() {
@@ -282,6 +295,7 @@ impl Floor {
                 addresses: addresses.to_vec(),
                 number,
                 queue: queue.clone(),
+                tells_oracle: scenario.oracle,
             };
             env.spawn(line.run());
         }
@@ -290,7 +304,15 @@ impl Floor {
         }
         let controls = Arc::new(Controls { lines: queues, ..Controls::default() });
         self.shared.lock().fleets.insert(spec.name.clone(), controls.clone());
-        env.spawn(supply::supply(env.clone(), self.clone(), spec.clone(), addresses[0].config.clone(), seed, controls));
+        let (floor, spec, config) = (self.clone(), spec.clone(), addresses[0].config.clone());
+        match spec.events.clone() {
+            Some(recording) => {
+                let judged = supply::judged(&config).into_iter().map(str::to_owned).collect();
+                let replay = replay::Replay { env: env.clone(), floor, spec, judged, controls };
+                env.spawn(replay.run(recording, scenario.duration));
+            }
+            None => env.spawn(supply::supply(env.clone(), floor, spec, config, seed, controls)),
+        }
     }
 
     /// Starts a receiver of notifications on a host of its own.
@@ -424,6 +446,13 @@ impl Controls {
     fn set(&self, change: impl FnOnce(&mut FleetState)) {
         change(&mut self.state.lock());
         self.changed.notify_one();
+    }
+}
+
+impl Queue {
+    fn push(&self, item: Item) {
+        self.waiting.lock().push_back(item);
+        self.more.notify_one();
     }
 }
 

@@ -7,6 +7,7 @@
 //!                 └─ floor: devices, receivers, and what they saw (witness)
 //! ```
 
+pub mod asking;
 pub mod checks;
 pub mod company;
 pub mod evidence;
@@ -14,8 +15,11 @@ pub mod excuse;
 pub mod fleet;
 pub mod floor;
 pub mod follow;
+pub mod omissions;
+pub mod oracle;
 pub mod outage;
 pub mod promise;
+pub mod recording;
 pub mod rehearsal;
 pub mod report;
 pub mod scenario;

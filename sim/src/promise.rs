@@ -62,6 +62,7 @@ pub enum Promise {
     ClocksAreJudged,
     LossesAreTold,
     UpdatesAreSafe,
+    AssertionsHold,
 }
 
 impl Promise {
@@ -223,7 +224,8 @@ impl Promise {
                  and then its end under one id each; a device that keeps sending raises no silence; each accepted \
                  command reaches its device, but not after its answer was acknowledged, and all nodes know that answer; \
                  a device that moves to a node which reaches fewer than half of the site may get a second alert, or a \
-                 command again"
+                 command again. With `oracle`, every reading route answers at each node, other site and cloud as that \
+                 one node does, or warns"
             }
             Promise::StatusIsTrue => {
                 "at the end, the retained status of each machine of a `[[presence]]` is the same at all nodes: its own \
@@ -255,6 +257,7 @@ impl Promise {
                 "the events that a node has deleted before their age, and the items that its sinks have lost, are in its \
                  record of losses; `messages_arrive` requires the same of the messages that a small queue has dropped"
             }
+            Promise::AssertionsHold => "each `[[assert]]` gets the answer that it expects, at each of its nodes",
             Promise::NoSilentGaps => {
                 "each response to a `[[reader]]` has all readings that were acknowledged before its query, or is an \
                  error, or has `warnings`; a minute after the last fault it is neither"

@@ -4,6 +4,7 @@
 //! A rehearsal advances by [`step`](Rehearsal::step), so that it can be watched, stopped at any point and shown. Its
 //! behavior is a function of plan, seed and list of faults.
 
+mod again;
 mod agenda;
 mod clones;
 mod damage;
@@ -29,6 +30,7 @@ use self::agenda::{Agenda, Todo};
 use crate::{
     evidence::{Evidence, JournalId, LakeEvidence, NodeEvidence, OtherSiteReplica, Recovery, ReplicaEvidence, Sample},
     floor::{Floor, NodeAddresses, plant},
+    omissions::{self, with_simulated_connectors},
     report::{self, Report},
     scenario::{Fault, Injection, NodeSpec, Scenario, TrustSpec, UpdateSpec, timeline},
     site::{Launcher, Node, Phase},
@@ -36,6 +38,7 @@ use crate::{
     world::{
         HostSpec, World,
         bucket::{self, Bucket},
+        clock,
         core::{HostId, Instant},
         disk::{Backup, Disk, DiskSpec},
         mishap::{self, Panic},
@@ -113,6 +116,8 @@ impl Rehearsal {
             plan.scenario.settle =
                 plan.scenario.leap.map_or(once, |leap| once + recovery::AWAY_BEFORE_LEAP + leap + once);
         }
+        plan.scenario.promises = crate::checks::checkable(&plan.scenario, &plan.configs);
+        clock::set_epoch(plan.scenario.epoch());
         let panics = mishap::Watch::begin();
         let scenario = &plan.scenario;
         let mut world = World::new(options.seed, scenario.yields);
@@ -405,13 +410,18 @@ impl Rehearsal {
         }
     }
 
-    /// Ends the run now, collects the evidence and checks it.
-    pub fn finish(mut self) -> Outcome {
+    fn power_off_all(&mut self) {
         let now = self.world.now();
         for node in &mut self.nodes {
             self.world.kill(node.host);
             node.gone(now);
         }
+    }
+
+    /// Ends the run now, collects the evidence and checks it.
+    pub fn finish(mut self) -> Outcome {
+        let now = self.world.now();
+        self.power_off_all();
         let injections = [self.injections.clone(), self.pauses_of_leap(), self.partitions_of_leap()].concat();
         let net = self.world.network().stats();
         let panics: Vec<Panic> = self.panics.seen();
@@ -452,7 +462,7 @@ impl Rehearsal {
                 last_metrics: node.last_metrics,
             }
         });
-        let evidence = Evidence {
+        let mut evidence = Evidence {
             nodes: nodes.collect(),
             scenario: self.plan.scenario.clone(),
             seed: self.seed,
@@ -462,8 +472,13 @@ impl Rehearsal {
             ended: (self.measured_until, now),
             divergence,
             recovery: self.recovery.take(),
+            without_faults: None,
+            unfailing: BTreeMap::new(),
         };
-        let report = report::of(&evidence, report::Run { hash, noted, happened: self.world.core().happened(), panics });
+        evidence.without_faults = again::without_faults(&self.plan, &evidence);
+        evidence.unfailing = again::unfailing(&self.plan, &evidence);
+        let (happened, omissions) = (self.world.core().happened(), omissions::of(&self.plan));
+        let report = report::of(&evidence, report::Run { hash, noted, happened, panics, omissions });
         Outcome { report, evidence }
     }
 }
@@ -545,16 +560,6 @@ fn address(host: u8) -> IpAddr {
 /// A factory network without faults.
 fn calm() -> LinkSpec {
     LinkSpec { latency: (Span(150_000), Span(900_000)), ..LinkSpec::default() }
-}
-
-/// Keeps the HTTP sources and the sinks whose address is that of a receiver. The simulation has no other systems.
-fn with_simulated_connectors(mut config: Config, receivers: &[String]) -> Config {
-    let is_simulated = |url: &str| receivers.iter().any(|host| url.starts_with(&format!("http://{host}/")));
-    let polled = std::mem::take(&mut config.sources).http;
-    config.sources.http = polled.into_iter().filter(|source| is_simulated(&source.url)).collect();
-    config.sinks.retain(|sink| is_simulated(&sink.target));
-    (config.cloud.sinks, config.cloud.iceberg) = Default::default();
-    config
 }
 
 /// The replicas in a folder of a host's disk.

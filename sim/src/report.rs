@@ -27,6 +27,12 @@ pub struct Report {
     pub broken: Vec<Broken>,
     #[serde(default)]
     pub trials: BTreeMap<Promise, Trial>,
+    /// By name: how many answers have shown a [known finding](crate::oracle::known).
+    #[serde(default)]
+    pub known: BTreeMap<String, u64>,
+    /// What was not simulated or not judged, and the requests that were refused.
+    #[serde(default)]
+    pub omissions: Vec<String>,
     /// Length of the run in simulated nanoseconds.
     pub simulated_ns: u64,
     /// The number of events in the simulated world, and in the trace.
@@ -114,6 +120,7 @@ pub struct Run {
     pub noted: u64,
     pub happened: u64,
     pub panics: Vec<Panic>,
+    pub omissions: Vec<String>,
 }
 
 impl Report {
@@ -146,7 +153,7 @@ impl Report {
 
 /// Checks the promises and counts.
 pub fn of(evidence: &Evidence, run: Run) -> Report {
-    let (Verdicts { mut broken, trials }, found) = checks::check(evidence);
+    let (Verdicts { mut broken, trials, known }, found) = checks::check(evidence);
     for panic in run.panics.iter().take(3) {
         let place = ours(&panic.backtrace);
         broken.push(Broken::of_run("", format!("{}\n{place}", panic.message)));
@@ -167,6 +174,7 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         *faults.entry(injection.fault.name().to_owned()).or_default() += 1;
     }
     let witness = &evidence.witness;
+    let refused = witness.refused_requests.iter().map(|request| format!("a request had no effect: {request}"));
     Report {
         scenario: evidence.scenario.name.clone(),
         about: evidence.scenario.about.clone(),
@@ -175,6 +183,8 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         promises: evidence.scenario.promises.clone(),
         broken,
         trials,
+        known,
+        omissions: run.omissions.into_iter().chain(refused).collect(),
         simulated_ns: evidence.ended.1.0,
         happened: run.happened,
         noted: run.noted,

@@ -5,6 +5,7 @@ mod firmware;
 mod operator;
 mod plant;
 mod presence;
+mod question;
 mod range;
 mod reader;
 mod rollout;
@@ -14,10 +15,13 @@ mod timeline;
 mod trust;
 mod update;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use millpond_cluster::rehearsal::Dialect;
-use millpond_core::{budget::BudgetSpec, time::Span};
+use millpond_core::{
+    budget::BudgetSpec,
+    time::{Span, Timestamp},
+};
 use serde::{Deserialize, Serialize};
 
 pub use fault::{Fault, Scheduled, Way, When};
@@ -25,6 +29,7 @@ pub use firmware::FirmwareSpec;
 pub use operator::{OperatorSpec, What};
 pub use plant::PlantSpec;
 pub use presence::PresenceSpec;
+pub use question::{AssertSpec, RequestSpec};
 pub use range::Range;
 pub use reader::ReaderSpec;
 pub use rollout::{Ends, RolloutSpec};
@@ -34,7 +39,10 @@ pub use timeline::{Injection, timeline};
 pub use trust::TrustSpec;
 pub use update::{NewProgram, UpdateSpec};
 
-use crate::promise::Promise;
+use crate::{oracle::Script, promise::Promise, recording::Recording};
+
+/// A run begins this long before its recordings, so that its nodes have started.
+const LEAD: Span = Span::from_secs(10);
 
 /// The definition of a rehearsal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,7 +52,11 @@ pub struct Scenario {
     pub name: String,
     /// One sentence for `sim list`.
     pub about: String,
-    /// How long the devices measure and faults happen.
+    /// The true time at which the run begins, in RFC 3339. Default: shortly before its recordings, or a fixed Friday.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<String>,
+    /// How long the devices measure and faults happen. Default: until its recordings end.
+    #[serde(default)]
     pub duration: Span,
     /// Length of a run in a search, where many short runs find more than a few long ones. Default: `duration`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,6 +107,16 @@ pub struct Scenario {
     /// Faults, each with its own schedule.
     #[serde(rename = "fault", default)]
     pub faults: Vec<Scheduled>,
+    #[serde(rename = "request", default, skip_serializing_if = "Vec::is_empty")]
+    pub requests: Vec<RequestSpec>,
+    #[serde(rename = "assert", default, skip_serializing_if = "Vec::is_empty")]
+    pub assertions: Vec<AssertSpec>,
+    /// `like_one_node` also compares all answers with those of the [oracle](crate::oracle). Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub oracle: bool,
+    /// Set in the run of the oracle's unfailing node.
+    #[serde(skip)]
+    pub script: Option<Arc<Script>>,
     /// The promises that are checked. Default: all.
     #[serde(default = "Promise::all")]
     pub promises: Vec<Promise>,
@@ -209,7 +231,18 @@ pub struct FleetSpec {
     /// Name for faults, and first part of the names of its devices when it is not `floor`. Default: `floor`.
     #[serde(default = "default_fleet")]
     pub name: String,
+    /// Default: the first node.
+    #[serde(default)]
     pub node: String,
+    /// A file with the events that it sends, relative to the scenario's file. Default: its machines are generated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recording: Option<PathBuf>,
+    /// Options of `millpond import` that say how a table is read. Default: none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read_as: Vec<String>,
+    /// The content of `recording`; see [`Scenario::with_recordings`].
+    #[serde(skip)]
+    pub events: Option<Arc<Recording>>,
     /// Fallback nodes for its connections when their own node is unreachable, in this order. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
@@ -219,7 +252,12 @@ pub struct FleetSpec {
     /// Devices send pings, and end a connection on which the node is silent for half a minute. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_alive: bool,
+    /// The number of generated machines.
+    #[serde(default)]
     pub devices: u32,
+    /// Texts and booleans are sent only when they change. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub on_change: bool,
     /// Readings have no `seq`. Default: false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unnumbered: bool,
@@ -389,10 +427,59 @@ impl Scenario {
     /// # Errors
     /// What is wrong with it, and where.
     pub fn parse(text: &str) -> Result<Scenario, BadScenario> {
-        let scenario: Scenario =
+        let mut scenario: Scenario =
             millpond_core::toml_text::parse(text).map_err(|error| BadScenario::Unreadable(error.to_string()))?;
+        if let Some(first) = scenario.nodes.first() {
+            let homeless = scenario.fleets.iter_mut().filter(|fleet| fleet.node.is_empty());
+            homeless.for_each(|fleet| fleet.node.clone_from(&first.name));
+        }
         scenario.check()?;
         Ok(scenario)
+    }
+
+    /// Gives each fleet the content of its recording. That sets `start` and `duration`, unless the scenario has them.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn with_recordings<E>(mut self, read: impl Fn(&mut FleetSpec) -> Result<Recording, E>) -> Result<Scenario, E> {
+        for fleet in self.fleets.iter_mut().filter(|fleet| fleet.recording.is_some()) {
+            let recording = read(fleet)?;
+            fleet.devices = recording.devices().len() as u32;
+            fleet.events = Some(recording.into());
+        }
+        let ranges = self.fleets.iter().filter_map(|fleet| Some(fleet.events.as_ref()?.range()));
+        if let Some((first, last)) = ranges.reduce(|all, more| (all.0.min(more.0), all.1.max(more.1))) {
+            let whole_second = Timestamp::from_millis(first.as_millis().div_euclid(1000) * 1000);
+            self.start.get_or_insert_with(|| whole_second.saturating_sub(LEAD).to_string());
+            if self.duration == Span::ZERO {
+                self.duration = Span::from_secs(last.since(self.epoch()).as_millis().max(0) / 1000 + 1);
+            }
+        }
+        Ok(self)
+    }
+
+    /// The true time at which a run begins.
+    pub fn epoch(&self) -> Timestamp {
+        self.start.as_ref().and_then(|text| text.parse().ok()).unwrap_or(crate::world::clock::EPOCH)
+    }
+
+    /// The first node of each site, and each node without a site. Clouds are left out.
+    pub fn first_nodes(&self) -> impl Iterator<Item = &NodeSpec> {
+        let is_first = |node: &&NodeSpec| self.mates(node).next().is_some_and(|first| first.name == node.name);
+        self.nodes.iter().filter(|node| !node.cloud).filter(is_first)
+    }
+
+    /// A node and its peers, in the order of the scenario.
+    pub fn mates<'a>(&'a self, node: &'a NodeSpec) -> impl Iterator<Item = &'a NodeSpec> {
+        self.nodes.iter().filter(move |other| other.name == node.name || node.site.is_some() && other.site == node.site)
+    }
+
+    /// The nodes that a request or an assertion names, or else the first node and its peers.
+    pub fn asked<'a>(&'a self, named: &'a [String]) -> Vec<&'a str> {
+        match named {
+            [] => self.mates(&self.nodes[0]).map(|node| node.name.as_str()).collect(),
+            named => named.iter().map(String::as_str).collect(),
+        }
     }
 
     /// The scenario as a search runs it: shorter, and without expectations that only the full length can meet.
@@ -421,6 +508,8 @@ impl Scenario {
         }
         let known = |name: &str| self.nodes.iter().any(|node| node.name == name);
         self.check_clouds()?;
+        self.check_recordings()?;
+        self.check_questions()?;
         for (at, node) in self.nodes.iter().enumerate() {
             for (of, trust) in node.trusts.iter().enumerate() {
                 let is_of_it = |name: &&String| {
@@ -540,6 +629,58 @@ impl Scenario {
             {
                 return wrong(format!("fault[{at}].fleet"), format!("there is no fleet `{fleet}`"));
             }
+        }
+        Ok(())
+    }
+
+    fn check_recordings(&self) -> Result<(), BadScenario> {
+        let wrong = |place: String, message: &str| Err(BadScenario::Wrong { place, message: message.to_owned() });
+        if self.start.as_ref().is_some_and(|text| text.parse::<Timestamp>().is_err()) {
+            return wrong("start".to_owned(), "must be a time in quotes, such as \"2026-11-17T06:00:00Z\"");
+        }
+        if self.duration == Span::ZERO && self.fleets.iter().all(|fleet| fleet.recording.is_none()) {
+            return wrong("duration".to_owned(), "it is required unless a fleet has a `recording`");
+        }
+        for (at, fleet) in self.fleets.iter().enumerate() {
+            let is_generated = fleet.device_type.is_some()
+                || fleet.on_change
+                || fleet.dirt > 0.0
+                || !fleet.breaks.is_empty()
+                || fleet.mischief != MischiefSettings::default();
+            if fleet.recording.is_none() && fleet.devices == 0 {
+                return wrong(format!("fleet[{at}]"), "it needs `devices` or a `recording`");
+            }
+            if fleet.recording.is_some() && is_generated {
+                let message = "`device_type`, `on_change`, `dirt`, `breaks` and `mischief` are for generated machines";
+                return wrong(format!("fleet[{at}].recording"), message);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_questions(&self) -> Result<(), BadScenario> {
+        let wrong = |place: String, message: String| Err(BadScenario::Wrong { place, message });
+        let unknown = |names: &[String]| {
+            let name = names.iter().find(|name| !self.nodes.iter().any(|node| node.name == **name))?;
+            Some(format!("there is no node `{name}`"))
+        };
+        for (at, request) in self.requests.iter().enumerate() {
+            let is_bad = request.question().method_and_path().is_none();
+            let form = is_bad.then(|| "`send` is a method and a path, such as `POST /v1/mutes`".to_owned());
+            if let Some(message) = form.or(unknown(&request.nodes)) {
+                return wrong(format!("request[{at}]"), message);
+            }
+        }
+        for (at, assertion) in self.assertions.iter().enumerate() {
+            if let Some(message) = assertion.problem().map(str::to_owned).or(unknown(&assertion.nodes)) {
+                return wrong(format!("assert[{at}]"), message);
+            }
+        }
+        let commands = self.fleets.iter().any(|fleet| fleet.commands_every.or(fleet.instructions_every).is_some());
+        let clients = self.plants.len() + self.operators.len() + self.rollouts.len() + self.firmware.len();
+        if self.oracle && (commands || clients > 0 || self.update.is_some() || self.leap.is_some()) {
+            let message = "it knows only the input of fleets without commands, and of requests; and it cannot `leap`";
+            return wrong("oracle".to_owned(), message.to_owned());
         }
         Ok(())
     }

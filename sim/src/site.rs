@@ -5,6 +5,8 @@ mod listener;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
+use millpond_actors::supervision::Tree;
+use millpond_api::actors::ActorState;
 use millpond_cloud::Parts;
 use millpond_cluster::{
     identity::{Trusted, save_trusted},
@@ -91,6 +93,7 @@ struct State {
     phase: Phase,
     /// Its metrics.
     registry: Option<Registry>,
+    actors: Option<Tree>,
     in_flight: Option<Arc<dyn Fn() -> usize + Send + Sync>>,
     stop: Option<oneshot::Sender<()>>,
 }
@@ -220,6 +223,11 @@ impl Node {
         self.note_up(false, now);
     }
 
+    /// The supervision tree, without a request to the node. It is empty while the node is down.
+    pub fn actors(&self) -> Vec<ActorState> {
+        self.life.state.lock().actors.as_ref().map(Tree::list).unwrap_or_default()
+    }
+
     /// The current content of `/metrics`, by name with labels, without a request to the node.
     pub fn metrics(&self) -> BTreeMap<String, f64> {
         let (registry, in_flight) = {
@@ -296,6 +304,7 @@ async fn run(env: Env, life: &ProcessState, config: Config, options: Options, pr
         let mut state = life.state.lock();
         state.phase = Phase::Up;
         state.registry = Some(plane.registry.clone());
+        state.actors = Some(plane.supervisor.tree.clone());
         state.in_flight = Some(Arc::new(move || plane.in_flight_bytes()));
         state.stop = Some(stop);
     }

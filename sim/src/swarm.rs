@@ -1,7 +1,7 @@
 //! The scenario `swarm`, which draws a whole plant from its seed: nodes, settings, workloads and faults.
 //!
-//! A seed draws one site under all faults, a [`company`] under the mishaps of its IT, the [`outposts`] of a cloud, or
-//! sites whose nodes get [`updates`].
+//! A seed draws one site under all faults, a [`company`] under the mishaps of its IT, the [`outposts`] of a cloud, a
+//! [`works`] with many features, or sites whose nodes get [`updates`].
 //!
 //! Each seed takes only some of the workloads and faults, each with a rate of its own. That finds more than runs in
 //! which everything happens a little (Groce et al., *Swarm Testing*, 2012).
@@ -12,6 +12,7 @@ mod faults;
 mod outposts;
 mod updates;
 mod workloads;
+pub(crate) mod works;
 
 use millpond_actors::settings::Ack;
 use millpond_core::time::Span;
@@ -73,6 +74,7 @@ pub fn draw(seed: u64, given: Option<Given<'_>>) -> String {
     let keys = match StdRng::from_seed(seed_of(seed, "kind")).random_range(0..100) {
         0..25 if given.is_none() => plant.draw_company(),
         25..40 if given.is_none() => plant.draw_outposts(),
+        40..60 if given.is_none() => plant.draw_works(),
         85..100 if given.is_none() => plant.draw_update(),
         _ => return draw_site(seed, given),
     };
@@ -107,6 +109,9 @@ impl<'a> Plant<'a> {
     fn new(seed: u64, given: Option<Given<'a>>) -> Plant<'a> {
         let mut rng = StdRng::from_seed(seed_of(seed, NAME));
         let nodes = [1, 2, 2, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..10)];
+        // With `ack = "site"`, a site that is too small for its replicas acknowledges nothing.
+        let waits = given.filter(|given| given.config.site.ack == Some(Ack::Site));
+        let nodes = waits.map_or(nodes, |given| nodes.max(given.config.site.replicas as usize + 1).min(NODES.len()));
         let clouds = [0, 0, 0, 1, 2][rng.random_range(0..5)];
         Plant {
             duration_s: rng.random_range(40..=100),

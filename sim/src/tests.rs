@@ -6,6 +6,7 @@ mod connectors;
 mod corrections;
 mod learned;
 mod once;
+mod oracle;
 mod other_sites;
 mod planted;
 mod queries;

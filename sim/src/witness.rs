@@ -16,7 +16,7 @@ use millpond_core::{
     window::{GroupBy, WindowSpec},
 };
 
-use crate::{scenario::What, world::core::Instant};
+use crate::{asking::Response, oracle, scenario::What, world::core::Instant};
 
 /// All observations of one run.
 #[derive(Debug, Default)]
@@ -94,6 +94,11 @@ pub struct Witness {
     pub plants: plant::Plants,
     /// In order of time.
     pub levels: Vec<LevelLook>,
+    /// By `[[assert]]` of the scenario and node.
+    pub asserted: BTreeMap<(usize, String), Response>,
+    /// The `[[request]]`s that a node has refused, each with its response.
+    pub refused_requests: Vec<String>,
+    pub oracle: oracle::Notes,
 }
 
 /// A node was asked for its format level, or to confirm the upgrade.
@@ -139,6 +144,8 @@ pub struct Device {
     pub name: String,
     pub node: String,
     pub fleet: String,
+    /// One of its metrics that is a number.
+    pub metric: Option<String>,
     /// By sequence number - 1.
     pub readings: Vec<Sent>,
 }
@@ -236,6 +243,8 @@ pub struct Sent {
 }
 
 impl Sent {
+    /// The digest of a recorded reading, whose values the node may store in other types.
+    pub const ANY: u64 = 0;
     pub const NEVER: Instant = Instant(u64::MAX);
 
     pub fn is_acked(&self) -> bool {
@@ -429,6 +438,7 @@ impl Witness {
             name: name.to_owned(),
             node: node.to_owned(),
             fleet: fleet.to_owned(),
+            metric: None,
             readings: Vec::new(),
         });
         self.by_name.insert(name.to_owned(), number);

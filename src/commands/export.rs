@@ -103,7 +103,9 @@ pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
     }
     args.end.get_or_insert_with(|| World::client().wall().to_string());
     let mut warnings = Warnings::default();
-    let devices = devices(&args, &mut warnings).await?;
+    let mut devices = devices(&args.remote, args.tenant.clone(), &mut warnings).await?;
+    devices.retain(|device| args.conditions.iter().all(|condition| condition.holds_for(device)));
+    let devices = Vec::from_iter(devices.into_iter().map(|device| Arc::<str>::from(device.device_id)));
     let mut export = match args.format {
         Format::Parquet => Export::parquet(out)?,
         Format::Avro => Export::avro(out)?,
@@ -130,16 +132,20 @@ pub async fn run(mut args: Args) -> anyhow::Result<ExitCode> {
     Ok(exit::OK)
 }
 
-async fn devices(args: &Args, warnings: &mut Warnings) -> anyhow::Result<Vec<Arc<str>>> {
+/// All devices that a node knows.
+pub async fn devices(
+    remote: &Remote,
+    tenant: Option<String>,
+    warnings: &mut Warnings,
+) -> anyhow::Result<Vec<DeviceResponse>> {
     let (mut devices, mut after) = (Vec::new(), None);
     loop {
-        let query = query_string(&[("limit", Some("5000".into())), ("after", after), ("tenant", args.tenant.clone())]);
-        let (page, more) = args.remote.get_with_warnings(&format!("/v1/devices{query}")).await?;
+        let query = query_string(&[("limit", Some("5000".into())), ("after", after), ("tenant", tenant.clone())]);
+        let (page, more) = remote.get_with_warnings(&format!("/v1/devices{query}")).await?;
         warnings.add(more.of_names());
         let page = typed::<Devices>(&page)?.devices;
-        let fits = |device: &&DeviceResponse| args.conditions.iter().all(|condition| condition.holds_for(device));
-        devices.extend(page.iter().filter(fits).map(|device| Arc::from(&*device.device_id)));
         after = page.last().map(|device| device.device_id.clone());
+        devices.extend(page);
         if after.is_none() {
             return Ok(devices);
         }

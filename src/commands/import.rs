@@ -26,6 +26,7 @@ use events::{Event, Survey};
 use indicatif::{ProgressBar, ProgressStyle};
 use known::{Against, Known};
 use millpond_client::{http::HttpError, node::HttpClient};
+use millpond_core::batch::Batch;
 use millpond_payload::tables::{Form, Input, Table};
 use sending::Counts;
 use serde_json::json;
@@ -183,6 +184,30 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     Err(told
         .hint("correct the places listed above and import the file again; the node does not store values twice")
         .into())
+}
+
+/// Reads a table as the command does with these `options`, without a node.
+///
+/// # Errors
+/// When the options are wrong, or any row cannot be read.
+pub fn each_batch(path: &Path, options: &[String], mut each: impl FnMut(&Batch)) -> anyhow::Result<()> {
+    #[derive(clap::Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: Args,
+    }
+    let words = ["import".into(), path.as_os_str().to_owned()].into_iter().chain(options.iter().map(Into::into));
+    let line = <Line as clap::Parser>::try_parse_from(words);
+    let args = line.map_err(|error| UserError::new(format!("`read_as`: {}", error.to_string().trim_end())))?.args;
+    let form = args.form.form();
+    let file = File::survey(path, &args, &form)?;
+    if let Some(problem) = file.survey.unreadable.first.first() {
+        return Err(table_file::told(&file.name, problem.clone()).into());
+    }
+    for events in file.batches(&form)? {
+        sending::batches(&file.survey.metrics, &events?).iter().for_each(&mut each);
+    }
+    Ok(())
 }
 
 /// A file that was read once.

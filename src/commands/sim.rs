@@ -1,10 +1,12 @@
 //! `millpond sim`: a site and its devices in simulated time, under faults, and whether the promises hold.
 
+mod capture;
 mod company;
 mod html;
 mod inspect;
 mod list;
 mod prompt;
+mod recording;
 mod rehearse;
 mod replay;
 mod report;
@@ -30,6 +32,7 @@ pub use self::rehearse::on_thread;
   millpond sim run crash_storm              run one of them, with a random seed
   millpond sim list crash_storm > my.toml   save a scenario to change it
   millpond sim run my.toml --seed 7
+  millpond sim capture DIR --start TIME     make a scenario of what has happened at your site
   millpond sim search --seeds 1..100        run many seeds until one breaks a promise
   millpond sim search swarm                 try plants and faults that are drawn from the seeds
   millpond sim replay TRACE --follow        show what happened to the event or message that went wrong
@@ -43,6 +46,7 @@ pub struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum What {
     List(list::Args),
+    Capture(capture::Args),
     Run(run::Args),
     Search(search::Args),
     Replay(replay::Args),
@@ -54,6 +58,7 @@ enum What {
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.what {
         What::List(args) => list::run(args).await,
+        What::Capture(args) => capture::run(args).await,
         What::Run(args) => run::run(args).await,
         What::Search(args) => search::run(args).await,
         What::Replay(args) => replay::run(args).await,

@@ -1,4 +1,4 @@
-//! Writes the results of queries as Parquet or Avro, with a row for each value.
+//! Writes the results of queries as Parquet or Avro, with a row for each value, and reads such a Parquet file again.
 
 use std::{
     io::{self, Write},
@@ -10,8 +10,10 @@ use parquet::{
     data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type},
     file::{
         properties::WriterProperties,
+        reader::{FileReader, SerializedFileReader},
         writer::{SerializedFileWriter, SerializedRowGroupWriter},
     },
+    record::Field,
     schema::parser::parse_message_type,
 };
 
@@ -97,6 +99,34 @@ impl Export {
             Export::Avro(mut out) => out.flush(),
         }
     }
+}
+
+/// The points of a Parquet file that [`Export`] has written.
+///
+/// # Errors
+/// When it is damaged, or has other columns.
+pub fn read(file: bytes::Bytes) -> io::Result<Vec<Point>> {
+    let mut points = Vec::new();
+    let reader = SerializedFileReader::new(file)?;
+    for row in reader.get_row_iter(None)? {
+        let cells = row?.into_columns();
+        let cell = |wanted: &str| cells.iter().find(|(name, _)| name == wanted).map(|(_, cell)| cell);
+        let text = |name: &str| if let Some(Field::Str(text)) = cell(name) { Some(text.as_str()) } else { None };
+        let (Some(device), Some(metric), Some(Field::TimestampMicros(time_us))) =
+            (text("device"), text("metric"), cell("time"))
+        else {
+            return Err(io::Error::other("it lacks the columns device, metric and time of `millpond export`"));
+        };
+        points.push(Point {
+            device: device.into(),
+            metric: metric.into(),
+            time_us: *time_us,
+            value: if let Some(Field::Double(value)) = cell("value") { Some(*value) } else { None },
+            text: text("text").map(str::to_owned),
+            quality: ["uncertain", "bad"].into_iter().find(|name| text("quality") == Some(name)),
+        });
+    }
+    Ok(points)
 }
 
 fn column<T: DataType>(

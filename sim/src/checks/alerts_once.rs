@@ -23,6 +23,7 @@ pub use self::peers::were_apart;
 use super::{
     faults,
     journal::Journal,
+    modelled,
     tally::{Findings, Tally, at, stamp, true_time},
 };
 use crate::{
@@ -131,7 +132,7 @@ fn deliveries(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said:
     said.tell(&changed, "notifications came again with another content");
     let latest: BTreeMap<&str, &Alert> = journal.alerts.iter().map(|alert| (&*alert.id, alert)).collect();
     let (mut untold, mut stuck) = (Tally::default(), Tally::default());
-    for hook in &node.config.webhooks {
+    for hook in node.config.webhooks.iter().filter(|hook| modelled::gets_all(hook, &node.config, &evidence.scenario)) {
         let Some(receiver) =
             host(&hook.url).filter(|host| evidence.scenario.receivers.iter().any(|known| known == host))
         else {
@@ -245,7 +246,7 @@ fn watched<'a>(node: &'a NodeEvidence, evidence: &Evidence) -> Vec<Watched<'a>> 
     let plant = millpond_core::plant::Plant::new(node.config.plant.clone(), None);
     for fleet in evidence.scenario.fleets.iter().filter(|fleet| fleet.node == node.name) {
         for broken in fleet.breaks.iter().filter(|broken| broken.fault == "bearing_wear") {
-            for rule in &node.config.rules {
+            for rule in node.config.rules.iter().filter(|rule| modelled::is_plain_rule(rule)) {
                 let (Some(above), Some((device, name))) =
                     (vibration_above(&rule.when), device_of(broken, &fleet.name, evidence))
                 else {

@@ -16,7 +16,7 @@ use crate::{
     evidence::{Evidence, NodeEvidence},
     excuse::{Excuse, Excused},
     scenario::Fault,
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 const ACKNOWLEDGED_NS: u64 = 200_000_000;
@@ -68,7 +68,7 @@ fn alerts(reader: &Reader, node: &NodeEvidence, time_ms: fn(&RecordRef<'_>) -> i
     let mut times = BTreeMap::new();
     // `nothing_lost` and `ledger_closes` report what cannot be read.
     let _ = reader.scan(Class::Alert, Seq(1), |row| {
-        let ms = node.true_ms(time_ms(&row)) - EPOCH.as_millis();
+        let ms = node.true_ms(time_ms(&row)) - epoch().as_millis();
         times.insert(row.seq, Instant(ms.max(0) as u64 * 1_000_000));
         ControlFlow::Continue(())
     });

@@ -306,13 +306,15 @@ pub fn sent(witness: &Witness, device: u32, seq: u64) -> Option<&Sent> {
 }
 
 fn is_as_sent(batch: &Batch, row: usize, sent: &Sent, node: &NodeEvidence) -> bool {
-    let is_sent = |name: &str| node.config.plant.computed.iter().all(|computed| computed.metric() != name);
+    let of_types = node.config.device_types.iter().flat_map(|of| &of.computed).map(|computed| computed.metric.as_str());
+    let computed = of_types.chain(node.config.plant.computed.iter().map(|computed| computed.metric()));
+    let is_sent = |name: &str| computed.clone().all(|computed| computed != name);
     let metrics = || {
         let columns = batch.shape.metrics().iter().zip(&batch.columns).filter(|(metric, _)| is_sent(&metric.name));
         columns.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?)))
     };
     let time = batch.times[row];
-    if digest(time, metrics()) == sent.digest {
+    if digest(time, metrics()) == sent.digest || sent.digest == Sent::ANY {
         return true;
     }
     // A future timestamp may have been replaced by an earlier one, if the configuration requests that.

@@ -37,7 +37,7 @@ use crate::{
     promise::Promise,
     scenario::TrustSpec,
     verdict::Verdicts,
-    world::clock::EPOCH,
+    world::clock::epoch,
 };
 
 /// A record arrives within this time.
@@ -116,7 +116,7 @@ fn of_node(
             let names = Names::of([&journal]);
             let names_here = Names::of(readers.values());
             // Archived records may have been deleted from a cloud's replicas.
-            let early = EPOCH.as_millis() + (evidence.stopped().0 / 1_000_000) as i64 - ARRIVES_MS;
+            let early = epoch().as_millis() + (evidence.stopped().0 / 1_000_000) as i64 - ARRIVES_MS;
             let archived_of = |of: &JournalId| (*of, Class::ALL.map(|class| node.archived(class, &trust.site, *of)));
             let archived = BTreeMap::from_iter(readers.keys().chain([&giver.journal_id]).map(archived_of));
             let is_excused = |row: &RecordRef<'_>| {

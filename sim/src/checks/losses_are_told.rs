@@ -9,12 +9,12 @@ use millpond_core::{
 use super::{journal::Journal, tally::Findings};
 use crate::{
     evidence::{Evidence, NodeEvidence},
-    world::clock::EPOCH,
+    world::clock::epoch,
 };
 
 /// A record that cannot be read accounts for nothing.
 fn recorded(node: &NodeEvidence, is_wanted: &dyn Fn(&LossCause) -> bool) -> u64 {
-    let losses = node.reader().ok().and_then(|reader| losses::read(&reader, EPOCH).ok()).unwrap_or_default();
+    let losses = node.reader().ok().and_then(|reader| losses::read(&reader, epoch()).ok()).unwrap_or_default();
     losses.open().filter(|entry| is_wanted(&entry.cause)).map(LossEntry::count).sum()
 }
 

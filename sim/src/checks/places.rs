@@ -6,7 +6,7 @@ use super::site::{JournalIndex, Reading, short};
 use crate::{
     evidence::{Evidence, JournalId, NodeEvidence},
     follow::Line,
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 /// A line for each record, at the time at which it was written.
@@ -42,7 +42,7 @@ fn place(
         Err(why) => return Some(Line::new(evidence.ended.1, &node.name, format!("{whose} cannot be read: {why}"))),
     };
     let record = *book.readings.get(&reading)?;
-    let written_ms = node.true_ms(book.records.get(&record)?.written_ms) - EPOCH.as_millis();
+    let written_ms = node.true_ms(book.records.get(&record)?.written_ms) - epoch().as_millis();
     let excluded = if book.left_out.contains(&(record, reading)) { ", which was excluded later" } else { "" };
     Some(Line::new(
         Instant(written_ms.max(0) as u64 * 1_000_000),

@@ -1,5 +1,7 @@
 //! Applies a window definition to a batch: which rows count, for which keys, and with which values.
 
+use std::collections::BTreeMap;
+
 use millpond_core::{
     batch::{Batch, DeviceRef},
     expr::Expr,
@@ -17,6 +19,8 @@ use crate::witness::Witness;
 pub struct Types {
     patterns: Vec<Vec<Pattern>>,
     pub names: Vec<String>,
+    /// The types that machines name themselves, by machine.
+    named: BTreeMap<String, String>,
 }
 
 /// One window definition.
@@ -27,6 +31,7 @@ pub struct Plan {
     metrics: Vec<String>,
     admitted: Vec<bool>,
     untyped: bool,
+    is_plain: bool,
 }
 
 /// A row that the window sees.
@@ -48,6 +53,12 @@ impl Types {
         Types {
             patterns: config.device_types.iter().map(|spec| patterns(&spec.devices)).collect(),
             names: config.device_types.iter().map(|spec| spec.name.clone()).collect(),
+            named: config
+                .plant
+                .machines
+                .iter()
+                .filter_map(|of| Some((of.name.clone(), of.device_type.clone()?)))
+                .collect(),
         }
     }
 
@@ -62,7 +73,8 @@ impl Types {
 
     fn type_of(&self, device: &str) -> u32 {
         let found = self.patterns.iter().position(|patterns| patterns.iter().any(|pattern| pattern.matches(device)));
-        found.map_or(DeviceRef::UNTYPED, |at| at as u32)
+        let named = self.named.get(device).and_then(|name| self.names.iter().position(|known| known == name));
+        named.or(found).map_or(DeviceRef::UNTYPED, |at| at as u32)
     }
 }
 
@@ -77,12 +89,14 @@ impl Plan {
             metrics: spec.metrics.clone(),
             admitted: types.names.iter().map(admits).collect(),
             untyped: spec.device_types.is_empty() && spec.by != GroupBy::Type,
+            is_plain: !spec.needs_descriptions() && spec.calendar().is_none(),
         }
     }
 
-    /// Sessions of groups have no simple model: an event that joins two may have been late for one shard only.
+    /// The model knows neither the plant nor calendars. Sessions of groups have no simple model: an event that joins two
+    /// may have been late for one shard only.
     pub fn is_modelled(&self) -> bool {
-        self.rules.by == GroupBy::Device || self.rules.aligned.is_some()
+        self.is_plain && (self.rules.by == GroupBy::Device || self.rules.aligned.is_some())
     }
 
     /// Calls `each` for the rows of devices that the window admits, in their order.

@@ -40,7 +40,7 @@ pub(super) use self::{
     book::{JournalIndex, Reading, Row, each, sequence_of},
     converges::is_settled,
     doubts::Doubts,
-    panes::{Name, describe, with_totals},
+    panes::{Name, describe, is_of_the_stop, with_totals},
 };
 use super::{JournalCounts, names::Names, tally::Findings};
 use crate::{
@@ -124,6 +124,7 @@ pub fn check(name: &str, evidence: &Evidence, found: &mut JournalCounts, verdict
             | Promise::SinksGetAll
             | Promise::FirmwareInWaves
             | Promise::UpdatesAreSafe
+            | Promise::AssertionsHold
             | Promise::StatusIsTrue
             | Promise::Recovers
             | Promise::ClocksAreJudged

@@ -7,7 +7,7 @@ use crate::{
     follow::Subject,
     promise::{Broken, Promise},
     verdict::{Trial, Verdicts},
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 /// The maximum number of sentences of one kind, per promise and node.
@@ -44,6 +44,14 @@ impl Findings {
         self.count_excuses(tally);
         if tally.count > 0 {
             self.push(format!("{} {what}: {}", tally.count, tally.examples.join("; ")), tally.subject.clone());
+        }
+    }
+
+    /// The same with only the first example, for examples of several lines.
+    pub fn tell_first(&mut self, tally: &Tally, what: &str) {
+        self.count_excuses(tally);
+        if let Some(example) = tally.examples.first() {
+            self.push(format!("{} {what}: {example}", tally.count), None);
         }
     }
 
@@ -113,7 +121,7 @@ impl Tally {
 
 /// Formats a timestamp as true time since the start of the run.
 pub fn stamp(time: Timestamp) -> String {
-    ms((i128::from(time.0) - i128::from(EPOCH.0)) / 1_000_000)
+    ms((i128::from(time.0) - i128::from(epoch().0)) / 1_000_000)
 }
 
 /// Formats a point in the run.
@@ -133,5 +141,5 @@ fn ms(ms: i128) -> String {
 
 /// True time of a timestamp, if it lies in the run.
 pub fn true_time(instant: Instant) -> Timestamp {
-    Timestamp(EPOCH.0.saturating_add(i64::try_from(instant.0).unwrap_or(i64::MAX)))
+    Timestamp(epoch().0.saturating_add(i64::try_from(instant.0).unwrap_or(i64::MAX)))
 }

@@ -8,7 +8,7 @@ use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::{Floor, operator::Clients};
-use crate::{scenario::OperatorSpec, witness::ShiftLook, world::clock::EPOCH};
+use crate::{scenario::OperatorSpec, witness::ShiftLook, world::clock::epoch};
 
 const TIMEOUT: Span = Span::from_secs(5);
 /// The clock of its press is so far behind, so that all events are late and their shifts are over.
@@ -63,7 +63,7 @@ fn change(rng: &mut StdRng, machine: &str, now: Timestamp) -> (&'static str, Str
 
 async fn look(env: Env, floor: Floor, operator: String, node: String, client: HttpClient, site: &'static str) {
     floor.until_last_look(&env).await;
-    let range = format!("start={}&end={}", EPOCH.saturating_sub(Span(2 * BEHIND.0)).as_millis(), EPOCH.as_millis());
+    let range = format!("start={}&end={}", epoch().saturating_sub(Span(2 * BEHIND.0)).as_millis(), epoch().as_millis());
     let report = client.get(&format!("/v1/plant/report?{range}{site}")).await.map_err(|error| error.to_string());
     let mut computed = Vec::new();
     let periods = report.as_ref().ok().and_then(|report| report["periods"].as_array()).filter(|_| site.is_empty());

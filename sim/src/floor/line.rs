@@ -16,7 +16,10 @@ use millpond_env::{Env, StdRng};
 use rand::RngExt;
 
 use super::{Floor, Item, NodeAddresses, Queue, true_time};
-use crate::scenario::{FleetSpec, Via};
+use crate::{
+    oracle::{Input, Taken},
+    scenario::{FleetSpec, Via},
+};
 
 const RETRY: Backoff = Backoff { first: Span::from_millis(500), max: Span::from_secs(10) };
 /// Failed attempts after which a device that was never connected tries its other nodes.
@@ -34,10 +37,13 @@ pub(super) struct DeviceConnection {
     pub addresses: Vec<NodeAddresses>,
     pub number: usize,
     pub queue: Arc<Queue>,
+    pub tells_oracle: bool,
 }
 
 /// Readings of one publish: numbers of devices, and their sequence numbers.
 type Content = Vec<(u32, u64)>;
+/// The publishes without an acknowledgement, by their tags.
+type Flying = BTreeMap<u64, (Content, Input)>;
 
 impl DeviceConnection {
     pub async fn run(self) {
@@ -82,7 +88,7 @@ impl DeviceConnection {
                 &["twin/delta", "commands/+"].map(|topic| format!("devices/{}/{topic}", profile.names[self.number])),
             );
         }
-        let mut flying: BTreeMap<u64, Content> = BTreeMap::new();
+        let mut flying = Flying::new();
         let mut tag = 0;
         let mut unanswered = VecDeque::new();
         loop {
@@ -92,7 +98,7 @@ impl DeviceConnection {
                 witness.reconnects += 1;
                 witness.refusals += u64::from(error.is_some() && !flying.is_empty());
                 // With only one node, it does not matter where they were sent.
-                for reading in flying.values().flatten().filter(|_| self.addresses.len() > 1) {
+                for reading in flying.values().flat_map(|(content, _)| content).filter(|_| self.addresses.len() > 1) {
                     witness.stranded.entry(*reading).or_default().insert(self.addresses[at].host.clone());
                 }
             });
@@ -131,7 +137,7 @@ impl DeviceConnection {
         &self,
         connection: &mut Connection,
         node: &str,
-        (flying, tag): (&mut BTreeMap<u64, Content>, &mut u64),
+        (flying, tag): (&mut Flying, &mut u64),
         unanswered: &mut VecDeque<usize>,
     ) -> Option<MqttError> {
         // A gateway collects more readings before it publishes.
@@ -157,7 +163,7 @@ impl DeviceConnection {
                 () = self.queue.more.notified(), if due.is_none() => Ok(()),
                 () = self.env.clock.timer(waiting.unwrap_or_default()), if waiting.is_some() => Ok(()),
             };
-            self.note_acks(connection.session(), flying);
+            self.note_acks(connection.session(), node, flying);
             self.note_commands(connection.session(), node, unanswered);
             if let Err(error) = pumped {
                 return Some(error);
@@ -165,7 +171,7 @@ impl DeviceConnection {
         }
     }
 
-    fn note_acks(&self, session: &mut Session, flying: &mut BTreeMap<u64, Content>) {
+    fn note_acks(&self, session: &mut Session, node: &str, flying: &mut Flying) {
         let at = true_time(&self.env);
         for ack in session.acks() {
             if let Some(id) = ack.tag.checked_sub(ANSWER_TAG) {
@@ -175,11 +181,9 @@ impl DeviceConnection {
                 });
                 continue;
             }
-            let content = flying.remove(&ack.tag).unwrap_or_default();
-            self.floor.with_witness(|witness| {
-                witness.malformed_acked += u64::from(content.is_empty());
-                content.iter().for_each(|(device, seq)| witness.acked(*device, *seq, at));
-            });
+            if let Some((content, input)) = flying.remove(&ack.tag) {
+                self.note_taken(&content, node, input);
+            }
         }
     }
 
@@ -220,39 +224,36 @@ impl DeviceConnection {
     }
 
     /// Publishes one payload from the queue. Returns whether there was one.
-    fn publish_next(&self, session: &mut Session, flying: &mut BTreeMap<u64, Content>, tag: &mut u64) -> bool {
+    fn publish_next(&self, session: &mut Session, flying: &mut Flying, tag: &mut u64) -> bool {
         let Some((topic, payload, content)) = self.next_payload() else { return false };
         *tag += 1;
-        flying.insert(*tag, content);
+        flying.insert(*tag, (content, Input::Message { topic: topic.clone(), payload: payload.clone() }));
         session.publish(&topic.into(), payload, *tag, self.env.now())
     }
 
     /// A device with its own connection sends each reading separately. A gateway sends all that it has collected.
     fn next_payload(&self) -> Option<(String, Bytes, Content)> {
         let mut waiting = self.queue.waiting.lock();
-        let first = waiting.pop_front()?;
-        let (device, first) = match first {
+        let (machine, first, members) = match waiting.pop_front()? {
             Item::Malformed { topic, payload } => return Some((topic, payload.into(), Content::new())),
-            Item::Reading { device, reading } => (device, reading),
+            Item::Reading { device, machine, seq, members } => (machine, (device, seq), members),
         };
-        let profile = self.queue.profile.get()?;
-        let (mut text, mut content) = (String::with_capacity(256), vec![(device, first.seq)]);
+        let names = &self.queue.profile.get()?.names;
         if self.spec.connections == 0 {
-            profile.write_json(false, &first, &mut text);
-            let name = &profile.names[first.machine as usize];
-            return Some((format!("devices/{name}/telemetry"), text.into(), content));
+            return Some((
+                format!("devices/{}/telemetry", names[machine]),
+                format!("{{{members}}}").into(),
+                vec![first],
+            ));
         }
-        text.push('[');
-        profile.write_json(true, &first, &mut text);
+        let (mut objects, mut content) = (vec![object(&names[machine], &members)], vec![first]);
         while content.len() < READINGS_MAX
-            && let Some(Item::Reading { device, reading }) = pop_if(&mut waiting, Item::is_reading)
+            && let Some(Item::Reading { device, machine, seq, members }) = pop_if(&mut waiting, Item::is_reading)
         {
-            text.push(',');
-            profile.write_json(true, &reading, &mut text);
-            content.push((device, reading.seq));
+            objects.push(object(&names[machine], &members));
+            content.push((device, seq));
         }
-        text.push(']');
-        Some(("telemetry".to_owned(), text.into(), content))
+        Some(("telemetry".to_owned(), format!("[{}]", objects.join(",")).into(), content))
     }
 
     async fn run_http(self) {
@@ -279,12 +280,12 @@ impl DeviceConnection {
                 posted = client.post_bytes("/v1/telemetry", "application/x-ndjson", body.clone()) => Some(posted),
                 () = self.queue.storm.notified() => None,
             };
-            let at = true_time(&self.env);
+            let note_taken = || self.note_taken(content, &self.addresses[0].host, Input::Events(body.clone()));
             match posted {
                 // The node has stored rejected or malformed input as dead letters, so it counts as delivered.
-                Some(Ok(_)) => break self.note_taken(content, at),
+                Some(Ok(_)) => break note_taken(),
                 Some(Err(HttpError::Refused { status, .. })) if [400, 422].contains(&status.as_u16()) => {
-                    break self.note_taken(content, at);
+                    break note_taken();
                 }
                 Some(Err(HttpError::Refused { .. })) => {
                     self.floor.with_witness(|witness| witness.refusals += 1);
@@ -304,10 +305,14 @@ impl DeviceConnection {
         *failures += 1;
     }
 
-    fn note_taken(&self, content: &Content, at: crate::world::core::Instant) {
+    fn note_taken(&self, content: &Content, node: &str, input: Input) {
+        let at = true_time(&self.env);
         self.floor.with_witness(|witness| {
             witness.malformed_acked += u64::from(content.is_empty());
             content.iter().for_each(|(device, seq)| witness.acked(*device, *seq, at));
+            if self.tells_oracle {
+                witness.oracle.taken.push(Taken { at, node: node.to_owned(), input });
+            }
         });
     }
 
@@ -321,15 +326,19 @@ impl DeviceConnection {
         {
             match item {
                 Item::Malformed { payload, .. } => return Some((payload.into(), content)),
-                Item::Reading { device, reading } => {
-                    profile.write_json(true, &reading, &mut text);
-                    text.push('\n');
-                    content.push((device, reading.seq));
+                Item::Reading { device, machine, seq, members } => {
+                    text.extend([&object(&profile.names[machine], &members), "\n"]);
+                    content.push((device, seq));
                 }
             }
         }
         (!content.is_empty()).then(|| (text.into(), content))
     }
+}
+
+/// A reading that names its device.
+fn object(device: &str, members: &str) -> String {
+    format!("{{\"device\":{},{members}}}", serde_json::Value::from(device))
 }
 
 fn pop_if(waiting: &mut VecDeque<Item>, wanted: impl FnOnce(&Item) -> bool) -> Option<Item> {

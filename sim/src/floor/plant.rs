@@ -19,9 +19,9 @@ use self::{asking::Asker, sending::Sender};
 use super::{Floor, NodeAddresses, rollout};
 use crate::{
     company::{Machine, Second, Sending, second_of, tag},
-    scenario::{NodeSpec, PlantSpec, Scenario},
+    scenario::{NodeSpec, Scenario},
     witness::plant::{Times, Vantage},
-    world::clock::EPOCH,
+    world::clock::epoch,
 };
 
 const WINDOW: &str = "energy";
@@ -86,7 +86,9 @@ pub(super) fn start(env: &Env, floor: &Floor, scenario: &Scenario, all: &BTreeMa
         for (number, machine) in spec.plant(seed).machines().into_iter().enumerate() {
             let times = times(scenario, &machine, if number == 0 { spec.past } else { Span::ZERO });
             for node in &scenario.nodes {
-                let Some((vantage, to)) = vantage(scenario, node, spec).zip(all.get(&node.name)) else { continue };
+                let Some((vantage, to)) = vantage(scenario, node, &spec.site).zip(all.get(&node.name)) else {
+                    continue;
+                };
                 let asker =
                     Asker { site: spec.site.clone(), machine: machine.name.clone(), times, vantage, to: to.clone() };
                 env.spawn(asker.run(env.clone(), floor.clone()));
@@ -102,22 +104,22 @@ pub(super) fn start(env: &Env, floor: &Floor, scenario: &Scenario, all: &BTreeMa
 }
 
 fn times(scenario: &Scenario, machine: &Machine, past: Span) -> Times {
-    let start = second_of(EPOCH);
+    let start = second_of(epoch());
     let past_end = machine.shift_start(start);
     let past_start = machine.shift_start(start - past.as_millis() / 1000);
-    let end = (second_of(EPOCH.saturating_add(scenario.duration)) / WINDOW_S + 1) * WINDOW_S;
+    let end = (second_of(epoch().saturating_add(scenario.duration)) / WINDOW_S + 1) * WINDOW_S;
     Times { past_start, past_end, start, end }
 }
 
-/// `None`: the node does not get all events of the plant.
-fn vantage(scenario: &Scenario, node: &NodeSpec, plant: &PlantSpec) -> Option<Vantage> {
+/// `None`: the node does not get all events of that site.
+pub(super) fn vantage(scenario: &Scenario, node: &NodeSpec, of_site: &str) -> Option<Vantage> {
     let site = node.site.as_ref()?;
-    if *site == plant.site {
+    if site == of_site {
         return Some(Vantage::Own);
     }
-    let first = scenario.nodes_of(&plant.site).next()?;
+    let first = scenario.nodes_of(of_site).next()?;
     let given = scenario.trusts_of(&first.name).into_iter().find(|trust| trust.site == *site && trust.shares_all())?;
-    let fetches = scenario.trusts_of(&node.name).iter().any(|trust| trust.site == plant.site && !trust.from.is_empty());
+    let fetches = scenario.trusts_of(&node.name).iter().any(|trust| trust.site == of_site && !trust.from.is_empty());
     if given.uplink { Some(Vantage::Cloud) } else { fetches.then_some(Vantage::OtherSite) }
 }
 

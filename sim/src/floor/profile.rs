@@ -25,12 +25,16 @@ pub(super) struct DeviceProfile {
 }
 
 impl DeviceProfile {
+    pub fn named(spec: &FleetSpec, names: Vec<Arc<str>>) -> DeviceProfile {
+        DeviceProfile { names, metrics: None, unnumbered: spec.unnumbered }
+    }
+
     /// `own` are the machines' own names.
     pub fn new(spec: &FleetSpec, config: &Config, own: Vec<Arc<str>>) -> DeviceProfile {
         let device_type = spec.device_type.as_ref();
         let Some(device_type) = device_type.and_then(|name| config.device_types.iter().find(|spec| spec.name == *name))
         else {
-            return DeviceProfile { names: own, metrics: None, unnumbered: spec.unnumbered };
+            return DeviceProfile::named(spec, own);
         };
         let pattern = device_type.devices.first().map_or("device-*", String::as_str);
         let name = |number: usize| -> Arc<str> {
@@ -67,24 +71,46 @@ impl DeviceProfile {
         number
     }
 
+    /// The name of the first metric that is a number.
+    pub fn first_number(&self, reading: &Reading) -> Option<String> {
+        let mut first = None;
+        self.each_metric(reading, |name, value| first = first.or(matches!(value, Value::F64(_)).then_some(name)));
+        first.map(str::to_owned)
+    }
+
+    /// The names of the texts and booleans that are the same in both readings.
+    pub fn unchanged(&self, reading: &Reading, before: &Reading) -> Vec<String> {
+        let (mut earlier, mut same) = (Vec::new(), Vec::new());
+        self.each_metric(before, |name, value| earlier.push((name, value)));
+        self.each_metric(reading, |name, value| {
+            if matches!(value, Value::Text(_) | Value::Bool(_)) && earlier.contains(&(name, value)) {
+                same.push(name.to_owned());
+            }
+        });
+        same
+    }
+
     /// The fingerprint of a reading as this fleet sends it.
-    pub fn digest(&self, reading: &Reading) -> u64 {
+    pub fn digest(&self, reading: &Reading, omitted: &[String]) -> u64 {
         let mut digest = Digest::of(reading.ts);
-        self.each_metric(reading, |name, value| digest.add(name, value));
+        self.each_metric(reading, |name, value| {
+            if !omitted.iter().any(|omitted| omitted == name) {
+                digest.add(name, value);
+            }
+        });
         digest.finish()
     }
 
-    /// Appends a reading as one JSON object, which names its device where the topic does not.
-    pub fn write_json(&self, names_device: bool, reading: &Reading, out: &mut String) {
-        out.push('{');
-        if names_device {
-            let _ = write!(out, "\"device\":{},", serde_json::Value::from(&*self.names[reading.machine as usize]));
-        }
-        let _ = write!(out, "\"ts\":{}", reading.ts.as_millis());
+    /// The members of a reading's JSON object, without the name of its device.
+    pub fn members(&self, reading: &Reading, omitted: &[String]) -> String {
+        let mut out = format!("\"ts\":{}", reading.ts.as_millis());
         if !self.unnumbered {
             let _ = write!(out, ",\"seq\":{}", reading.seq);
         }
         self.each_metric(reading, |name, value| {
+            if omitted.iter().any(|omitted| omitted == name) {
+                return;
+            }
             // User-defined names may need escaping.
             let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
             let _ =
@@ -97,7 +123,7 @@ impl DeviceProfile {
                 Value::Bytes(_) => write!(out, "null"),
             };
         });
-        out.push('}');
+        out
     }
 }
 

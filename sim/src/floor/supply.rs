@@ -1,6 +1,9 @@
 //! Takes the readings of a fleet's machines on time, applies its `Mischief`, and queues each for its connection.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use millpond_core::{
     rule::Condition,
@@ -14,15 +17,22 @@ use super::{Controls, Floor, Item, Queue, profile::DeviceProfile};
 use crate::{
     fleet::{
         Clocks, Delivery, DeliveryFaults, DirtyCounters, FaultKind, Fleet, FleetSpec as Machines, Mischief,
-        PlannedFault,
+        PlannedFault, Reading,
     },
     scenario::FleetSpec,
     witness::Sent,
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 /// How long devices pause measuring when their connection's queue is full.
 const FULL_PAUSE: Span = Span::from_millis(500);
+
+/// By machine and number of a reading: the metrics that are not sent, because they have not changed.
+type Omitted = BTreeMap<(u32, u64), Vec<String>>;
+
+fn omitted_of<'a>(omitted: &'a Omitted, reading: &Reading) -> &'a [String] {
+    omitted.get(&(reading.machine, reading.seq)).map_or(&[], Vec::as_slice)
+}
 
 pub(super) async fn supply(
     env: Env,
@@ -50,6 +60,8 @@ pub(super) async fn supply(
     // A gateway that collects readings need not wake up for each one.
     let pause_min = Span((spec.gather.0 / 8).max(1));
     let (mut readings, mut deliveries, mut held) = (Vec::new(), Vec::new(), Vec::new());
+    let mut last = BTreeMap::<u32, Reading>::new();
+    let mut omitted = Omitted::new();
     loop {
         let super::FleetState { silenced: share, stopped: stop } = controls.state();
         let now = env.wall();
@@ -62,15 +74,21 @@ pub(super) async fn supply(
             if spec.mischief.future > 0.0 && rng.random_bool(spec.mischief.future) {
                 reading.ts = reading.ts.saturating_add(spec.mischief.future_by);
             }
+            if let Some(before) = spec.on_change.then(|| last.insert(reading.machine, reading.clone())).flatten() {
+                omitted.insert((reading.machine, reading.seq), profile.unchanged(reading, &before));
+            }
             let sent = Sent {
                 stamp: reading.ts,
-                measured: Instant(reading.at.since(EPOCH).0.max(0) as u64),
+                measured: Instant(reading.at.since(epoch()).0.max(0) as u64),
                 acked: Sent::NEVER,
-                digest: profile.digest(reading),
+                digest: profile.digest(reading, omitted_of(&omitted, reading)),
             };
             let device = devices[reading.machine as usize];
             floor.with_witness(|witness| {
                 witness.measured(device, reading.seq, sent);
+                if reading.seq == 1 {
+                    witness.devices[device as usize].metric = profile.first_number(reading);
+                }
                 for metric in &judged {
                     let values = witness.values.entry((device, (*metric).to_owned())).or_default();
                     values.push(profile.number(reading, metric));
@@ -86,7 +104,7 @@ pub(super) async fn supply(
             if silent(&delivery) {
                 held.push(delivery);
             } else {
-                hand_over(delivery, &fleet, &profile, &devices, queues);
+                hand_over(delivery, &fleet, (&profile, &omitted), &devices, queues);
             }
         }
         let next =
@@ -106,7 +124,7 @@ pub(super) async fn supply(
 }
 
 /// The metrics for which a node with peers has a threshold.
-fn judged(config: &Config) -> BTreeSet<&str> {
+pub(super) fn judged(config: &Config) -> BTreeSet<&str> {
     let rules = config.rules.iter().filter(|_| !config.site.seeds.is_empty());
     let metrics = rules.filter_map(|rule| match &rule.when {
         Condition::Threshold { metric, .. } => Some(metric.as_str()),
@@ -122,20 +140,25 @@ fn machine_of(delivery: &Delivery) -> Option<u32> {
     }
 }
 
-fn hand_over(delivery: Delivery, fleet: &Fleet, profile: &DeviceProfile, devices: &[u32], queues: &[Arc<Queue>]) {
+fn hand_over(
+    delivery: Delivery,
+    fleet: &Fleet,
+    (profile, omitted): (&DeviceProfile, &Omitted),
+    devices: &[u32],
+    queues: &[Arc<Queue>],
+) {
     let (machine, item) = match delivery {
         Delivery::Reading(reading) => {
             let at = reading.machine as usize;
-            (at, Item::Reading { device: devices[at], reading })
+            let members = profile.members(&reading, omitted_of(omitted, &reading));
+            (at, Item::Reading { device: devices[at], machine: at, seq: reading.seq, members })
         }
         Delivery::Malformed { device, payload } => {
             let at = fleet.machines().position(|(name, _, _)| *name == *device).unwrap_or(0);
             (at, Item::Malformed { topic: format!("devices/{}/telemetry", profile.names[at]), payload })
         }
     };
-    let queue = &queues[machine % queues.len()];
-    queue.waiting.lock().push_back(item);
-    queue.more.notify_one();
+    queues[machine % queues.len()].push(item);
 }
 
 fn machines(spec: &FleetSpec, start: Timestamp) -> Machines {

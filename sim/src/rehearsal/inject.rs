@@ -10,7 +10,7 @@ use crate::{
     site::Phase,
     world::{
         bucket::{Bucket, StoreSpec},
-        clock::EPOCH,
+        clock::epoch,
         core::HostId,
         mishap::known_trip,
         net::LinkSpec,
@@ -236,7 +236,7 @@ impl Rehearsal {
         let host = self.nodes[at].host;
         let now = self.world.now();
         let Some(disk) = self.world.disk(host) else { return };
-        let now_ms = EPOCH.as_millis() + (now.0 / 1_000_000) as i64;
+        let now_ms = epoch().as_millis() + (now.0 / 1_000_000) as i64;
         let outcome = match repair::repair_journal(&disk.power_on(), now_ms) {
             Ok(Repair::NotNeeded) => "the journal was sound".to_owned(),
             Ok(Repair::Done { repaired, .. }) => format!(

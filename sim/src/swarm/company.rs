@@ -141,7 +141,7 @@ impl Plant<'_> {
         }
     }
 
-    fn at(&mut self, second: i64, kind: &str, mut fault: Table) {
+    pub(super) fn at(&mut self, second: i64, kind: &str, mut fault: Table) {
         fault.insert("kind".into(), kind.into());
         fault.insert("at".into(), Value::from(Span::from_secs(second).to_string()));
         self.add("fault", fault);

@@ -180,7 +180,7 @@ impl Plant<'_> {
     }
 
     /// A node, and the other ones in the order in which its clients try them.
-    fn draw_home(&mut self) -> (&'static str, Vec<&'static str>) {
+    pub(super) fn draw_home(&mut self) -> (&'static str, Vec<&'static str>) {
         let mut nodes = self.nodes.clone();
         nodes.rotate_left(self.rng.random_range(0..self.nodes.len()));
         (nodes.remove(0), nodes)

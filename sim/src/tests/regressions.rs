@@ -23,6 +23,12 @@ fn check(scenario: &str, bugs: &[Bug]) {
     }
 }
 
+#[test]
+fn a_released_device_stays_released_after_a_crash() {
+    let report = run(include_str!("../../regressions/released_from_quarantine.toml"), 1).report;
+    assert_eq!(report.holds(Promise::AssertionsHold), Some(true), "{:#?}", report.broken);
+}
+
 fn check_company(scenario: &str) {
     for seed in 1..=4 {
         let report = run(scenario, seed).report;

@@ -12,8 +12,6 @@ use crate::{
     trace_file::TraceFile,
 };
 
-const REGRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions");
-
 fn finds_nothing(seeds: RangeInclusive<u64>) {
     for seed in seeds {
         let report = run(&swarm::draw(seed, None), seed).report;
@@ -62,11 +60,11 @@ fn a_site_returns_to_its_preferred_cloud_node_without_a_pause() {
     site_holds(15_045);
 }
 
-/// The traces in a folder of regressions, each with its path.
+/// The traces in a folder of this crate, each with its path.
 #[expect(clippy::disallowed_methods, reason = "the traces are files of the repository")]
-fn traces(folder: &str) -> Vec<(PathBuf, TraceFile)> {
+pub(super) fn traces_in(folder: &str) -> Vec<(PathBuf, TraceFile)> {
     let mut traces = Vec::new();
-    for file in std::fs::read_dir(format!("{REGRESSIONS}/{folder}")).expect("a folder") {
+    for file in std::fs::read_dir(format!("{}/{folder}", env!("CARGO_MANIFEST_DIR"))).expect("a folder") {
         let path = file.expect("a file").path();
         let trace = TraceFile::parse(&std::fs::read_to_string(&path).expect("it is readable")).expect("a trace");
         traces.push((path, trace));
@@ -75,7 +73,7 @@ fn traces(folder: &str) -> Vec<(PathBuf, TraceFile)> {
     traces
 }
 
-fn replay(trace: &TraceFile, seed: u64) -> Report {
+pub(super) fn replay(trace: &TraceFile, seed: u64) -> Report {
     let Plan { configs, .. } = plan(&toml::to_string(&trace.scenario).expect("a scenario"));
     let plan = Plan { scenario: trace.scenario.clone(), configs };
     Rehearsal::new(plan, Options { seed, ..trace.options() }).run().report
@@ -83,7 +81,7 @@ fn replay(trace: &TraceFile, seed: u64) -> Report {
 
 /// A change elsewhere gives a seed another course, so the faults of a trace are tried with further seeds.
 fn do_no_harm(folder: &str) {
-    for (path, trace) in traces(folder) {
+    for (path, trace) in traces_in(&format!("regressions/{folder}")) {
         for seed in [trace.seed, 1, 2] {
             let report = replay(&trace, seed);
             assert!(report.kept(), "{} with seed {seed}: {:#?}", path.display(), report.broken);

@@ -14,7 +14,7 @@ use millpond_core::{
 use millpond_env::Disk;
 use millpond_mesh::sharing::policy::SharingPolicy;
 
-use crate::world::{clock::EPOCH, core::seed_of};
+use crate::world::{clock::epoch, core::seed_of};
 
 /// Issues the certificates of a simulated site, on the day on which simulations begin.
 pub struct Authority {
@@ -30,7 +30,7 @@ impl Authority {
     /// The authority of a site of this name.
     pub fn named(seed: u64, site: &str) -> Authority {
         let key = Key::new(seed_of(seed, "certificate/authority"));
-        Authority { seed, authority: identity::Authority::found(site, &key, EPOCH) }
+        Authority { seed, authority: identity::Authority::found(site, &key, epoch()) }
     }
 
     /// The trust entry that another site has for this one.
@@ -96,7 +96,7 @@ impl Authority {
     /// Never: an authority issues only valid certificates.
     pub fn node_as(&self, origin: Origin, name: &str) -> Arc<NodeIdentity> {
         let key = Key::new(seed_of(self.seed, &format!("certificate/{name}")));
-        let order = Order { origin, node: name, public_key: key.public(), now: EPOCH };
+        let order = Order { origin, node: name, public_key: key.public(), now: epoch() };
         let certificate = self.authority.issue(&order);
         let authority = self.authority.certificate().clone();
         let identity = NodeIdentity::new(certificate, &key, authority, Incarnation(1));

@@ -1,6 +1,7 @@
 //! Clocks of hosts: each has its own offset, drift and jumps. Timers fire by the host's own clock.
 
 use std::{
+    cell::Cell,
     future::Future,
     pin::Pin,
     sync::{
@@ -16,8 +17,21 @@ use parking_lot::Mutex;
 
 use super::core::{Act, Core, Instant, Place};
 
-/// True time of the world's first nanosecond: 2026-11-20 08:15:00 UTC.
+/// When a world begins, unless its scenario has a `start`: 2026-11-20 08:15:00 UTC.
 pub const EPOCH: Timestamp = Timestamp(1_795_162_500_000_000_000);
+
+thread_local! {
+    static BEGINNING: Cell<Timestamp> = const { Cell::new(EPOCH) };
+}
+
+/// True time of the first nanosecond of this thread's world. A run and its checks stay on one thread.
+pub fn epoch() -> Timestamp {
+    BEGINNING.get()
+}
+
+pub(crate) fn set_epoch(time: Timestamp) {
+    BEGINNING.set(time);
+}
 
 /// The error of a host's clock. It persists across boots, as in a clock chip.
 #[derive(Debug)]
@@ -53,7 +67,7 @@ impl LinearTime {
 
 impl Drifting {
     pub fn new(offset: Span, ppm: f64) -> Arc<Drifting> {
-        let wall = EPOCH.0.saturating_add(offset.0);
+        let wall = epoch().0.saturating_add(offset.0);
         Arc::new(Drifting { line: Mutex::new(LinearTime { since: Instant(0), mono: 0, wall, ppm }) })
     }
 
@@ -68,7 +82,7 @@ impl Drifting {
     pub fn set_right(&self, now: Instant) {
         let mut line = self.line.lock();
         *line = line.at(now);
-        line.wall = EPOCH.0.saturating_add(now.0 as i64);
+        line.wall = epoch().0.saturating_add(now.0 as i64);
     }
 
     pub fn drift(&self, now: Instant, ppm: f64) {
@@ -79,7 +93,7 @@ impl Drifting {
 
     /// How far the wall clock is from true time.
     pub fn error(&self, now: Instant) -> Span {
-        Span(self.line.lock().at(now).wall.saturating_sub(EPOCH.0.saturating_add(now.0 as i64)))
+        Span(self.line.lock().at(now).wall.saturating_sub(epoch().0.saturating_add(now.0 as i64)))
     }
 
     fn read(&self, now: Instant) -> (Mono, Timestamp) {

@@ -11,6 +11,7 @@ use millpond_sim::{
 };
 
 use super::{state::State, summary, words};
+use crate::commands::actors;
 
 /// Events kept for `events`.
 const EVENTS: usize = 1000;
@@ -26,6 +27,7 @@ to fault       run until the next fault has happened
 to end         run to the end and check the promises
 show NODE      show phase, clock and disk of a node, and its metrics that changed since the last stop
 show floor     show devices and network
+actors NODE    show the supervision tree of a node
 events [N]     show the last N events of the trace (default 10)
 diff           show what changed since the last mark, or since the last stop
 mark           compare with this moment from now on
@@ -43,6 +45,7 @@ enum Command {
     ToFault,
     ToEnd,
     Show(String),
+    Actors(String),
     Events(usize),
     Diff,
     Mark,
@@ -97,6 +100,7 @@ fn parse(line: &str) -> Result<Option<Command>, String> {
         ["to", "end"] => Command::ToEnd,
         ["to", time] => Command::ToTime(time.parse().map_err(|error| format!("`{time}`: {error}"))?),
         ["show", place] => Command::Show(place.to_owned()),
+        ["actors", node] => Command::Actors(node.to_owned()),
         ["events"] => Command::Events(10),
         ["events", many] => Command::Events(count(many)? as usize),
         ["diff"] => Command::Diff,
@@ -105,7 +109,7 @@ fn parse(line: &str) -> Result<Option<Command>, String> {
         ["help" | "?"] => Command::Help,
         ["quit" | "q" | "exit"] => Command::Quit,
         [word, ..] => {
-            let known = ["next", "to", "show", "events", "diff", "mark", "faults", "help", "quit"];
+            let known = ["next", "to", "show", "actors", "events", "diff", "mark", "faults", "help", "quit"];
             let meant = did_you_mean(word, known).unwrap_or_else(|| "`help` shows all commands".to_owned());
             return Err(format!("`{line}` is not a command: {meant}"));
         }
@@ -161,6 +165,10 @@ impl Stepper {
             }
             Command::ToEnd => return self.travel(out, |_| false),
             Command::Show(place) => self.show(&place, out)?,
+            Command::Actors(name) => match self.rehearsal.nodes().iter().find(|node| node.name == name) {
+                Some(node) => write!(out, "{}", actors::tree(&node.actors()))?,
+                None => writeln!(out, "there is no node `{name}`")?,
+            },
             Command::Events(many) => {
                 let kept = self.kept();
                 self.write_events(&kept[kept.len().saturating_sub(many)..], out)?;
@@ -280,7 +288,7 @@ mod tests {
 
     #[test]
     fn every_command_is_in_the_help() {
-        for word in ["next", "to", "show", "events", "diff", "mark", "faults", "help", "quit"] {
+        for word in ["next", "to", "show", "actors", "events", "diff", "mark", "faults", "help", "quit"] {
             assert!(HELP.lines().any(|line| line.starts_with(word)), "{word}");
         }
     }

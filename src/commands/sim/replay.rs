@@ -14,7 +14,7 @@ use crate::{commands::out, exit, world::World};
 /// Replay a run from its trace file
 ///
 /// Reports whether the run is the same as before. The exit code is 1 if a promise is broken. With --step the run stops where you want and shows the
-/// state of nodes, disks and network. This does not change the run: its hash stays the same.
+/// state of nodes, their actors, disks and network. This does not change the run: its hash stays the same.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond sim replay millpond-sim-crash_storm-7.toml
@@ -22,7 +22,7 @@ use crate::{commands::out, exit, world::World};
   millpond sim replay TRACE --follow event:press-0001/17
   millpond sim replay TRACE --log info,millpond_cluster=debug
   millpond sim replay TRACE --step
-  printf 'to fault\\nshow edge\\nto end\\n' | millpond sim replay TRACE --step")]
+  printf 'to fault\\nshow edge\\nactors edge\\nto end\\n' | millpond sim replay TRACE --step")]
 pub struct Args {
     /// The trace file of a run
     trace: PathBuf,

@@ -1,7 +1,7 @@
 //! `millpond sim search`: many seeds over scenarios.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     process::ExitCode,
     sync::{
@@ -110,6 +110,8 @@ struct Totals {
     trials: BTreeMap<Promise, Trial>,
     /// The runs in which each promise was kept.
     kept: BTreeMap<Promise, u64>,
+    known: BTreeMap<String, u64>,
+    omissions: BTreeSet<String>,
 }
 
 /// All runs of one scenario.
@@ -229,6 +231,8 @@ impl Totals {
         sum.cpu_ns += ran.cpu.0.max(0) as u64;
         sum.faults += ran.injections.len() as u64;
         sum.power_losses += report.nodes.iter().map(|node| node.disk.power_losses).sum::<u64>();
+        report.known.iter().for_each(|(name, count)| *self.known.entry(name.clone()).or_default() += count);
+        self.omissions.extend(report.omissions.iter().cloned());
         for (promise, trial) in &report.trials {
             self.trials.entry(*promise).or_default().add(trial);
             *self.kept.entry(*promise).or_default() += u64::from(report.holds(*promise) == Some(true));
@@ -257,7 +261,8 @@ impl Totals {
             Column("COMPARED", "compared"),
             Column("EXCUSED", "excused"),
         ];
-        table::render(&columns, &rows) + &summary::excuses(&self.trials) + "\n"
+        let notes = [summary::excuses(&self.trials), summary::known(&self.known), summary::omissions(&self.omissions)];
+        table::render(&columns, &rows) + &notes.concat() + "\n"
     }
 }
 

@@ -7,10 +7,10 @@ use std::{
 
 use millpond_core::time::Span;
 use millpond_sim::{
-    promise::Broken,
+    promise::{Broken, Promise},
     rehearsal::{Options, Plan},
     report::Report,
-    scenario::{Expect, Injection, Scenario},
+    scenario::{Expect, Fault, Injection, Scenario},
     shrink::{minimise, shorten},
 };
 
@@ -91,6 +91,7 @@ fn without_each_client(scenario: &Scenario) -> Vec<Box<dyn Fn(&mut Scenario)>> {
         (0..count).rev().map(without).collect()
     }
     let all = [
+        each(scenario.requests.len(), |scenario| &mut scenario.requests),
         each(scenario.readers.len(), |scenario| &mut scenario.readers),
         each(scenario.operators.len(), |scenario| &mut scenario.operators),
         each(scenario.presences.len(), |scenario| &mut scenario.presences),
@@ -117,8 +118,8 @@ impl Shrinking {
 
     fn go(mut self, injections: Option<Vec<Injection>>, words: Option<&str>) -> Option<(Plan, Ran, u64)> {
         let all = injections.unwrap_or_default();
-        // The trace has each fault as it was drawn.
-        self.plan.scenario.faults.clear();
+        // The trace has each fault as it was drawn. A `forget` in the scenario also gives its plant a badge reader.
+        self.plan.scenario.faults.retain(|scheduled| matches!(scheduled.fault, Fault::Forget { .. }));
         let first = self.play(&all)?;
         let failing = failing(&first.report, words)?;
         self.best = Some((self.plan.clone(), first));
@@ -126,6 +127,11 @@ impl Shrinking {
             self.plan.scenario.expect = Expect::default();
         }
         let least = minimise(&all, |some| self.fails(some, &failing));
+        let is_assertion = failing.promise == Some(Promise::AssertionsHold);
+        if is_assertion && least.is_empty() {
+            let tries = self.tries;
+            return self.best.map(|(plan, ran)| (plan, ran, tries));
+        }
         for remove in without_each_client(&self.plan.scenario) {
             let before = self.plan.scenario.clone();
             remove(&mut self.plan.scenario);
@@ -152,6 +158,12 @@ impl Shrinking {
         self.progress.say(0, &text);
         let is_alike = |ran: &Ran| ran.report.broken.iter().any(|broken| broken.is_like(failing));
         let Some(ran) = self.play(injections).filter(is_alike) else { return false };
+        // With fewer devices or less time an assertion may fail for want of input. Then it fails without faults too.
+        let needs_faults = failing.promise == Some(Promise::AssertionsHold) && !injections.is_empty();
+        let is_other_plan = self.best.as_ref().is_some_and(|(best, _)| best.scenario != self.plan.scenario);
+        if needs_faults && is_other_plan && self.play(&[]).as_ref().is_some_and(is_alike) {
+            return false;
+        }
         self.best = Some((self.plan.clone(), ran));
         true
     }

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use millpond_actors::settings::Ack;
 use millpond_core::problem::did_you_mean;
 use millpond_payload::tables;
 use millpond_sim::{
@@ -12,6 +13,7 @@ use millpond_sim::{
     trace_file::{BadTrace, TraceFile},
 };
 
+use super::recording;
 use crate::{
     commands::styled,
     config::{self, Layer},
@@ -57,6 +59,7 @@ pub fn plan(scenario: &str, configs: &[String], sets: &[String], seed: u64) -> a
         text = with_sets(text, sets)?;
         read = parse(&text)?;
     }
+    let read = with_recordings(read, &text.folder)?;
     let named = named_configs(&read, configs)?;
     let layers = |at: usize, scenario: &Scenario| match &named[at] {
         Some(path) => Ok(vec![file_layer(path)?]),
@@ -67,7 +70,32 @@ pub fn plan(scenario: &str, configs: &[String], sets: &[String], seed: u64) -> a
             Ok(layers)
         }
     };
-    configure(read, layers)
+    let plan = configure(read, layers)?;
+    refuse_lone_nodes(&plan)?;
+    Ok(plan)
+}
+
+/// A path is relative to the `folder` of the scenario. In a trace it may also be that with which the run has found it.
+fn with_recordings(scenario: Scenario, folder: &Path) -> anyhow::Result<Scenario> {
+    scenario.with_recordings(|fleet| {
+        let written = fleet.recording.take().unwrap_or_default();
+        let beside = folder.join(&written);
+        let path = if os::size_of(&beside).is_none() && os::size_of(&written).is_some() { written } else { beside };
+        recording::read(fleet.recording.insert(path), &fleet.read_as)
+    })
+}
+
+/// Such a node would acknowledge nothing, and break promises for a fault of the scenario.
+fn refuse_lone_nodes(Plan { scenario, configs }: &Plan) -> anyhow::Result<()> {
+    for (node, config) in scenario.nodes.iter().zip(configs) {
+        if config.site.ack == Some(Ack::Site) && config.site.replicas > 0 && scenario.mates(node).count() == 1 {
+            let told =
+                UserError::new(format!("node `{}` has `ack = \"site\"`, and no peer in the scenario", node.name));
+            let hint = "give it and a second node the same `site`, or try the configuration in the swarm";
+            return Err(told.failure(Failure::BadInput).hint(hint).into());
+        }
+    }
+    Ok(())
 }
 
 /// The swarm's scenario for a seed, with the user's configuration at all nodes of its site.
@@ -107,7 +135,7 @@ pub fn trace(path: &Path) -> anyhow::Result<(TraceFile, Plan)> {
         UserError::new(format!("{} is not a trace of a run: {}", text.name, why.trim_end())).failure(Failure::BadInput)
     })?;
     let layers = |at: usize, _: &Scenario| Ok(vec![place_layer(&text, &["scenario"], at)]);
-    let plan = configure(file.scenario.clone(), layers)?;
+    let plan = configure(with_recordings(file.scenario.clone(), &text.folder)?, layers)?;
     Ok((file, plan))
 }
 

@@ -9,7 +9,7 @@ use millpond_core::window::{Pane, WindowSpec};
 use super::Delivered;
 use crate::{
     checks::{
-        site::{Doubts, Member, Name, Site, describe, is_settled, with_totals},
+        site::{Doubts, Member, Name, Site, describe, is_of_the_stop, is_settled, with_totals},
         tally::{Findings, Tally},
     },
     scenario::Fault,
@@ -37,7 +37,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
             name.2 / 1_000_000 < delivered.until - spec.idle_after.as_millis()
                 || !site.evidence.witness.feeds_by_polls(spec, &name.0)
         };
-        for (name, pane) in at_edge.iter().filter(|(name, _)| is_due(name)) {
+        for (name, pane) in at_edge.iter().filter(|(name, pane)| is_due(name) && !is_of_the_stop(site, pane)) {
             let excused = doubts.about_revisions(spec, name);
             compared += 1;
             match in_cloud.get(name) {

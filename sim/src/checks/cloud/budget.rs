@@ -18,7 +18,7 @@ use crate::{
     promise::Promise,
     scenario::Fault,
     verdict::Verdicts,
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 /// Allowed beyond the rate: one message per lane, handshakes, and bytes that were counted after they were sent.
@@ -69,7 +69,7 @@ fn rate(node: &NodeEvidence, cloud: &str, budget: &BudgetSpec, said: &mut Findin
 
 fn day(node: &NodeEvidence, cloud: &str, budget: &BudgetSpec, said: &mut Findings) {
     let Some(per_day) = budget.per_day.map(|bytes| bytes as f64 / budget.metered.max(1.0)) else { return };
-    let midnight = (EPOCH.as_millis() as f64 / 1e3 + budget.offset.as_secs_f64()).rem_euclid(DAY_SECONDS);
+    let midnight = (epoch().as_millis() as f64 / 1e3 + budget.offset.as_secs_f64()).rem_euclid(DAY_SECONDS);
     let (mut over, mut begun) = (Tally::default(), (0, 0.0));
     for (seconds, bytes) in line(node, cloud) {
         let day = ((seconds + midnight) / DAY_SECONDS) as u64;

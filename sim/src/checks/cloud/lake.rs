@@ -25,7 +25,7 @@ use crate::{
     },
     evidence::{Evidence, JournalId, NodeEvidence},
     scenario::{Fault, Injection},
-    world::{bucket::at_once, clock::EPOCH, core::Instant},
+    world::{bucket::at_once, clock::epoch, core::Instant},
 };
 
 /// Time from arrival until a final event is in a healthy lake: one archive round, plus its pause after an error.
@@ -219,7 +219,7 @@ fn is_moved(delivered: &Delivered<'_>, journal_id: JournalId, ledger: &RangeSet,
 
 /// When the last fault ended, in ms since 1970.
 fn healed_ms(delivered: &Delivered<'_>) -> i64 {
-    EPOCH.as_millis() + (delivered.site.evidence.ended.0.0 / 1_000_000) as i64
+    epoch().as_millis() + (delivered.site.evidence.ended.0.0 / 1_000_000) as i64
 }
 
 /// The node's response matches the lake and the replicas together.
@@ -254,7 +254,7 @@ fn changed_at(delivered: &Delivered<'_>) -> Instant {
     let counts = rows.filter(|row| row.class == Class::Raw || row.leaves_out);
     let last = counts.map(|row| delivered.cloud.true_ms(row.written_ms)).max().unwrap_or_default();
     // A record's timestamp is earlier than its commit.
-    Instant(((last - EPOCH.as_millis()).max(0) as u64 + 1_000) * 1_000_000)
+    Instant(((last - epoch().as_millis()).max(0) as u64 + 1_000) * 1_000_000)
 }
 
 /// Whether the node was up during the minute before `asked`.

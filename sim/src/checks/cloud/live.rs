@@ -13,7 +13,7 @@ use crate::{
     excuse::Excuse,
     follow::Subject,
     scenario::Fault,
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 /// From acknowledgement to the disk of the cloud.
@@ -96,5 +96,5 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
 }
 
 pub(super) fn ns(ms: i64) -> u64 {
-    u64::try_from((ms - EPOCH.as_millis()).max(0)).unwrap_or(0).saturating_mul(1_000_000)
+    u64::try_from((ms - epoch().as_millis()).max(0)).unwrap_or(0).saturating_mul(1_000_000)
 }

@@ -15,7 +15,7 @@ use crate::{
         tally::{Findings, Tally},
     },
     evidence::{JournalId, NodeEvidence, PublishedResults},
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 type Name<'a> = (&'a str, JournalId);
@@ -88,7 +88,7 @@ pub fn check(cloud: &NodeEvidence, stopped: Instant, said: &mut Findings) -> u64
 fn is_from_shutdown(cloud: &NodeEvidence, name: Name<'_>, seq: Seq, stopped: Instant) -> bool {
     let copy = cloud.others.iter().find(|copy| (&*copy.site, copy.journal_id) == name);
     let Some(reader) = copy.and_then(|copy| Some(copy.replica.as_ref().ok()?.reader())) else { return false };
-    let stopped_ms = EPOCH.as_millis() + (stopped.0 / 1_000_000) as i64;
+    let stopped_ms = epoch().as_millis() + (stopped.0 / 1_000_000) as i64;
     let mut is_late = false;
     each(&reader, |row| is_late |= row.seq == seq && cloud.true_ms(row.written_ms) >= stopped_ms).is_ok() && is_late
 }

@@ -19,7 +19,8 @@ const ON_ITS_WAY_NS: u64 = 15_000_000_000;
 pub fn check(site: &Site<'_>, said: &mut Findings) {
     let is_settled = |member: &&Member<'_>| is_settled(site, member);
     let settled: Vec<&Member<'_>> = site.members.iter().filter(is_settled).collect();
-    if settled.len() < site.members.len() {
+    let is_long_enough = site.evidence.stopped().0 > SETTLED_NS;
+    if is_long_enough && settled.len() < site.members.len() {
         let names: Vec<&str> = site.members.iter().map(|member| &*member.node.name).collect();
         said.say(format!("only {} were up for the last minute: the site has {names:?}", settled.len()));
     }
@@ -115,6 +116,7 @@ fn panes_alike(site: &Site<'_>, settled: &[&Member<'_>], said: &mut Findings) {
     let told_by = |member, spec| {
         let mut all = panes::told_by(member, spec);
         all.retain(|(key, _, end), _| *end < recent.0 || !witness.feeds_by_polls(spec, key));
+        all.retain(|_, pane| !panes::is_of_the_stop(site, pane));
         all
     };
     for spec in &first.node.config.windows {

@@ -33,7 +33,7 @@ use crate::{
     excuse::Excuse,
     scenario::Fault,
     witness::Device,
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 /// How long a reading may be overdue.
@@ -214,7 +214,7 @@ fn is_stopping(site: &Site<'_>, member: &Member<'_>, (from, to): (Instant, Insta
 
 fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     let (evidence, mut gaps) = (site.evidence, Tally::default());
-    let kept_from = Instant(site.deleted_until().since(EPOCH).0.max(0) as u64);
+    let kept_from = Instant(site.deleted_until().since(epoch()).0.max(0) as u64);
     // A source pauses between attempts, so it gets time to recover.
     let is_failing = |host: &str, (from, to): (Instant, Instant)| {
         evidence.injections.iter().any(|injection| match &injection.fault {
@@ -225,7 +225,7 @@ fn gaps(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
         })
     };
     for (device, readings) in sources {
-        let times = readings.iter().map(|reading| Instant(reading.time.since(EPOCH).0.max(0) as u64));
+        let times = readings.iter().map(|reading| Instant(reading.time.since(epoch()).0.max(0) as u64));
         let times = times.filter(|time| *time >= kept_from);
         let times: Vec<Instant> = [kept_from].into_iter().chain(times).chain([evidence.stopped()]).collect();
         for pair in times.windows(2) {

@@ -20,7 +20,7 @@ use crate::checks::{
     panes::{Names, PaneAggregates, told},
     panes_agree::differs,
     plan::{Plan, Seen, Types},
-    tally::{Findings, Tally, stamp},
+    tally::{Findings, Tally, stamp, true_time},
 };
 
 /// A window is compared once its device is this far past its close, or it is closed and the run was quiet this long.
@@ -53,6 +53,11 @@ pub fn with_totals(member: &Member<'_>, spec: &WindowSpec) -> BTreeMap<Name, Pan
     panes.into_iter().map(|pane| ((pane.key.clone(), pane.start.0, pane.end.0), pane)).collect()
 }
 
+/// A node that stops publishes the panes that have not ended. By then the others may have stopped too.
+pub fn is_of_the_stop(site: &Site<'_>, pane: &Pane) -> bool {
+    pane.open && pane.end > true_time(site.evidence.stopped())
+}
+
 pub fn describe(spec: &WindowSpec, (key, start, end): &Name) -> String {
     format!("{} of {key} from {} to {}", spec.name, stamp(Timestamp(*start)), stamp(Timestamp(*end)))
 }
@@ -68,7 +73,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     for spec in &first.node.config.windows {
         let plan = Plan::of(spec, &types);
         // Windows by node are compared with that node's journal. Sessions on several nodes are not joined.
-        if spec.by == GroupBy::Node || plan.rules.aligned.is_none() {
+        if spec.by == GroupBy::Node || plan.rules.aligned.is_none() || !plan.is_modelled() {
             continue;
         }
         let mut names = Names::default();

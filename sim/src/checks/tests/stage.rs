@@ -251,6 +251,8 @@ impl Stage {
         witness.probes = (0..10).map(answer).collect();
         Stage {
             evidence: Evidence {
+                without_faults: None,
+                unfailing: Default::default(),
                 scenario: Scenario::parse(SCENARIO).unwrap(),
                 seed: 1,
                 witness,

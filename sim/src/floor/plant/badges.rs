@@ -43,7 +43,7 @@ pub(super) fn start(
     let Some(ahead) = ahead else { return };
     let reader = Reader { env: env.clone(), floor: floor.clone(), site: spec.site.clone(), nodes };
     for node in &scenario.nodes {
-        if let Some((vantage, to)) = vantage(scenario, node, spec).zip(all.get(&node.name)) {
+        if let Some((vantage, to)) = vantage(scenario, node, &spec.site).zip(all.get(&node.name)) {
             env.spawn(reader.clone().list(vantage, to.clone()));
         }
     }

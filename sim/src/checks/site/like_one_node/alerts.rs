@@ -15,6 +15,7 @@ use super::{episodes, notifications, silence};
 use crate::{
     checks::{
         alerts_once::{name, type_of},
+        modelled,
         site::{Member, Site, is_settled},
         tally::{Findings, Tally, true_time},
     },
@@ -87,8 +88,8 @@ fn subjects<'a>(site: &'a Site<'_>, table: &'a BTreeMap<String, Alert>) -> Vec<S
     let Some(first) = site.members.first() else { return subjects };
     let is_modelled = |rule: &&RuleSpec| {
         matches!(rule.when, Condition::Threshold { .. } | Condition::Silence { .. })
-            && !rule.shadow
-            && rule.quality.is_none()
+            && modelled::is_plain_rule(rule)
+            && rule.places.is_empty()
             && site.members.iter().all(|member| member.node.config.rules.contains(rule))
     };
     let is_orderly = |device: &Device| {

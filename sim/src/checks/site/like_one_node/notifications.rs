@@ -16,7 +16,7 @@ use super::{alerts::Subject, moves_to_minority};
 use crate::{
     checks::{
         alerts_once::{host, name, was_reachable, were_apart},
-        faults,
+        faults, modelled,
         site::Site,
         tally::{Findings, Tally, at, true_time},
     },
@@ -102,9 +102,8 @@ fn compare(
 fn receivers<'a>(site: &'a Site<'_>) -> Vec<&'a str> {
     let hooks = &site.members[0].node.config.webhooks;
     let plain = hooks.iter().filter(|hook| {
-        let chosen = &hook.selection;
-        [&chosen.rules, &chosen.devices, &chosen.device_types].iter().all(|names| names.is_empty())
-            && (chosen.min_severity, &chosen.hours, chosen.after) == (None, &None, Span::ZERO)
+        modelled::gets_all(hook, &site.members[0].node.config, &site.evidence.scenario)
+            && hook.selection.min_severity.is_none()
             && !hook.needs_facts()
             && hooks.iter().filter(|other| host(&other.url) == host(&hook.url)).count() == 1
             && site.members.iter().all(|member| member.node.config.webhooks.contains(hook))

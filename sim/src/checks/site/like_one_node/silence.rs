@@ -17,7 +17,7 @@ use crate::{
     },
     excuse::Excuse,
     witness::Sent,
-    world::{clock::EPOCH, core::Instant},
+    world::{clock::epoch, core::Instant},
 };
 
 /// The resolution of the times at which devices were heard.
@@ -100,5 +100,5 @@ fn cut_off(site: &Site<'_>, subject: &Subject<'_>, (from, to): (Instant, Instant
 }
 
 fn instant(time: Timestamp) -> Instant {
-    Instant(time.since(EPOCH).0.max(0) as u64)
+    Instant(time.since(epoch()).0.max(0) as u64)
 }

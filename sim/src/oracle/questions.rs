@@ -1,0 +1,96 @@
+//! The questions of the oracle, from `questions.toml`.
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use millpond_core::rule::RuleSpec;
+use millpond_node::config::Config;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::asking::{Find, Placeholders, Question};
+
+/// The questions about a device are asked for at most so many.
+const DEVICES_MAX: usize = 3;
+
+pub static TABLE: LazyLock<Table> =
+    LazyLock::new(|| millpond_core::toml_text::parse(include_str!("questions.toml")).expect("a test reads it"));
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Table {
+    /// The keys whose values depend on the node that answers, or on the moment at which something reached it.
+    pub volatile: Vec<String>,
+    #[serde(rename = "ask")]
+    pub entries: Vec<Entry>,
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Entry {
+    send: String,
+    body: Option<Value>,
+    find: Option<Find>,
+    /// By placeholder: the values with which it is asked.
+    #[serde(default)]
+    each: BTreeMap<String, Vec<String>>,
+    /// What is appended to the path at another site and in a cloud. Without it, only the site is asked.
+    pub elsewhere: Option<String>,
+    /// A cloud is asked with the same path, because the route has no parameter for the site.
+    #[serde(default)]
+    pub in_cloud: bool,
+    /// Other places have it only for shifts that have ended, and say so.
+    #[serde(default)]
+    pub needs_finished_shift: bool,
+    /// Its items have no identity, so one that was sent again is listed again.
+    #[serde(default)]
+    pub may_repeat: bool,
+    /// Further volatile keys.
+    #[serde(default)]
+    pub ignore: Vec<String>,
+    /// The keys that only the site has.
+    #[serde(default)]
+    pub only_at_site: Vec<String>,
+}
+
+/// A question without placeholders.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Asked {
+    pub entry: &'static Entry,
+    pub question: Question,
+}
+
+impl Entry {
+    pub fn question(&self) -> Question {
+        Question { send: self.send.clone(), body: self.body.clone(), find: self.find.clone() }
+    }
+}
+
+/// All questions about a site. `devices` are its devices, each with a metric that is a number. `times` are the
+/// placeholders of the run.
+pub fn about(config: &Config, devices: &[(String, String)], times: &Placeholders) -> Vec<Asked> {
+    let one = |name: &str, value: &String| Placeholders::from([(name.to_owned(), value.clone())]);
+    let of_device = |(device, metric): &(String, String)| {
+        Placeholders::from([("device".to_owned(), device.clone()), ("metric".to_owned(), metric.clone())])
+    };
+    let of_rule = |rule: &RuleSpec| {
+        let previewed = RuleSpec { name: "preview".to_owned(), shadow: false, ..rule.clone() };
+        one("rule", &serde_json::to_string(&previewed).expect("a rule is JSON"))
+    };
+    let lists = [
+        ("device", Vec::from_iter(devices.iter().take(DEVICES_MAX).map(of_device))),
+        ("window", config.windows.iter().map(|window| one("window", &window.name)).collect()),
+        ("type", config.device_types.iter().map(|of| one("type", &of.name)).collect()),
+        ("rule", config.rules.iter().map(of_rule).collect()),
+    ];
+    let first_metric = devices.first().map(|(_, metric)| one("metric", metric)).unwrap_or_default();
+    let mut all = Vec::new();
+    for entry in &TABLE.entries {
+        let own = entry.each.iter().map(|(name, values)| (&**name, values.iter().map(|of| one(name, of)).collect()));
+        let mut questions = vec![entry.question()];
+        for (_, choices) in own.chain(lists.clone()).filter(|(name, _)| entry.question().mentions(name)) {
+            questions = questions.iter().flat_map(|open| choices.iter().map(|values| open.filled(values))).collect();
+        }
+        all.extend(questions.iter().map(|open| Asked { entry, question: open.filled(&first_metric).filled(times) }));
+    }
+    all
+}

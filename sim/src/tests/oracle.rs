@@ -1,0 +1,90 @@
+//! The oracle asks what can be answered, and finds what is wrong.
+
+use millpond_core::planted::{Bug, plant};
+use toml::{Table, toml};
+
+use super::{
+    run,
+    swarm::{replay, traces_in},
+};
+use crate::{
+    asking::Response,
+    oracle::{known, questions::TABLE},
+    promise::Promise,
+    swarm::works,
+};
+
+/// One node with all features of the swarm.
+fn with_all_features() -> String {
+    let (mut config, mut requests) = (Table::new(), Vec::new());
+    for feature in works::features().into_values() {
+        works::merge(&mut config, feature.config);
+        for request in feature.requests {
+            let at = format!("{}ms", 8000 + 200 * requests.len());
+            requests.push(works::request_at(request, &at));
+        }
+    }
+    let scenario = toml! {
+        name = "all"
+        about = "All features."
+        duration = "20s"
+        settle = "50s"
+        oracle = true
+        receivers = ["people.example"]
+        node = [{ name = "north", site = "mill", founder = true, config = config }]
+        fleet = [{ device_type = "press", devices = 2, every = "2s" }]
+        request = requests
+    };
+    scenario.to_string()
+}
+
+#[test]
+fn each_request_takes_effect_and_each_question_has_an_answer() {
+    let outcome = run(&with_all_features(), 1);
+    assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
+    assert_eq!(outcome.evidence.witness.refused_requests, Vec::<String>::new());
+    let answers = &outcome.evidence.unfailing["north"];
+    let mut unanswered = Vec::new();
+    for entry in &TABLE.entries {
+        let own = Vec::from_iter(answers.iter().filter(|answer| answer.asked.entry == entry));
+        if !own.iter().any(|answer| matches!(answer.response, Response::Given(_))) {
+            unanswered.push((entry.question().send, own.first().map(|answer| answer.response.to_string())));
+        }
+    }
+    assert!(unanswered.is_empty(), "{unanswered:#?}");
+}
+
+#[test]
+#[ignore = "slow: it hunts a planted bug"]
+fn it_finds_an_acknowledgement_before_the_commit_without_any_checker() {
+    let scenario = r#"
+        name = "lossy"
+        about = "The power fails during commits."
+        duration = "60s"
+        settle = "30s"
+        oracle = true
+        promises = []
+        node = [{ name = "north" }]
+        fleet = [{ devices = 3, every = "200ms" }]
+        fault = [{ every = ["5s", "10s"], kind = "power_loss", node = "north", mid_commit = true, down = "1s" }]
+    "#;
+    assert_eq!(run(scenario, 1).report.holds(Promise::LikeOneNode), Some(true));
+    plant(Some(Bug::AckBeforeCommit));
+    let report = run(scenario, 1).report;
+    plant(None);
+    assert!(report.broken.iter().any(|broken| broken.detail.contains("GET /v1/query at its site")), "{report:#?}");
+}
+
+/// A finding that its trace no longer shows has been mended, and leaves the list.
+#[test]
+#[ignore = "slow: a long simulation"]
+fn each_known_finding_is_shown_by_its_trace() {
+    let traces = traces_in("known");
+    assert_eq!(traces.len(), known::all().len());
+    for finding in known::all() {
+        let is_own = |path: &std::path::Path| path.file_stem().is_some_and(|stem| *stem == *finding.name);
+        let (_, trace) = traces.iter().find(|(path, _)| is_own(path)).expect(&finding.name);
+        let shows = |seed: u64| replay(trace, seed).known.contains_key(&finding.name);
+        assert!([trace.seed, 1, 2, 3, 4].into_iter().any(shows), "{}", finding.name);
+    }
+}
