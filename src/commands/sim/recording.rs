@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io::Read, path::Path, sync::Arc};
 
 use millpond_core::{
-    batch::Batch,
+    batch::{Batch, UNTIMED},
     time::Timestamp,
     value::{Quality, Value},
 };
@@ -53,7 +53,7 @@ fn of_lines(bytes: Vec<u8>, events: &mut Vec<RecordedEvent>) -> Result<(), Strin
         }
         let before = events.len();
         decoder.finish().iter().for_each(|inbound| add(&inbound.batch, events));
-        if events[before..].iter().any(|event| event.time == Timestamp::MAX) {
+        if events[before..].iter().any(|event| event.time == UNTIMED) {
             return Err(format!("line {number} has no time"));
         }
     }
