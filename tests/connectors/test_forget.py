@@ -76,7 +76,7 @@ class Forget(Case):
 
     def test_a_site_erases_a_device_also_where_nodes_are_away(self) -> None:
         cloud = Node(self, 'cloud.archive_every = "1s"', "cloud", role="cloud")
-        mill = Node(self, RULES, in_site=True, sets={"site.ack": "local"})
+        mill = Node(self, RULES, in_site=True, sets={"site.ack": "local", "ingest.on_future": "dead_letter"})
         mill.deliver_to(cloud)
         peer = Node(self, RULES, "peer", joins=mill)
         mill.send(range(200))
