@@ -311,8 +311,12 @@ fn systemd_learns_that_a_node_is_ready_alive_and_stopping() {
         String::from_utf8_lossy(&state[..length]).into_owned()
     };
     assert_eq!((next(), next()), ("READY=1".to_owned(), "WATCHDOG=1".to_owned()));
-    node.terminate();
-    let last = std::iter::repeat_with(next).find(|state| state != "WATCHDOG=1");
+    // The test keeps reading while the node stops, as systemd does: a sender waits while the socket's queue is full.
+    let last = std::thread::scope(|scope| {
+        let reader = scope.spawn(|| std::iter::repeat_with(next).find(|state| state != "WATCHDOG=1"));
+        node.terminate();
+        reader.join().expect("a reader")
+    });
     assert_eq!(last.as_deref(), Some("STOPPING=1"));
 }
 
