@@ -14,9 +14,9 @@ fn event(second: i64) -> String {
     json!({ "device": "press-1", "ts": START_MS + second * 1000, "seq": second + 1, "heat": 90 }).to_string()
 }
 
-/// The first of the items with this value in `field`.
-fn wait_for_item(node: &Node, path: &str, list: &str, field: &str, value: Value) -> Value {
-    node.wait_for(path, |node| node.get(path)[list].as_array()?.iter().find(|item| item[field] == value).cloned())
+/// The first of the items that is wanted.
+fn wait_for_item(node: &Node, path: &str, list: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
+    node.wait_for(path, |node| node.get(path)[list].as_array()?.iter().find(|item| is_wanted(item)).cloned())
 }
 
 #[test]
@@ -33,10 +33,12 @@ fn open_windows_and_pending_rules_of_every_release_continue() {
         let events = Vec::from_iter((15..30).chain([100]).map(event)).join("\n");
         assert_eq!(node.post("/v1/telemetry", "application/x-ndjson", &events), Some(200));
         for window in ["tumbling", "sliding", "session"] {
-            let pane = wait_for_item(&node, &format!("/v1/windows/{window}"), "panes", "start", json!(START_MS));
+            // The pane is listed as open until the window has read the last event.
+            let is_first_and_closed = |pane: &Value| pane["start"] == START_MS && pane["open"] != true;
+            let pane = wait_for_item(&node, &format!("/v1/windows/{window}"), "panes", is_first_and_closed);
             assert_eq!(pane["metrics"]["heat"]["count"], 30, "{release}: {pane}");
         }
-        let alert = wait_for_item(&node, "/v1/alerts", "alerts", "state", json!("firing"));
+        let alert = wait_for_item(&node, "/v1/alerts", "alerts", |alert| alert["state"] == "firing");
         assert_eq!(alert["fired"], START_MS + 20_000, "{release}: {alert}");
         node.terminate();
     }
