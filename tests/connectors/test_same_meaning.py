@@ -182,7 +182,10 @@ class SameMeaning(Case):
             events = []
             for at in sorted(dice.sample(range(part * length // 4, (part + 1) * length // 4), 300)):
                 head = {"device": f"d{dice.randrange(3)}", "ts": begin + at, "quality": dice.choice(["good"] * 9 + ["bad"])}
-                events.append(head | {"level": dice.randrange(800) / 8, "count": at // 1000 % 7000, "mixed": value_of(dice)})
+                # Text has a metric of its own, because the programs store it differently among numbers: see `DIFFERENCES`.
+                value = value_of(dice)
+                drawn = {"state": f"step {value}"} if isinstance(value, str) else {"mixed": value}
+                events.append(head | {"level": dice.randrange(800) / 8, "count": at // 1000 % 7000} | drawn)
             for node in self.nodes:
                 node.call("/v1/telemetry", events)
                 if part < 3:
@@ -190,7 +193,7 @@ class SameMeaning(Case):
         with_values = 0
         for _ in range(QUERIES):
             start = begin + dice.randrange(-length // 10, length)
-            asked = {"device_id": dice.choice(["d0", "d1", "d2", "d*"]), "metric": dice.choice(["level", "count", "mixed"])}
+            asked = {"device_id": dice.choice(["d0", "d1", "d2", "d*"]), "metric": dice.choice(["level", "count", "mixed", "state"])}
             asked |= {"start": start, "end": start + dice.randrange(length // 2), "limit": dice.choice([None, None, 50])}
             if aggregate := dice.choice(AGGREGATES):
                 asked |= {"aggregate": aggregate, "step": dice.choice([None, "5m", "7m", "1h"])}
