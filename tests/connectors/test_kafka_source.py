@@ -74,8 +74,7 @@ class KafkaSource(Site):
     def test_each_record_counts_once_while_the_reading_node_is_killed_twice(self) -> None:
         self.create("plant", 8)
         self.create("rows", 4)
-        settings = 'node.shards = 2\ningest.on_future = "dead_letter"\n'
-        nodes = {node.data.name: node for node in self.site(settings + source(self.kafka, BY_KEY + ', { pattern = "rows" }'))}
+        nodes = {node.data.name: node for node in self.site("node.shards = 2\n" + source(self.kafka, BY_KEY + ', { pattern = "rows" }'))}
         producer = self.producer(compression_type="zstd", batch_num_messages=1000, linger_ms=200, queue_buffering_max_messages=0)
 
         def produce(third: int) -> None:

@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use millpond_api::ingest::{Receipt, Refusal, Source, Submission};
 use millpond_core::{
+    admission::OnFuture,
     batch::UNTIMED,
     dead_letter::{DeadLetter, Reason},
     limits::{PAYLOAD_BYTES_MAX, SHAPES_PER_PAYLOAD_MAX},
@@ -51,6 +52,7 @@ pub struct Intake {
     /// The latest time of an event that was submitted, until the caller takes it.
     pub latest: Option<Timestamp>,
     is_polled: bool,
+    is_log: bool,
 }
 
 struct Received {
@@ -94,6 +96,14 @@ impl Received {
     }
 }
 
+/// Marks the events that are later than `now`, so that they keep their times or are rejected.
+fn fix_times_after(batches: &mut [Inbound], now: Timestamp) {
+    for Inbound { batch, .. } in batches.iter_mut().filter(|of| of.batch.time_range().1 > now) {
+        let times = batch.times.clone();
+        batch.change_marks(|row, marks| if times[row] > now { marks.with_fixed_time() } else { marks });
+    }
+}
+
 impl Intake {
     pub fn new(node: &Arc<Node>, protocol: &'static str, name: &str) -> Intake {
         let account = node.sources.account(&node.settings.node, name);
@@ -113,6 +123,7 @@ impl Intake {
             slot: None,
             latest: None,
             is_polled: false,
+            is_log: false,
         }
     }
 
@@ -126,6 +137,12 @@ impl Intake {
     /// For a source that gets no acknowledgements. It continues while the site cannot make copies.
     pub fn polling(self) -> Intake {
         Intake { is_polled: true, ..self }
+    }
+
+    /// For a source whose records the next reader reads again. It recognizes their events by their times, so an event
+    /// that is too far ahead gets the time of receipt only if `ingest.on_future` asks for that.
+    pub fn of_log(self) -> Intake {
+        Intake { is_log: true, ..self }
     }
 
     /// Sets whether the values of a device become stale when the source is down.
@@ -342,6 +359,9 @@ impl Intake {
         self.unsubmitted.clear();
         if let Some(slot) = self.slot.take() {
             number(&mut batches, slot);
+        }
+        if self.is_log && self.node.definitions.now().ingest.on_future != Some(OnFuture::Clamp) {
+            fix_times_after(&mut batches, self.node.env.wall());
         }
         self.latest = self.latest.max(batches.iter().map(|of| of.batch.time_range().1).max());
         if !batches.is_empty() || !dead_letters.is_empty() {

@@ -16,7 +16,7 @@ pub struct Policy {
     /// How far ahead of the node's clock an event's time may be, from 0s. Default: 5m.
     pub future_limit: Span,
     /// What happens to events beyond `future_limit`: `dead_letter`, or `clamp` (they get the time of receipt). Default:
-    /// `clamp`, but `dead_letter` for a local time while no `time_zone` is set.
+    /// `clamp`, but `dead_letter` for a local time while no `time_zone` is set, and for records of Kafka.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_future: Option<OnFuture>,
     /// Events older than this become dead letters. Default: unlimited.

@@ -115,7 +115,7 @@ impl<'a> Reading<'a> {
         let content = position.content.clone();
         let definitions = node.definitions.now();
         let saved_at = position.saved_at().unwrap_or(node.env.wall());
-        let recognition = Recognition::of(&definitions.ingest, &definitions.device_types, saved_at, node.env.wall());
+        let recognition = Recognition::of(&definitions.ingest, &definitions.device_types, saved_at);
         let may_repeat = !content.is_empty();
         let offsets = if content.is_empty() {
             Offsets::default()

@@ -47,18 +47,13 @@ pub struct Recognition {
 
 impl Recognition {
     /// The former reader has read the records in question after `saved_at`.
-    pub fn of(ingest: &Policy, device_types: &[DeviceTypeSpec], saved_at: Timestamp, now: Timestamp) -> Recognition {
-        let read_at = match ingest.on_future {
-            Some(OnFuture::Clamp) => Some(saved_at),
-            Some(OnFuture::DeadLetter) => None,
-            // Otherwise the records of each longer outage would be in doubt.
-            None => Some(now),
-        };
+    pub fn of(ingest: &Policy, device_types: &[DeviceTypeSpec], saved_at: Timestamp) -> Recognition {
+        let is_clamped = ingest.on_future == Some(OnFuture::Clamp);
         let modes = || device_types.iter().filter_map(|of| of.dedup).chain([ingest.dedup]);
         Recognition {
             is_off_for_some: modes().any(|mode| mode == Dedup::Never),
             is_always: modes().all(|mode| mode == Dedup::Always),
-            clamped_after: read_at.map(|at| at.saturating_add(ingest.future_limit)),
+            clamped_after: is_clamped.then(|| saved_at.saturating_add(ingest.future_limit)),
         }
     }
 
@@ -106,10 +101,10 @@ mod tests {
         let saved_at = Timestamp(0);
         let limit = saved_at.saturating_add(ingest.future_limit);
         let beyond = limit.saturating_add(Span::from_secs(1));
-        assert_eq!(Recognition::of(&ingest, &[], saved_at, limit).doubt_up_to(beyond), None);
+        assert_eq!(Recognition::of(&ingest, &[], saved_at).doubt_up_to(beyond), None);
         ingest.on_future = Some(OnFuture::Clamp);
-        assert_eq!(Recognition::of(&ingest, &[], saved_at, limit).doubt_up_to(limit), None);
-        assert_eq!(Recognition::of(&ingest, &[], saved_at, limit).doubt_up_to(beyond), Some(Doubt::Clamped));
+        assert_eq!(Recognition::of(&ingest, &[], saved_at).doubt_up_to(limit), None);
+        assert_eq!(Recognition::of(&ingest, &[], saved_at).doubt_up_to(beyond), Some(Doubt::Clamped));
     }
 
     #[test]

@@ -43,7 +43,7 @@ impl Payloads {
     pub fn new(node: &Arc<Node>, settings: &Settings) -> Payloads {
         let mut payloads = Payloads {
             node: node.clone(),
-            intake: Intake::new(node, super::consumer::LISTENER, &settings.name),
+            intake: Intake::new(node, super::consumer::LISTENER, &settings.name).of_log(),
             addresses: Addresses::new(settings),
             earliest: node.definitions.now().ingest.earliest,
             recent: RecentRecords::default(),
