@@ -150,7 +150,8 @@ impl Steps {
         let aggregate = self.aggregate;
         let skips_repeats = self.skips_repeats;
         let cell = |at: usize| {
-            let (time, number) = (run.times[at], run.number(at)?);
+            let time = run.times[at];
+            let number = run.number(at)?;
             match skips_repeats && run.marks_of(at).is_repeat() {
                 // The step stays in the result, because the value is known.
                 true => Some((time, Cell::default())),
@@ -293,7 +294,8 @@ mod tests {
 
     /// Of 500, which is repeated twice, and then 200.
     fn figures(aggregate: QueryAggregate, counts_repeats: bool) -> [f64; 2] {
-        let (times, values) = ([1, 2, 3, 4], [500.0, 500.0, 500.0, 200.0]);
+        let times = [1, 2, 3, 4];
+        let values = [500.0, 500.0, 500.0, 200.0];
         let marks = [Marks::NONE, Marks::NONE.repeated(), Marks::NONE.repeated(), Marks::NONE];
         let query = Query { end: Timestamp(10), limit: 1, counts_repeats, ..Query::default() };
         let mut of_readings = Steps::new(&query, aggregate, None);

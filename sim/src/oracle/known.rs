@@ -1,4 +1,4 @@
-//! The differences that the oracle has found, and that are not mended yet: `known.toml`.
+//! The differences that the oracle has found, and that are not fixed yet: `known.toml`.
 
 use std::sync::LazyLock;
 

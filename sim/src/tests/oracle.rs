@@ -75,7 +75,7 @@ fn it_finds_an_acknowledgement_before_the_commit_without_any_checker() {
     assert!(report.broken.iter().any(|broken| broken.detail.contains("GET /v1/query at its site")), "{report:#?}");
 }
 
-/// A finding that its trace no longer shows has been mended, and leaves the list.
+/// A finding that its trace no longer shows has been fixed, and leaves the list.
 #[test]
 #[ignore = "slow: a long simulation"]
 fn each_known_finding_is_shown_by_its_trace() {

@@ -80,7 +80,8 @@ impl Shard {
 
 /// Like [`admit`], where a search finds every event that the gate asks for.
 fn admit_finding(gate: &mut Gate, events: &[Event]) -> String {
-    let (mut all, mut admitted) = (batch(events), Admitted::default());
+    let mut all = batch(events);
+    let mut admitted = Admitted::default();
     self::gate(Policy::default()).admit(NOW, &mut all, &mut admitted);
     letters(&admit_with(gate, &Sender::default(), events, &mut vec![(all, admitted)]), events.len())
 }
@@ -235,7 +236,8 @@ fn a_device_without_a_clock_is_timed_by_the_node() {
 fn a_time_of_1970_does_not_redate_the_rows_after_it() {
     let year = 365 * 86_400;
     let mut rows = batch(&[-year, -56 * year, -year + 60].map(|second| event("meter", second, None, 1.0)));
-    let (sent, mut out) = (rows.times.clone(), Admitted::default());
+    let sent = rows.times.clone();
+    let mut out = Admitted::default();
     gate(Policy::default()).admit(NOW, &mut rows, &mut out);
     out.mark(&mut rows, || Level::TOP);
     assert_eq!(rows.times, [sent[0], NOW, sent[2]]);
@@ -274,7 +276,8 @@ fn a_local_time_that_is_taken_for_utc_is_told_what_to_do() {
 fn the_resend_of_a_redated_event_is_known_after_a_start_and_when_its_time_has_come() {
     for seq in [None, Some(1)] {
         let events = [event("p", 420, seq, 1.0)];
-        let (mut committed, mut out) = (batch(&events), Admitted::default());
+        let mut committed = batch(&events);
+        let mut out = Admitted::default();
         gate(Policy::default()).admit(NOW, &mut committed, &mut out);
         out.mark(&mut committed, || Level::TOP);
         for later in [10, 600] {

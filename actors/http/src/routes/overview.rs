@@ -40,7 +40,8 @@ pub(super) fn routes() -> Vec<Route> {
             "Returns the node's health, the numbers of events, devices, alerts and dead letters, and the duties of the site.",
             |call| async move {
                 let node = call.node();
-                let (health, activity) = (node.status.health().await, node.status.activity().await?);
+                let health = node.status.health().await;
+                let activity = node.status.activity().await?;
                 let journal = node.journal.journal().await?;
                 let mut counted = vec![counts(call.server()).await?];
                 let answers = call.server().ask_peers(peers::COUNTS, &()).await?;
