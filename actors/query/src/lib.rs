@@ -66,8 +66,8 @@ pub enum PartialResult {
     Samples(SamplePage),
     /// For a query of the `present`.
     Present(present::Presence),
-    /// Points of which some, between these times, were redated.
-    Redated(Box<PartialResult>, notes::Times),
+    /// Points of which some were redated.
+    Redated(Box<PartialResult>, notes::Redated),
 }
 
 impl PartialResult {
@@ -75,7 +75,7 @@ impl PartialResult {
     pub fn split(self) -> (PartialResult, Notes) {
         let (inner, outer) = match self {
             PartialResult::Coarse(found, coarse) => (found, Notes::from(coarse)),
-            PartialResult::Redated(found, times) => (found, Notes { redated: Some(times), ..Notes::default() }),
+            PartialResult::Redated(found, redated) => (found, Notes { redated, ..Notes::default() }),
             found => return (found, Notes::default()),
         };
         let (found, mut notes) = inner.split();
@@ -131,10 +131,7 @@ impl PartialResult {
     /// The reverse of [`split`](Self::split).
     #[must_use]
     pub fn with(self, Notes { coarse, redated }: Notes) -> PartialResult {
-        let found = match redated {
-            Some(times) => PartialResult::Redated(Box::new(self), times),
-            None => self,
-        };
+        let found = if redated.is_empty() { self } else { PartialResult::Redated(Box::new(self), redated) };
         if coarse.is_empty() { found } else { PartialResult::Coarse(Box::new(found), coarse) }
     }
 }
@@ -212,12 +209,19 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
             if query.newest_first {
                 points.reverse();
             }
-            (points, next)
+            if let (Some((first, _)), Some((last, _))) = (points.first(), points.iter().take(query.limit).next_back()) {
+                warnings.add_redated(
+                    &query.device_id,
+                    &query.metric,
+                    redated.within(first.min(last)..=first.max(last)),
+                );
+            }
+            (points.into_iter().map(|(time, value)| (epoch_ms(Timestamp(time)), value)).collect(), next)
         }
         Err(PartialResult::Samples(page)) => {
             let next = page.next;
             samples = page.in_order(query.newest_first);
-            (Vec::new(), next)
+            (Vec::<(f64, Json)>::new(), next)
         }
         Err(steps) => {
             let rows = match steps {
@@ -233,7 +237,6 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
             (rows.cells().iter().take(count.saturating_add(usize::from(next.is_none()))).map(point).collect(), next)
         }
     };
-    warnings.add_redated(&query.device_id, &query.metric, redated);
     let truncated = points.len().max(samples.len()) > query.limit;
     let next = next.filter(|_| !truncated).map(Timestamp);
     points.truncate(query.limit);
@@ -251,12 +254,12 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
 /// A value that several journals contain is returned once: its device got no acknowledgement and resent it to another
 /// node. Soon afterwards one of the journals excludes it. Until then only single values can be deduplicated, and a step
 /// counts both.
-fn in_order(mut journals: Points) -> Vec<(f64, Json)> {
+fn in_order(mut journals: Points) -> Vec<(i64, Json)> {
     journals.retain(|points| !points.is_empty());
     if let [points] = &mut journals[..]
         && points.is_sorted_by_key(|(time, _)| *time)
     {
-        return std::mem::take(points).into_iter().map(|(time, value)| (epoch_ms(Timestamp(time)), value)).collect();
+        return std::mem::take(points);
     }
     let numbered = journals.into_iter().enumerate();
     let mut points: Vec<(i64, usize, Json)> = numbered
@@ -265,7 +268,7 @@ fn in_order(mut journals: Points) -> Vec<(f64, Json)> {
     // Records are in order of arrival.
     points.sort_by_key(|(time, journal, _)| (*time, *journal));
     points.dedup_by(|later, first| later.0 == first.0 && later.1 != first.1 && later.2 == first.2);
-    points.into_iter().map(|(time, _, value)| (epoch_ms(Timestamp(time)), value)).collect()
+    points.into_iter().map(|(time, _, value)| (time, value)).collect()
 }
 
 /// The number of steps in a response, or in a page of it.

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::{
     ApiError, Json, Notes, PartialResult, Query, SamplePage,
     budget::{ALLOCATION_BYTES, Gauge, bytes_of},
-    json_of, notes,
+    json_of,
 };
 
 /// The memory of a point on its way to the response, without what its value has allocated.
@@ -59,11 +59,24 @@ impl Item for Sample {
     }
 }
 
+struct Point<V> {
+    time: i64,
+    order: u64,
+    is_redated: bool,
+    value: V,
+}
+
+impl<V> Point<V> {
+    fn key(&self) -> (i64, u64) {
+        (self.time, self.order)
+    }
+}
+
 pub(crate) struct FirstPoints<V> {
     /// The times that are needed. It only shrinks.
     pub range: Range<i64>,
-    /// Each with its time and its order. Equal ones are in the order in which they were added.
-    points: Vec<((i64, u64), V)>,
+    /// Those with equal keys are in the order in which they were added.
+    points: Vec<Point<V>>,
     newest_first: bool,
     marks_quality: bool,
     /// One more than the response may have, which shows that there are others.
@@ -74,7 +87,6 @@ pub(crate) struct FirstPoints<V> {
     trim_at: usize,
     /// Points beyond this time were dropped because the page is full.
     next: Option<i64>,
-    redated: Option<notes::Times>,
     gauge: Gauge,
 }
 
@@ -91,7 +103,6 @@ impl<V: Item> FirstPoints<V> {
             bytes: 0,
             trim_at: page_bytes,
             next: None,
-            redated: None,
             gauge: query.meter.gauge(),
         }
     }
@@ -102,7 +113,12 @@ impl<V: Item> FirstPoints<V> {
         let first = if self.newest_first { run.times.len() - count } else { 0 };
         let unit = unit_hash(run.unit);
         self.points.reserve(count);
-        self.redated = notes::covering(self.redated, notes::redated_in(&run.slice(first..first + count)));
+        let point = |row: usize| Point {
+            time: run.times[row],
+            order: run.order,
+            is_redated: run.marks_of(row).is_redated(),
+            value: V::of_row(&run, row, unit, marks_quality),
+        };
         if run.marks.is_empty() && count == run.times.len() {
             let text = |row| match run.value(row) {
                 Value::Text(text) => ALLOCATION_BYTES + text.len(),
@@ -114,13 +130,14 @@ impl<V: Item> FirstPoints<V> {
             if bytes <= self.trim_at && self.points.len() + count < self.count_max {
                 self.gauge.reach(bytes)?;
                 self.bytes = bytes;
-                self.points
-                    .extend((0..count).map(|row| ((run.times[row], run.order), V::of_row(&run, row, unit, false))));
+                self.points.extend((0..count).map(point));
                 return Ok(());
             }
         }
         for row in first..first + count {
-            self.add(run.times[row], run.order, || V::of_row(&run, row, unit, marks_quality))?;
+            if self.range.contains(&run.times[row]) {
+                self.push(point(row))?;
+            }
         }
         if count == self.count_max {
             self.trim();
@@ -133,10 +150,14 @@ impl<V: Item> FirstPoints<V> {
         if !self.range.contains(&time) {
             return Ok(());
         }
-        let value = value();
-        self.bytes += POINT_BYTES + value.extra_bytes();
+        self.push(Point { time, order, is_redated: false, value: value() })
+    }
+
+    #[inline]
+    fn push(&mut self, point: Point<V>) -> Result<(), ApiError> {
+        self.bytes += POINT_BYTES + point.value.extra_bytes();
         self.gauge.reach(self.bytes)?;
-        self.points.push(((time, order), value));
+        self.points.push(point);
         if self.bytes > self.trim_at || self.points.len() > self.count_max.saturating_add(self.count_max / 8) {
             self.trim();
         }
@@ -144,15 +165,15 @@ impl<V: Item> FirstPoints<V> {
     }
 
     fn trim(&mut self) {
-        if !self.points.is_sorted_by_key(|(at, _)| *at) {
-            self.points.sort_by_key(|(at, _)| *at);
+        if !self.points.is_sorted_by_key(Point::key) {
+            self.points.sort_by_key(Point::key);
         }
         if self.points.len() < self.count_max && self.bytes < self.page_bytes {
             return;
         }
         let (all, mut kept, mut bytes, mut last) = (self.points.len(), 0, 0, 0);
         while kept < all.min(self.count_max) {
-            let ((time, _), value) = &self.points[if self.newest_first { all - 1 - kept } else { kept }];
+            let Point { time, value, .. } = &self.points[if self.newest_first { all - 1 - kept } else { kept }];
             if kept > 0 && bytes >= self.page_bytes && last != *time {
                 self.next = Some(*time + i64::from(self.newest_first));
                 break;
@@ -175,30 +196,37 @@ impl<V: Item> FirstPoints<V> {
 impl FirstPoints<Json> {
     pub fn finish(mut self) -> PartialResult {
         self.trim();
-        let points = vec![self.points.into_iter().map(|((time, _), value)| (time, value)).collect()];
+        let mut notes = Notes::default();
+        for point in self.points.iter().filter(|point| point.is_redated) {
+            notes.redated.note(point.time, (point.time, point.time));
+        }
+        let points = vec![self.points.into_iter().map(|point| (point.time, point.value)).collect()];
         let found = match self.next {
             Some(next) if self.newest_first => PartialResult::LastPage(points, next),
             next => PartialResult::of_points(points, next),
         };
-        let redated = self.redated.filter(|(first, last)| *first < self.range.end && *last >= self.range.start);
-        found.with(Notes { redated, ..Notes::default() })
+        found.with(notes)
     }
 }
 
 impl FirstPoints<Sample> {
     pub fn finish(mut self) -> PartialResult {
         self.trim();
-        let journals = vec![self.points.into_iter().map(|(_, sample)| sample).collect()];
+        let journals = vec![self.points.into_iter().map(|point| point.value).collect()];
         PartialResult::Samples(SamplePage { journals, next: self.next, newest_first: self.newest_first })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use millpond_core::time::Timestamp;
+    use millpond_core::{
+        marks::Marks,
+        readings::Values,
+        time::{Span, Timestamp},
+    };
 
     use super::*;
-    use crate::{answer, join};
+    use crate::{Collector, QueryAggregate, answer, join};
 
     /// All points of two journals, read in pages, and whether the limit has cut them.
     fn read(
@@ -224,6 +252,38 @@ mod tests {
             let Some(next) = page.next else { return (all, page.truncated) };
             assert!(query.start < next && next < query.end);
             *(if newest_first { &mut query.end } else { &mut query.start }) = next;
+        }
+    }
+
+    #[test]
+    fn a_warning_names_only_the_redated_points_that_an_answer_shows() {
+        let redated = Marks::default().redated_from(Timestamp(0));
+        let warned = |query: &Query, seconds: &[i64]| {
+            let mut collector = Collector::new(query).unwrap();
+            for second in seconds {
+                let marks = &[if second % 10 == 0 { redated } else { Marks::default() }];
+                let (times, values) = (&[second * 1_000_000_000], Values::F64(&[1.0]));
+                collector.add(&Run { device: "a", metric: "m", unit: "", times, values, marks, order: 0 }).unwrap();
+            }
+            Vec::from_iter(
+                answer(query, collector.finish()).warnings.iter().map(|warning| (warning.after, warning.before)),
+            )
+        };
+        let points =
+            Query { device_id: "a".into(), metric: "m".into(), end: Timestamp::MAX, limit: 25, ..Query::default() };
+        let steps = Query { aggregate: Some(QueryAggregate::Mean), step: Some(Span::from_secs(1)), ..points.clone() };
+        let rising = Vec::from_iter(1..100);
+        let falling = Vec::from_iter((1..100).rev());
+        for seconds in [&rising, &falling] {
+            for query in [&points, &steps] {
+                assert_eq!(warned(query, seconds), [(Some(10_000), Some(20_000))]);
+                assert_eq!(warned(&Query { limit: 9, ..query.clone() }, seconds), []);
+                assert_eq!(warned(&Query { page_bytes: Some(200), ..query.clone() }, seconds), []);
+            }
+            assert_eq!(
+                warned(&Query { newest_first: true, ..points.clone() }, seconds),
+                [(Some(80_000), Some(90_000))]
+            );
         }
     }
 

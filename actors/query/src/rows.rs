@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::{
     ApiError, Query, QueryAggregate, notes,
     series::{Series, too_many},
-    step_length,
+    step_length, steps_max,
     warnings::Warnings,
 };
 
@@ -44,7 +44,7 @@ pub(crate) struct Row {
     pub units: Vec<UnitUse>,
     /// The first and the last time of aggregates that are left out, because a correction cuts them.
     pub omitted: Option<(i64, i64)>,
-    pub redated: Option<notes::Times>,
+    pub redated: notes::Redated,
 }
 
 /// The first and the last time at which values had a unit.
@@ -153,10 +153,6 @@ impl Row {
         self.omitted = notes::covering(self.omitted, times);
     }
 
-    pub fn note_redated(&mut self, times: Option<notes::Times>) {
-        self.redated = notes::covering(self.redated, times);
-    }
-
     /// The time in which its units change, if it has several.
     fn mixed_units(&self) -> Option<Doubt> {
         self.units.get(1)?;
@@ -199,9 +195,9 @@ impl Row {
 
     fn join(&mut self, aggregate: QueryAggregate, more: &Row) {
         self.merge(aggregate, &more.cells, usize::MAX);
+        self.redated.add(&more.redated);
         self.cut_at(more.cut);
         self.omit(more.omitted);
-        self.note_redated(more.redated);
         more.units.iter().for_each(|unit| self.add_unit(&unit.name, (unit.first, unit.last)));
     }
 
@@ -210,6 +206,7 @@ impl Row {
         self.cut = self.cut.into_iter().chain(step).min();
         if let Some(cut) = self.cut {
             self.cells.truncate(self.cells.partition_point(|cell| cell.step < cut));
+            self.redated.cut_at(cut);
         }
     }
 }
@@ -269,7 +266,8 @@ impl Rows {
             let of_units = row.mixed_units().filter(|_| self.aggregate != QueryAggregate::Count);
             let omitted = |(first, last)| Doubt::new(Reason::Correction, Timestamp(first), Timestamp(last), None);
             let series = if query.many.is_some() { &row.name } else { &query.device_id };
-            warnings.add_redated(series, &query.metric, row.redated);
+            let last_shown = row.cells.iter().take(steps_max(query)).next_back();
+            warnings.add_redated(series, &query.metric, last_shown.and_then(|last| row.redated.within(..=last.step)));
             for doubt in of_units.into_iter().chain(row.omitted.map(omitted)) {
                 warnings.add_doubts(series, &query.metric, &Doubts::of(doubt));
             }
@@ -324,8 +322,8 @@ struct SentRow {
     units: Vec<UnitUse>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     omitted: Option<(i64, i64)>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    redated: Option<notes::Times>,
+    #[serde(default, skip_serializing_if = "notes::Redated::is_empty")]
+    redated: notes::Redated,
 }
 
 /// Numbers that are mostly small, or have few digits.
@@ -385,7 +383,7 @@ impl Serialize for Rows {
             cut: row.cut,
             units: row.units.clone(),
             omitted: row.omitted,
-            redated: row.redated,
+            redated: row.redated.clone(),
         };
         SentRows { aggregate: self.aggregate, rows: self.rows.iter().map(sent).collect() }.serialize(serializer)
     }

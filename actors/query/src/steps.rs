@@ -11,7 +11,6 @@ use millpond_core::{
 use crate::{
     ApiError, Query, QueryAggregate,
     budget::Gauge,
-    notes,
     rows::{CELL_BYTES, Cell, ROW_BYTES, Row, Rows},
     series::{Classes, Sought, too_many},
     step_length, steps_max,
@@ -139,11 +138,18 @@ impl Steps {
             Values::F64(values) if run.marks.is_empty() => self.fold(&run, values.iter().copied()),
             Values::I64(values) if run.marks.is_empty() => self.fold(&run, values.iter().map(|value| *value as f64)),
             _ => {
-                self.rows[row].note_redated(notes::redated_in(&run));
+                self.note_redated(row, &run);
                 self.fold_marked(&run);
             }
         }
         self.store(row, run.device)
+    }
+
+    fn note_redated(&mut self, row: usize, run: &Run<'_>) {
+        let mut grid = self.grid.clone();
+        for (time, _) in run.times.iter().zip(run.marks).filter(|(_, marks)| marks.is_redated()) {
+            self.rows[row].redated.note(grid.step_of(*time), (*time, *time));
+        }
     }
 
     fn fold_marked(&mut self, run: &Run<'_>) {
