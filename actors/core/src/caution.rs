@@ -14,7 +14,7 @@ pub struct Cautions {
     pub misdated: Vec<Period>,
     /// The nodes whose clones it has refused, unless a cloud has heard these and epochs tell them apart.
     pub cloned: Vec<String>,
-    /// A restore or a clone has left it with events that its site cannot read, and so cannot add to panes. They were
+    /// A restore, a clone or damage has left it with events that its site cannot read, and so cannot add to panes. They were
     /// accepted before this time, in epoch milliseconds. Only other sites are told, because its own finds that in a survey.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread_before: Option<i64>,

@@ -4,13 +4,15 @@ use millpond_core::{
     caution::Cautions,
     clock::datings::Period,
     signal::{Doubts, Reason},
-    time::Timestamp,
+    time::{Span, Timestamp},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::notes;
 
+/// How far the time of an event is taken to be after its acceptance, at a site whose own limit is not known.
+const AHEAD_MAX: Span = Span::from_secs(24 * 3600);
 /// So many warnings of a response name doubts, because each can become a header.
 const DOUBTS_MAX: usize = 20;
 
@@ -90,7 +92,8 @@ impl Warning {
             let message = format!("events of {cloned} may be missing or count twice: a clone of it has run (MP0408)");
             Warning::new(cloned.clone(), missing, message)
         };
-        let of_unread = cautions.unread_before.filter(|_| missing == Missing::Panes).map(|before| {
+        let reaches = |before: &i64| times[0] <= Timestamp::from_millis(*before).saturating_add(AHEAD_MAX);
+        let of_unread = cautions.unread_before.filter(|_| missing == Missing::Panes).filter(reaches).map(|before| {
             let when = Timestamp::from_millis(before);
             let message =
                 format!("results of {node} from before {when} may be missing: its site cannot read all its records");

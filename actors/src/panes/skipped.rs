@@ -49,7 +49,7 @@ impl Skipped {
         let Skipped { device, first, last, count_twice } = self;
         let device = if device.is_empty() { "some devices" } else { device };
         let message = if *count_twice {
-            format!("panes may count events from {first} to {last} twice, which were sent again after a restore")
+            format!("panes may count events from {first} to {last} twice: their duplicates were found too late")
         } else {
             format!("panes may lack events of {device} from {first} to {last}, which made windows fail (MP0113)")
         };

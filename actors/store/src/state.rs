@@ -62,6 +62,8 @@ pub enum RowKind {
     Mute,
     Note,
     Notification,
+    /// How far the comparisons of events have come that the node makes up for.
+    Overdue,
     /// A version of the plant's model, a mark or a stored day.
     Plant,
     /// A record that makes the data plane fail.
@@ -127,6 +129,7 @@ impl RowKind {
             RowKind::Mute => (Table::Meta, b"mute/"),
             RowKind::Note => (Table::Meta, b"logbook/"),
             RowKind::Notification => (Table::Outbox, b""),
+            RowKind::Overdue => (Table::Meta, b"overdue"),
             RowKind::Plant => (Table::Meta, b"plant/"),
             RowKind::Poison => (Table::Meta, b"poison/"),
             RowKind::Promise => (Table::Meta, b"promise/"),

@@ -14,16 +14,18 @@
 //! 1. A node queries after its own events are on disk. Of two nodes that have an event, at least the one that queries
 //!    later sees the other's.
 //! 2. Events that were compared with a peer are never excluded in its favor. Until they were compared with all peers,
-//!    an older checkpoint is kept, so that windows can be rebuilt without them.
+//!    an older checkpoint is kept for up to a day, so that windows can be rebuilt without them.
 //! 3. A round waits only briefly for a node that does not respond, if it has a majority without that node.
 //! 4. After a start, arriving devices wait until all peers have reported which devices have published to them, but at
 //!    most for [`TIMEOUT`]. Otherwise a device could resend events that this node does not know to be stored.
+//! 5. No comparison is given up. What a round cannot compare is made up for later ([`overdue`]).
 //!
 //! Events are identified by their sequence numbers ([`events`]), or else by time and content ([`timed`]). The clock is
 //! monotonic.
 
 pub mod events;
 pub mod finality;
+pub mod overdue;
 pub mod own_past;
 pub mod round;
 pub mod timed;
@@ -42,6 +44,7 @@ use millpond_core::{
 use self::{
     events::Arrivals,
     finality::{Attendance, Attending, Finality},
+    overdue::{EndedJournal, Overdue, Positions, With},
     own_past::{Branch, OwnPast},
 };
 use crate::{
@@ -55,6 +58,12 @@ const EVERY: Span = Span::from_secs(1);
 const TIMEOUT: Span = Span::from_secs(5);
 /// Maximum number of device homes in a response.
 const HOMES_MAX: usize = 10_000;
+/// Devices have resent their events within this time.
+const RESENDING: Span = Span::from_secs(90);
+/// An older checkpoint waits this long for a comparison. New events wait while the windows are rebuilt from it.
+const CHECKPOINT_HELD: Span = Span::from_secs(24 * 3600);
+/// Stands for the peers of a node that has met none yet.
+pub const UNMET: Origin = Origin([0; 16]);
 
 /// What is known of the devices' earlier homes, and the state of the rounds.
 #[derive(Debug)]
@@ -75,6 +84,9 @@ pub struct Dedup {
     /// The last record of each replica that excludes events from its node's windows.
     excluded: BTreeMap<JournalId, Seq>,
     own_past: OwnPast,
+    overdue: Overdue,
+    /// The node has a cloud, and has not heard from it since its start.
+    has_unmet_cloud: bool,
     /// How often events of its branches were found: at all, before the running round, and before the last one that was done.
     branches_found: u64,
     branches_comparing: u64,
@@ -109,6 +121,13 @@ pub struct Reported {
     pub through: Seq,
 }
 
+/// Who has not told its timelines since this node's start.
+#[derive(Clone, Copy, Debug)]
+pub struct Unmet {
+    pub cloud: bool,
+    pub peer: bool,
+}
+
 /// Devices that have published here and to other nodes, with those nodes.
 pub type Shared = BTreeMap<String, BTreeSet<Origin>>;
 
@@ -131,6 +150,12 @@ pub struct Plan {
     pub records: (Seq, Seq),
     /// Afterwards they count as compared with all peers.
     pub is_complete: bool,
+    /// Otherwise it must be stored that they are final, because a peer could come to rely on that.
+    pub has_peers: bool,
+    /// The pages of overdue comparisons, each with its first record. Report them with [`Dedup::made_up`].
+    pub overdue: Vec<(With, Seq)>,
+    /// Call [`Dedup::made_up`] even without such pages.
+    pub must_store: bool,
 }
 
 /// How a round has ended.
@@ -157,6 +182,8 @@ impl Dedup {
             is_open: false,
             excluded: BTreeMap::new(),
             own_past: OwnPast::new(now),
+            overdue: Overdue::default(),
+            has_unmet_cloud: false,
             branches_found: 0,
             branches_comparing: 0,
             branches_compared: 0,
@@ -206,12 +233,36 @@ impl Dedup {
     }
 
     /// See [`OwnPast::review`]. Returns whether a doubt has begun.
-    pub fn review_own_past(&mut self, now: Mono, has_unmet: bool, branches: &[Branch]) -> bool {
+    pub fn review_own_past(&mut self, now: Mono, unmet: Unmet, branches: &[Branch]) -> bool {
         let has_doubted = self.own_past.is_doubted();
-        if self.own_past.review(now, has_unmet, branches) {
+        self.has_unmet_cloud = unmet.cloud;
+        if self.own_past.review(now, unmet.cloud || unmet.peer, branches) {
             self.found_branch();
         }
         self.own_past.is_doubted() && !has_doubted
+    }
+
+    /// Continues the overdue comparisons of an earlier run.
+    pub fn resume(&mut self, stored: Positions) {
+        self.overdue = Overdue::resume(self.begun, stored);
+    }
+
+    /// See [`Overdue::review`].
+    pub fn review_ended(&mut self, now: Mono, journals: Vec<EndedJournal>, compared: Seq) {
+        self.overdue.review(now, journals, compared);
+    }
+
+    /// The running round has compared overdue pages, each up to a record. Returns what it must store before events count as
+    /// compared.
+    pub fn made_up(&mut self, now: Mono, pages: &[(With, Seq)]) -> Positions {
+        let head = self.round.as_ref().map_or(Seq::END, |(_, head)| *head);
+        pages.iter().for_each(|(with, through)| self.overdue.compared(now, *with, *through, head));
+        self.overdue.positions()
+    }
+
+    /// Whether answers need a warning, because a comparison is still to be made.
+    pub fn may_count_twice(&self, is_linked: impl Fn(Origin) -> bool) -> bool {
+        self.own_past.may_count_twice() || self.overdue.is_behind(is_linked)
     }
 
     /// A branch of this node's journal has events, which devices may have sent again after the restore.
@@ -246,36 +297,62 @@ impl Dedup {
             known.map(|(origin, peer)| (origin, peer.and_then(|peer| peer.hello.as_ref()))).collect();
         let linked: Vec<(Origin, bool)> = hellos.iter().map(|(origin, hello)| (*origin, hello.is_some())).collect();
         let attending = self.attendance.call(now, &linked);
-        if last <= finality.compared {
+        if let Some(attending) = &attending {
+            self.note_overdue_peers(&linked, attending, finality);
+        }
+        let overdue = attending.as_ref().map(|attending| self.overdue.due(now, &attending.present, last));
+        let overdue = overdue.unwrap_or_default();
+        let must_store = self.overdue.is_unsaved();
+        let has_more_to_do = attending.is_some() && (must_store || !overdue.is_empty());
+        if last <= finality.compared && !has_more_to_do {
             attending.iter().for_each(|attending| self.attendance.attended(&attending.present, head));
             self.own_past.compared();
             return Next::AllFinal;
         }
-        let Some(Attending { present, is_complete }) = attending else {
+        let Some(Attending { present, is_complete, .. }) = attending else {
             self.tried_at = now;
             return Next::Wait;
         };
         let of_peer = |origin: &Origin| {
             let hello = hellos[origin]?;
-            Some((self.query(*origin, hello.incarnation), self.attendance.with(*origin, finality)))
+            Some((self.query(*origin, hello.incarnation), self.finality_with(*origin, finality)))
         };
         let peers: Vec<_> = present.iter().filter_map(of_peer).collect();
-        let is_complete = is_complete && !self.own_past.is_doubted();
+        // Without peers, only the cloud can tell that this node was restored.
+        let awaits_cloud = self.has_unmet_cloud && linked.is_empty() && now.since(self.begun) < CHECKPOINT_HELD;
+        let holds_checkpoint = self.own_past.is_doubted() || awaits_cloud || self.overdue.holds_checkpoint(now);
+        let is_complete = is_complete && !holds_checkpoint;
         let with_replicas = if self.has_new_branch() { finality.compared } else { finality.settled };
-        let after = peers.iter().map(|(_, with)| with.compared).fold(with_replicas, Seq::min);
+        let with_peers = present.iter().map(|peer| self.attendance.with(*peer, finality).compared);
+        let after = with_peers.fold(with_replicas, Seq::min);
         self.branches_comparing = self.branches_found;
         self.tried_at = now;
-        if last <= after && !is_complete {
+        if last <= after && !is_complete && !has_more_to_do {
             self.own_past.compared();
             return Next::Wait;
         }
         self.round = Some((present, head));
-        Next::Round(Plan { peers, records: (after.next(), head), is_complete })
+        let has_peers = !linked.is_empty();
+        Next::Round(Plan { peers, records: (after.next(), head), is_complete, has_peers, overdue, must_store })
+    }
+
+    /// Notes the peers that a round no longer waits for, although it has not compared with them.
+    fn note_overdue_peers(&mut self, known: &[(Origin, bool)], attending: &Attending, finality: Finality) {
+        for peer in &attending.long_absent {
+            self.overdue.go_on_without(*peer, self.attendance.with(*peer, finality).compared);
+        }
+        if known.iter().all(|(peer, _)| *peer != UNMET)
+            && let Some(compared) = self.overdue.forget_peer(UNMET)
+        {
+            known.iter().for_each(|(peer, _)| self.overdue.go_on_without(*peer, compared));
+        }
     }
 
     /// How far this node's events have come with regard to a peer, given how far they have with regard to all.
     pub fn finality_with(&self, peer: Origin, finality: Finality) -> Finality {
-        self.attendance.with(peer, finality)
+        let with = self.attendance.with(peer, finality);
+        let compared = self.overdue.compared_with(peer).map_or(with.compared, |overdue| overdue.min(with.compared));
+        Finality { compared, ..with }
     }
 
     /// Requests what a peer has not reported yet.
@@ -296,6 +373,7 @@ impl Dedup {
         match outcome {
             Outcome::Done => {
                 self.attendance.attended(&peers, through);
+                self.overdue.saved();
                 self.branches_compared = self.branches_comparing;
                 if !self.has_new_branch() {
                     self.own_past.compared();

@@ -54,7 +54,7 @@ use rand::RngExt;
 
 pub use self::{
     arrivals::{Arrival, Asked, Seen},
-    branches::{InCloud, Refill, Refilled},
+    branches::{InCloud, InEnded, Refill, Refilled},
     devices::{CommandError, Placed},
     edits::{CloudEdit, EditError},
     effect::Effect,

@@ -238,6 +238,9 @@ pub enum Request {
     Equal { device: String, events: Vec<Timed> },
     /// One of the two requests above, for the receiver's replicas of these journals.
     InReplicas { journals: Vec<JournalId>, request: Box<Request> },
+    /// One of the three requests before that, for a journal that has ended and so keeps all its events. The reply is
+    /// [`Reply::Unknown`] if another node speaks for it, and [`Reply::Busy`] until the receiver has read its replica.
+    InEnded { journal_id: JournalId, request: Box<Request> },
     /// For each number, the newest record up to it that the receiver has of a journal. See [`lineage`](crate::lineage).
     Stamps { origin: Origin, incarnation: Incarnation, at: Vec<Seq> },
 }

@@ -23,7 +23,7 @@ use millpond_query::{
     warnings::{Missing, Warning, Warnings},
 };
 
-use crate::{backup::Backups, configuration::Configuration, listeners::Renewal};
+use crate::{backup::Backups, configuration::Configuration, inventory::Inventory, listeners::Renewal};
 
 const STATUS: &str = "status";
 /// The report of a site is small.
@@ -75,7 +75,7 @@ pub struct Status {
     pub unheard: Arc<crate::unheard::Unheard>,
     pub erasing: Arc<crate::corrections::Erasing>,
     pub undecodable: crate::undecodable::Undecodable,
-    pub inventory: Option<Arc<crate::inventory::Inventory>>,
+    pub inventory: Option<Arc<Inventory>>,
     pub upgrades: Arc<crate::upgrade::Upgrades>,
     pub configuration: Arc<Configuration>,
     pub renewal: Arc<Renewal>,
@@ -93,6 +93,9 @@ impl Status {
         let cautions =
             Warning::of_cautions(name, &self.plane.env.cautions(), Missing::Events, [Timestamp::MIN, Timestamp::MAX]);
         warnings.add(cautions.into_iter().take(CAUTIONS_REPORTED));
+        // The cloud may have events that this node has lost, but gets their panes from here.
+        let of_files = |files: &Arc<Inventory>| files.warnings(name, Missing::Panes, Timestamp::MIN, Timestamp::MAX);
+        warnings.add(self.inventory.iter().flat_map(of_files));
         warnings.add(skipped::without_names(&self.plane.read(skipped::read).await?, name));
         Ok(warnings)
     }

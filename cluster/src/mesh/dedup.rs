@@ -1,6 +1,7 @@
 //! Runs rounds of deduplication: queries peers, reads events from the journal, and excludes those that count at other
 //! nodes. See [`millpond_mesh::dedup`] for what is decided.
 
+mod overdue;
 mod scan;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -68,7 +69,7 @@ struct Absent {
     /// The branches of this node's journal to which it yields, and the events of each.
     branches: Vec<Reader>,
     in_branches: Vec<Vec<Known>>,
-    /// The devices that have left this node, in the order of their names. All its devices while it compares with a lost store.
+    /// The devices that have left this node, in the order of their names.
     devices: Vec<String>,
 }
 
@@ -83,8 +84,7 @@ impl Mesh {
         if self.read_own(last[Track::Results as usize]).is_err() {
             return;
         }
-        let is_store_new = self.core.lost_stores().next().is_some() && has_no_final_events(&self.context.node.reader);
-        if self.core.review_own_past(time, self.context.sites.has_unmet_cloud(), is_store_new)
+        if self.core.review_own_past(time, self.context.sites.has_unmet_cloud())
             && let Ok(saved) = Saved::read(&self.context.node.reader)
         {
             self.context.node.progress.compare_again_after(saved.settled());
@@ -93,6 +93,7 @@ impl Mesh {
             self.context.node.progress.compare_again_after(fork);
         }
         let before = finality_of(&self.context.node.progress);
+        self.core.review_ended(time, before.compared);
         let plan = match self.core.deduplicate(time, (last[Track::Raw as usize], head), before) {
             Next::Wait => return,
             Next::AllFinal => return self.context.node.progress.set_compared(head),
@@ -122,7 +123,8 @@ impl Mesh {
         let incarnation = node.opened.incarnation;
         self.context.env.spawn(async move {
             let round = async {
-                let excluded = task.run().await?;
+                let mut excluded = task.run().await?;
+                let pages = task.make_up(&plan.overdue, &mut excluded).await;
                 if !excluded.is_empty() {
                     tracing::info!(records = excluded.len(), "excluding events that count at other nodes");
                     // Until the mesh knows, it could allow checkpoints again.
@@ -135,12 +137,22 @@ impl Mesh {
                     excluded_events.inc_by(excluded.iter().map(LeftOut::events).sum::<usize>() as u64);
                     twice.inc_by(report_forwarded(&excluded, forwarded));
                 }
+                let mut rows = Vec::new();
+                if plan.must_store || !pages.is_empty() {
+                    rows.push(task.positions_after(pages).await.ok_or(Outcome::Failed)?);
+                }
+                let has_positions = !rows.is_empty();
+                if !plan.is_complete && plan.has_peers {
+                    rows.push(SETTLED.put(b"", &(incarnation, head)));
+                }
+                let is_stored = rows.is_empty() || writer.write(Class::State, Vec::new(), rows).await;
+                // A full disk is no reason to hold the events back.
+                progress.settle(head);
+                if has_positions && !is_stored {
+                    return Err(Outcome::Failed);
+                }
                 if plan.is_complete {
                     progress.set_compared(head);
-                } else {
-                    // A full disk is no reason to hold the events back.
-                    writer.write(Class::State, Vec::new(), vec![SETTLED.put(b"", &(incarnation, head))]).await;
-                    progress.settle(head);
                 }
                 Ok(())
             };
@@ -149,8 +161,9 @@ impl Mesh {
         });
     }
 
-    /// Events that were final before the start are final again.
-    pub(super) fn resume_finality(&self) -> Result<(), ReadError> {
+    /// Events that were final before the start are final again, and overdue comparisons continue.
+    pub(super) fn resume_finality(&mut self) -> Result<(), ReadError> {
+        self.resume_overdue()?;
         let node = &self.context.node;
         match SETTLED.get(&node.reader, b"")? {
             Some((of, settled)) if of == node.opened.incarnation => node.progress.settle(settled),
@@ -239,10 +252,8 @@ impl Mesh {
             self.replicas.readers().filter(|(id, _)| !takes_part(id) && !planted::is(Bug::IgnoreAbsentJournals));
         let (journals, readers): (Vec<_>, Vec<_>) = replicas.map(|(id, reader)| (id, reader.clone())).unzip();
         let arrivals = self.core.dedup().arrivals();
-        let has_lost_store = self.core.lost_stores().any(|of| self.core.dedup().compares_with(JournalId::of(of)));
-        let has_left = |device: &str| self.core.devices().home(device) != Some(me);
-        let candidates = arrivals.keys().take_while(|_| has_lost_store || !journals.is_empty());
-        let devices = candidates.filter(|device| has_lost_store || has_left(device)).cloned().collect();
+        let has_left = |device: &&String| self.core.devices().home(device) != Some(me);
+        let devices = arrivals.keys().take_while(|_| !journals.is_empty()).filter(has_left).cloned().collect();
         let prevailing = self.replicas.readers().filter(|(id, _)| self.core.dedup().compares_with(*id));
         let (branches, in_branches) =
             prevailing.map(|(id, reader)| (reader.clone(), self.core.events_of_branch(id))).unzip();
@@ -261,7 +272,17 @@ impl Task {
         for device in self.absent.devices.iter().chain(in_branches) {
             shared.entry(device.clone()).or_default().insert(REPLICAS);
         }
-        let (mut round, records) = (Round::new(self.me, self.finality.clone(), shared), self.records);
+        let round = Round::new(self.me, self.finality.clone(), shared);
+        self.compare(round, self.records, None).await
+    }
+
+    /// Takes a round over some records to its end. [`REPLICAS`] stands for `ended`, if there is one.
+    async fn compare(
+        &self,
+        mut round: Round,
+        records: (Seq, Seq),
+        ended: Option<JournalId>,
+    ) -> Result<Vec<LeftOut>, Outcome> {
         loop {
             let reader = self.reader.clone();
             match round.step() {
@@ -275,7 +296,11 @@ impl Task {
                     round.events(&self.env.unblock(read).await.and_then(Result::ok).ok_or(Outcome::Failed)?);
                 }
                 Step::Ask { peer: REPLICAS, request } => {
-                    round.answered(self.ask_replicas(request).await?).ok_or(Outcome::Failed)?
+                    let reply = match ended {
+                        Some(journal_id) => self.ask_ended(journal_id, request).await.ok_or(Outcome::Failed)?,
+                        None => self.ask_replicas(request).await?,
+                    };
+                    round.answered(reply).ok_or(Outcome::Failed)?;
                 }
                 Step::Ask { peer, request } => {
                     let (link, _) = self.peers.iter().find(|(link, _)| link.peer() == peer).ok_or(Outcome::Failed)?;
@@ -314,13 +339,6 @@ impl Task {
         }
         Ok(found)
     }
-}
-
-/// Whether windows can still be rebuilt without any event of this journal.
-fn has_no_final_events(journal: &Reader) -> bool {
-    let (Ok(usage), Ok(saved)) = (journal.stats(), Saved::read(journal)) else { return false };
-    let events = usage.class(Class::Raw);
-    events.values == 0 || saved.settled() < events.first_seq
 }
 
 fn finality_of(progress: &JournalProgress) -> Finality {

@@ -49,6 +49,10 @@ impl Mesh {
             Request::Known { claims } => self.report_known_claims(claims, replies),
             Request::Doubles { .. } | Request::Equal { .. } => self.report_doubles(from, request, replies),
             Request::InReplicas { journals, request } => self.report_doubles_in(&journals, *request, replies),
+            Request::InEnded { journal_id, request } => {
+                let reply = self.compare_in_ended(journal_id, *request);
+                self.context.env.spawn(async move { respond(replies, reply.await).await });
+            }
             Request::Stamps { origin, incarnation, at } => {
                 let (env, reader) = (self.context.env.clone(), self.reader_of(JournalId { origin, incarnation }));
                 self.context.env.spawn(async move {

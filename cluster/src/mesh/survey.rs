@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use millpond_actors::journal::read::search;
+use millpond_actors::journal::{losses, read::search};
 use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{
     caution::Cautions,
@@ -261,6 +261,11 @@ impl Mesh {
                 cautions.unread_before = cautions.unread_before.max(before);
             }
         }
+        // A journal that cannot be read fails its deliveries too.
+        if let Ok(Some(damaged)) = losses::last_damage(&self.context.env, &self.context.node.reader) {
+            let cautions = all.entry(self.core.name_of(me)).or_default();
+            cautions.unread_before = cautions.unread_before.max(Some(damaged.as_millis()));
+        }
         all
     }
 
@@ -314,7 +319,7 @@ pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
         }
         Cause::Rearranging => {
             let message = format!(
-                "{} may be missing or count twice: {node} is sorting the records of a restored node",
+                "{} may be missing or count twice: {node} is sorting the records of a restored, lost or returning node",
                 noun(missing)
             );
             return Warning::new(node, missing, message);

@@ -80,6 +80,8 @@ struct Found {
     tallies: BTreeMap<String, Tally>,
     /// The machines of which two nodes have read one event differently. That is reported once, and not for each sum.
     doubled: BTreeSet<String>,
+    /// The same for the machines of which an acknowledged reading is in no list.
+    incomplete: BTreeSet<String>,
 }
 
 impl Found {

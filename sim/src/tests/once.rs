@@ -70,7 +70,6 @@ fn events_without_numbers_that_are_stored_again_at_an_earlier_home_are_found() {
     );
 }
 
-/// No promise covers this, because the checker excuses the readings of a lost journal.
 #[test]
 #[ignore = "slow: it hunts a planted bug"]
 fn duplicates_of_a_destroyed_node_are_found_in_its_replicas() {

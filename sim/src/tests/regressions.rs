@@ -226,6 +226,26 @@ fn events_that_a_lost_disk_had_count_once_when_they_are_resent_to_the_new_one() 
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn events_that_a_lost_node_had_count_once_when_they_are_resent_to_its_peer() {
+    check(include_str!("../../regressions/resent_before_loss.toml"), &[Bug::IgnoreAbsentJournals]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn resent_events_count_once_when_the_cloud_is_late_after_a_restore() {
+    check(include_str!("../../regressions/resent_before_refill.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn resent_events_count_once_after_their_nodes_were_apart_for_a_day() {
+    let report = run(include_str!("../../regressions/apart_for_days.toml"), 1).report;
+    assert!(report.kept(), "{:#?}", report.broken);
+    assert!(report.trials[&Promise::NothingTwice].excused.contains_key(&Excuse::ResentWhileApart));
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn events_in_the_branch_of_a_restored_node_are_stored_once_when_they_are_resent_to_its_peer() {
     for seed in SEEDS {
         let report = run(include_str!("../../regressions/resent_after_restore.toml"), seed).report;

@@ -14,10 +14,10 @@ use millpond_core::{
     time::{Mono, Span},
 };
 
+use super::CHECKPOINT_HELD;
+
 /// A node with a majority waits this long for a peer.
 const SILENCE: Span = Span::from_secs(10);
-/// After this time, events are not compared with a peer any more. When it returns, it has to exclude duplicates itself.
-const ABSENCE: Span = Span::from_secs(24 * 3600);
 /// A linked peer that keeps failing rounds is left out of them for this long.
 const REST: Span = Span::from_secs(5);
 
@@ -100,8 +100,10 @@ struct Attendee {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Attending {
     pub present: Vec<Origin>,
-    /// No other peer has to be compared with later.
+    /// Every other peer is among `long_absent`.
     pub is_complete: bool,
+    /// The comparison with these is [overdue](super::overdue), and keeps no checkpoint any more.
+    pub long_absent: Vec<Origin>,
 }
 
 impl Attendance {
@@ -112,6 +114,7 @@ impl Attendance {
     /// `known` are all peers, and whether each is linked. `None` while a round must wait.
     pub fn call(&mut self, now: Mono, known: &[(Origin, bool)]) -> Option<Attending> {
         let (mut present, mut shortest) = (Vec::new(), None::<Span>);
+        let mut long_absent = Vec::new();
         for (origin, is_linked) in known {
             let peer = self.peers.entry(*origin).or_default();
             if *is_linked && now >= peer.rests_until {
@@ -119,8 +122,10 @@ impl Attendance {
                 continue;
             }
             let away = now.since(*peer.away_since.get_or_insert(now));
-            if away < ABSENCE {
+            if away < CHECKPOINT_HELD {
                 shortest = Some(shortest.map_or(away, |other| other.min(away)));
+            } else {
+                long_absent.push(*origin);
             }
         }
         // A node that has just returned gives its other links time to come up.
@@ -133,7 +138,7 @@ impl Attendance {
         let waits = shortest.is_some_and(|away| away < patience && !has_waited || planted::is(Bug::WaitForAbsentNodes));
         self.waited_since = self.waits_since;
         self.waits_since = waits.then(|| self.waits_since.unwrap_or(now));
-        (!waits).then_some(Attending { present, is_complete: shortest.is_none() })
+        (!waits).then_some(Attending { present, is_complete: shortest.is_none(), long_absent })
     }
 
     /// The events up to `through` need no further comparison with these peers.
@@ -174,16 +179,16 @@ mod tests {
     }
 
     fn without(present: &[Origin]) -> Option<Attending> {
-        Some(Attending { present: present.to_vec(), is_complete: false })
+        Some(Attending { present: present.to_vec(), is_complete: false, long_absent: Vec::new() })
     }
 
     #[test]
-    fn a_majority_waits_ten_seconds_and_compares_for_a_day() {
+    fn a_majority_waits_ten_seconds_and_keeps_a_checkpoint_for_a_day() {
         let mut attendance = Attendance::new(Span::from_secs(300));
         assert!(attendance.call(at(0), &[(B, true), (C, true)]).is_some_and(|all| all.is_complete));
         let calls = [50, 59, 60, 86_449, 86_450].map(|second| attendance.call(at(second), &[(B, true), (C, false)]));
-        let given_up = Some(Attending { present: vec![B], is_complete: true });
-        assert_eq!(calls, [None, None, without(&[B]), without(&[B]), given_up]);
+        let overdue = Some(Attending { present: vec![B], is_complete: true, long_absent: vec![C] });
+        assert_eq!(calls, [None, None, without(&[B]), without(&[B]), overdue]);
     }
 
     #[test]

@@ -13,12 +13,11 @@ use millpond_core::{
     time::{Mono, Span},
 };
 
+use super::RESENDING;
 use crate::replication::JournalId;
 
 /// A running clone has excluded its duplicates within this time.
 const QUIET: Span = Span::from_secs(20);
-/// Devices have resent their events within this time.
-const RESENDING: Span = Span::from_secs(90);
 /// A doubt holds an old checkpoint, so it has a pause after this time.
 const DOUBT_MAX: Span = Span::from_secs(600);
 const PAUSE: Span = Span::from_secs(30);

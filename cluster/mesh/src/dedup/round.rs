@@ -35,6 +35,7 @@ pub const REPLICAS: Origin = Origin([0; 16]);
 /// Joins the responses for several replicas. A node of an earlier version has none to add.
 pub fn joined(one: Reply, other: Reply) -> Reply {
     match (one, other) {
+        (Reply::Known(one), Reply::Known(other)) => Reply::Known([one, other].concat()),
         (Reply::Doubles(one), Reply::Doubles(other)) => Reply::Doubles([one, other].concat()),
         (Reply::Equal(one), Reply::Equal(other)) => Reply::Equal([one, other].concat()),
         (one, _) => one,

@@ -37,6 +37,9 @@ fn plan(peers: &[(u8, u64)], settled: u64, records: (u64, u64), is_complete: boo
         peers: peers.iter().map(of_peer).collect(),
         records: (Seq(records.0), Seq(records.1)),
         is_complete,
+        has_peers: true,
+        overdue: Vec::new(),
+        must_store: false,
     })
 }
 
@@ -72,6 +75,44 @@ fn what_became_final_without_a_peer_is_compared_when_it_returns() {
     assert_eq!(next(12_000, 9, 9, None), Next::Wait, "nothing is new");
     assert_eq!(next(13_000, 20, 9, None), plan(&[(2, 9)], 9, (10, 20), false));
     assert_eq!(next(14_000, 20, 20, Some(&c)), plan(&[(2, 20), (3, 5)], 20, (6, 20), true));
+}
+
+#[test]
+fn a_peer_that_returns_after_days_is_still_compared() {
+    const DAY_MS: i64 = 86_400_000;
+    let (b, c) = (peer(1), peer(2));
+    let mut dedup = Dedup::new(at(0), ALONE_AFTER);
+    let next = |dedup: &mut Dedup, ms, last, compared, c| {
+        let known = [(node(2), Some(&b)), (node(3), c)].into_iter();
+        match dedup.next(at(ms), (Seq(last), Seq(last)), Finality::through(Seq(compared)), known) {
+            Next::Round(plan) => Some(plan),
+            Next::Wait | Next::AllFinal => None,
+        }
+    };
+    assert_eq!(next(&mut dedup, 1_000, 9, 5, None), None);
+    let plan = next(&mut dedup, 2 * DAY_MS, 50, 5, None).unwrap();
+    assert!(plan.is_complete && plan.must_store);
+    dedup.ended(at(2 * DAY_MS), Outcome::Done);
+
+    let plan = next(&mut dedup, 3 * DAY_MS, 50, 50, Some(&c)).unwrap();
+    assert_eq!((plan.records.0, plan.overdue), (Seq(51), vec![(With::Peer(node(3)), Seq(6))]));
+    assert_eq!(plan.peers[1].1, Finality { settled: Seq(50), compared: Seq(5) });
+    assert!(dedup.may_count_twice(|_| true));
+    assert_eq!(dedup.made_up(at(3 * DAY_MS), &[(With::Peer(node(3)), Seq(50))]), Positions::default());
+    dedup.ended(at(3 * DAY_MS), Outcome::Done);
+    assert_eq!(next(&mut dedup, 3 * DAY_MS + 1_000, 50, 50, Some(&c)), None);
+    assert!(!dedup.may_count_twice(|_| true));
+}
+
+#[test]
+fn a_node_without_peers_keeps_its_checkpoint_for_a_day_while_its_cloud_is_away() {
+    let is_complete = |hours: i64, cloud| {
+        let (mut dedup, now) = (Dedup::new(at(0), ALONE_AFTER), at(hours * 3_600_000));
+        dedup.review_own_past(now, Unmet { cloud, peer: false }, &[]);
+        let next = dedup.next(now, (Seq(9), Seq(9)), Finality::through(Seq(5)), iter::empty());
+        matches!(next, Next::Round(plan) if plan.is_complete)
+    };
+    assert_eq!([is_complete(23, true), is_complete(24, true), is_complete(1, false)], [false, true, true]);
 }
 
 #[test]

@@ -11,7 +11,11 @@ use rand::RngExt;
 
 use super::{Effect, MeshCore, Time};
 use crate::{
-    dedup::{self, Next, Shared, finality::Finality},
+    dedup::{
+        self, Next, Shared,
+        finality::Finality,
+        overdue::{Positions, With},
+    },
     replication::JournalId,
 };
 
@@ -173,10 +177,20 @@ impl<R: RngExt> MeshCore<R> {
         self.dedup.next(time.now, records, finality, known.chain(unmet))
     }
 
+    /// See [`Dedup::resume`](dedup::Dedup::resume).
+    pub fn resume_comparisons(&mut self, stored: Positions) {
+        self.dedup.resume(stored);
+    }
+
+    /// See [`Dedup::made_up`](dedup::Dedup::made_up).
+    pub fn made_up(&mut self, time: Time, pages: &[(With, Seq)]) -> Positions {
+        self.dedup.made_up(time.now, pages)
+    }
+
     /// A node that has joined, or has a new disk, may not have met any of its peers yet. This one stands for them.
     pub fn unmet_peer(&self) -> Option<Origin> {
         let has_met_none = self.has_peers && self.links.known().next().is_none() && self.roster.iter().next().is_none();
-        has_met_none.then_some(Origin([0; 16]))
+        has_met_none.then_some(dedup::UNMET)
     }
 
     /// A peer has responded to [`Effect::QueryHomes`]. Returns the devices that have published here and to other nodes.

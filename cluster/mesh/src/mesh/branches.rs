@@ -16,7 +16,7 @@ use rand::RngExt;
 
 use super::{Effect, MeshCore, Time};
 use crate::{
-    dedup::own_past::Branch,
+    dedup::{Unmet, overdue::EndedJournal, own_past::Branch},
     replication::{JournalId, RunKey},
     timelines::{Teller, parts},
     wire::Run,
@@ -49,6 +49,15 @@ pub enum Refilled {
     Later,
     /// The timelines have changed.
     Refused,
+}
+
+/// What this node can say about the events of a journal that has ended.
+#[derive(Debug)]
+pub enum InEnded {
+    Known(Vec<Known>),
+    NotReadYet,
+    /// Another node speaks for the journal.
+    Elsewhere,
 }
 
 impl<R: RngExt> MeshCore<R> {
@@ -171,16 +180,41 @@ impl<R: RngExt> MeshCore<R> {
         }
     }
 
-    /// The journals that this node has written before it lost its disk.
-    pub fn lost_stores(&self) -> impl Iterator<Item = &Timeline> {
-        let is_own = |of: &&Timeline| of.origin == self.me.origin && !of.is_branch();
-        self.epochs.timelines.iter().filter(is_own).filter(|of| self.is_lost(JournalId::of(of)))
+    /// Call it before each step of deduplication. `compared` is the last record that was compared with all peers.
+    pub fn review_ended(&mut self, time: Time, compared: Seq) {
+        let is_own_branch = |of: &Timeline| of.origin == self.me.origin && of.is_branch();
+        let describe = |of: &Timeline| {
+            let journal_id = JournalId::of(of);
+            let all = RangeSet::from_iter([(1, u64::MAX - 1)]);
+            let lacking = self.replication.lacking(journal_id, Track::Raw, &all);
+            let mut available = lacking.without(&self.replication.unoffered(journal_id, Track::Raw, lacking.clone()));
+            available.merge(&RangeSet::from_iter(self.records_of(journal_id, Track::Raw)));
+            let was_a_peer = of.origin != self.me.origin && !of.is_refilled;
+            EndedJournal { journal_id, available, is_filling: self.is_filling(time, journal_id), was_a_peer }
+        };
+        let ended = self.epochs.timelines.iter().filter(|of| !is_own_branch(of) && self.has_ended(JournalId::of(of)));
+        self.dedup.review_ended(time.now, ended.map(describe).collect(), compared);
+    }
+
+    /// What the replica of a journal that has ended says about devices, for the comparison with a live one.
+    pub fn known_in_ended(&self, time: Time, journal_id: JournalId, devices: &[String]) -> InEnded {
+        let records = self.records_of(journal_id, Track::Raw);
+        let is_read_elsewhere = if self.is_recalled(journal_id) {
+            !self.is_keeper(journal_id.origin)
+        } else {
+            self.replication.has_better_replica(journal_id)
+        };
+        if records.is_empty() || is_read_elsewhere {
+            return InEnded::Elsewhere;
+        }
+        // A replica that lacks an exclusion would let both copies be excluded.
+        let is_ready = self.has_ended(journal_id) && !self.is_filling(time, journal_id);
+        let known = self.failover.known(journal_id, &records, devices).filter(|_| is_ready);
+        known.map_or(InEnded::NotReadYet, InEnded::Known)
     }
 
     /// Call it before each step of deduplication. Returns whether the events since the checkpoint have to be compared again.
-    ///
-    /// Devices may have resent events of a lost store to the new one, so that counts as a branch while `is_store_new`.
-    pub fn review_own_past(&mut self, time: Time, has_unmet_cloud: bool, is_store_new: bool) -> bool {
+    pub fn review_own_past(&mut self, time: Time, has_unmet_cloud: bool) -> bool {
         let Some(own) = self.epochs.timelines.get(self.me) else { return false };
         let describe = |branch: &Timeline| {
             let journal_id = JournalId::of(branch);
@@ -194,16 +228,10 @@ impl<R: RngExt> MeshCore<R> {
             }
         };
         let branches = self.epochs.timelines.iter().filter(|of| of.is_branch() && of.origin == self.me.origin);
-        let mut branches = Vec::from_iter(branches.map(describe));
-        for lost in self.lost_stores().filter(|_| is_store_new) {
-            let journal_id = JournalId::of(lost);
-            // A peer recovers it, so it is only waited for.
-            let is_unread = self.is_filling(time, journal_id);
-            branches.push(Branch { journal_id, last: lost.last(), is_unread, is_watched: true, is_senior: !is_unread });
-        }
+        let branches = Vec::from_iter(branches.map(describe));
         let has_unmet_peer = self.replication.compared_peers().len() < self.writers().skip(1).count();
-        let has_begun_to_doubt = self.dedup.review_own_past(time.now, has_unmet_cloud || has_unmet_peer, &branches);
-        has_begun_to_doubt && !branches.is_empty() || is_store_new && self.dedup.has_new_branch()
+        let unmet = Unmet { cloud: has_unmet_cloud, peer: has_unmet_peer };
+        self.dedup.review_own_past(time.now, unmet, &branches) && !branches.is_empty()
     }
 
     /// The record after which this node's events have to be compared with a new branch. Each is returned once.

@@ -109,7 +109,7 @@ impl<R: RngExt> MeshCore<R> {
             copies: self.copies.iter().map(|(origin, copies)| (*origin, *copies)).collect(),
             journals: self.replication.coverage(|journal_id| !live.contains(&StoreId::of(journal_id))),
             branches: Some(self.branches_digest().unwrap_or(u64::MAX)).filter(|digest| *digest > 0),
-            may_count_twice: self.dedup.own_past().may_count_twice(),
+            may_count_twice: self.dedup.may_count_twice(|peer| self.links.hello_of(peer).is_some()),
             cautions: Cautions::default(),
         }
     }

@@ -1,6 +1,10 @@
 //! Reads the events that deduplication compares from the journal.
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+    sync::Arc,
+};
 
 use millpond_core::{
     admission::content,
@@ -25,6 +29,9 @@ use millpond_mesh::{
     wire::{Claimed, Reply, Request, Timed},
 };
 use millpond_store::{ReadError, Reader, RecordRef};
+
+/// A page of an overdue comparison ends with the record that has this event.
+const PAGE_EVENTS: u64 = 200_000;
 
 /// What tells how an event was sent.
 #[derive(Clone)]
@@ -56,6 +63,31 @@ pub(super) fn numbers(
     };
     reader.scan(Class::Raw, first, batches_through(last, add))?;
     Ok(found)
+}
+
+/// The last record of the page that begins at `first`, and its devices. It ends by `last`.
+pub(super) fn page(reader: &Reader, (first, last): (Seq, Seq)) -> Result<(Seq, BTreeSet<String>), ReadError> {
+    let mut devices = BTreeSet::new();
+    let mut add = batches_through(last, |_, batch| {
+        for device in batch.runs().iter().map(|run| batch.device(run)) {
+            if !devices.contains(device) {
+                devices.insert(device.to_owned());
+            }
+        }
+    });
+    let (mut events, mut end) = (0, last);
+    reader.scan(Class::Raw, first, |row| {
+        let record = row.seq;
+        events += u64::from(row.rows);
+        add(row)?;
+        if events < PAGE_EVENTS {
+            return ControlFlow::Continue(());
+        }
+        end = record;
+        ControlFlow::Break(())
+    })?;
+    drop(add);
+    Ok((end, devices))
 }
 
 /// The wanted events in the records `first..=last`, by device.
@@ -108,22 +140,31 @@ pub(super) fn compare_replicas(
     finality: Finality,
     request: &Request,
 ) -> Option<Reply> {
-    let (device, nothing) = match request {
-        Request::Doubles { device, .. } => (device, Reply::Doubles(Vec::new())),
-        Request::Equal { device, .. } => (device, Reply::Equal(Vec::new())),
+    let nothing = match request {
+        Request::Doubles { .. } => Reply::Doubles(Vec::new()),
+        Request::Equal { .. } => Reply::Equal(Vec::new()),
         _ => return None,
     };
-    let of_replica = |reader: &Reader| {
-        let mut arrivals = Vec::new();
-        let scanned = reader.scan(Class::State, Seq(0), |row| {
-            let homes = reader.decode_or_report(&HOMES, &row).into_iter().filter(|home| home.device == *device);
-            arrivals.extend(homes.map(|home| (row.seq, home.moves)));
-            ControlFlow::Continue(())
-        });
-        scanned.ok()?;
-        compare(reader, &[(device.clone(), arrivals)].into(), as_sent, finality, request)
-    };
+    let of_replica = |reader| compare_replica(reader, as_sent, finality, request);
     Some(readers.iter().filter_map(of_replica).fold(nothing, round::joined))
+}
+
+/// As [`compare`], for a replica.
+pub(super) fn compare_replica(
+    reader: &Reader,
+    as_sent: &AsSent,
+    finality: Finality,
+    request: &Request,
+) -> Option<Reply> {
+    let (Request::Doubles { device, .. } | Request::Equal { device, .. }) = request else { return None };
+    let mut arrivals = Vec::new();
+    let scanned = reader.scan(Class::State, Seq(0), |row| {
+        let homes = reader.decode_or_report(&HOMES, &row).into_iter().filter(|home| home.device == *device);
+        arrivals.extend(homes.map(|home| (row.seq, home.moves)));
+        ControlFlow::Continue(())
+    });
+    scanned.ok()?;
+    compare(reader, &[(device.clone(), arrivals)].into(), as_sent, finality, request)
 }
 
 /// The wanted events of a device in the whole journal. Only records with times from `first` to `last` are read.

@@ -116,6 +116,7 @@ fn is_somewhere(lists: &[List<'_>], sent: &BTreeMap<i64, &Published>, tag: &str,
     for (ms, message) in sent.iter().filter(|(ms, _)| lists.iter().all(|list| !list.readings.contains_key(ms))) {
         let Some((node, acked)) = &message.acked else { continue };
         found.compared += 1;
+        found.incomplete.insert(silent.look.machine.clone());
         found.tally("acknowledged readings are in no list".to_owned()).add_unless(lost(node, *acked), || {
             format!("{} by {node}, {}, and {} does not warn", silent.look.machine, name(tag, *ms), silent.look.node)
         });

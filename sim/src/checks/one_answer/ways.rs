@@ -112,7 +112,8 @@ impl Answer<'_> {
         let is_doubted = items(&self.response["warnings"]).any(|warning| !warning["doubt"].is_null());
         let list_warns = response(self.look, Question::List(tag::ENERGY)).is_some_and(warns);
         // A pane or a stored shift outlasts the loss of its events.
-        let outlasts = list_warns && self.response.get("points").or(self.response.get("series")).is_none();
+        let lacks_events = list_warns || self.found.incomplete.contains(&self.look.machine);
+        let outlasts = lacks_events && self.response.get("points").or(self.response.get("series")).is_none();
         // So does the pane of a clone, and no node can compare the events that it has not delivered.
         let is_uncompared = items(&self.response["warnings"])
             .any(|warning| warning["missing"] == "panes" && !warning["before"].is_null());

@@ -178,7 +178,7 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
         let mut with_lost_disk = Vec::new();
         for pair in readings.windows(2).filter(|pair| pair[0].time.0 / slot == pair[1].time.0 / slot) {
             let losses = faults::disk_losses(site.evidence, site.any_node());
-            let loss = losses.last().filter(|_| pair.iter().any(|reading| reading.is_of_lost));
+            let loss = losses.last().filter(|_| pair.iter().all(|reading| reading.is_of_lost));
             let excused = loss.map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name()));
             twice.add_unless(excused, || format!("{name} at {}", stamp(pair[0].time)));
             with_lost_disk.extend(excused);

@@ -9,7 +9,7 @@
 //! A source that several nodes have is another: two of them may poll it in one time slot.
 //!
 //! In every case, all but one of the nodes that have a reading exclude it from their windows by the end. The exception
-//! is a journal whose disk was lost before deduplication: its readings may count there and at one other node.
+//! are readings that only lost journals have, because no node can exclude them.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
         match counts {
             [0, 0] => nowhere.add(example),
             [0, 1] | [1, 0] => {}
-            [0 | 1, _] => {
+            [0, _] => {
                 let loss = faults::disk_losses(site.evidence, site.any_node()).pop();
                 counted.add_unless(loss.map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name())), example);
             }
