@@ -1,6 +1,9 @@
 //! A request to the API as data, so that it can be made again: at another node, or in another run.
 
-use std::{collections::BTreeMap, io::Cursor};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Cursor,
+};
 
 use millpond_client::{http::HttpError, node::HttpClient};
 use millpond_payload::tables::{Form, Table};
@@ -26,6 +29,23 @@ pub struct Find {
     pub get: String,
     /// A JSON pointer.
     pub pick: String,
+}
+
+/// A part of the answer to a request, which later ones have as the placeholder `name`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Keep {
+    pub name: String,
+    /// A JSON pointer.
+    pub pick: String,
+}
+
+/// What one client has kept of its answers.
+#[derive(Debug, Default)]
+pub struct Kept {
+    values: Placeholders,
+    /// The names whose requests had no such answer.
+    lacking: BTreeSet<String>,
 }
 
 /// By name: what `{name}` stands for.
@@ -54,7 +74,7 @@ impl Question {
 
     /// Method and path without the query, as the OpenAPI document has them.
     pub fn route(&self) -> &str {
-        self.send.split('?').next().unwrap_or_default()
+        route_of(&self.send)
     }
 
     pub fn mentions(&self, name: &str) -> bool {
@@ -74,7 +94,7 @@ impl Question {
     pub async fn ask(&self, client: &HttpClient) -> Response {
         let Some(Find { name, get, pick }) = &self.find else { return self.ask_directly(client).await.into() };
         let found = match client.get(get).await {
-            Ok(response) => response.pointer(pick).map(|found| found.as_str().map_or(found.to_string(), str::to_owned)),
+            Ok(response) => picked(&response, pick),
             Err(error) => return Err(error).into(),
         };
         match found {
@@ -91,6 +111,34 @@ impl Question {
         let body = self.body.as_ref().map(|body| body.as_str().map_or(body.to_string(), str::to_owned));
         client.ask(method, path, body.map(Into::into)).await
     }
+}
+
+impl Kept {
+    pub async fn ask(&mut self, client: &HttpClient, question: &Question, keep: Option<&Keep>) -> Response {
+        let response = if self.lacking.iter().any(|name| question.mentions(name)) {
+            Response::NothingFound
+        } else {
+            question.filled(&self.values).ask(client).await
+        };
+        if let Some(Keep { name, pick }) = keep {
+            let found = if let Response::Given(answer) = &response { picked(answer, pick) } else { None };
+            match found {
+                Some(value) => _ = self.values.insert(name.clone(), value),
+                None => _ = self.lacking.insert(name.clone()),
+            }
+        }
+        response
+    }
+}
+
+/// A method and a path, without the query.
+pub fn route_of(send: &str) -> &str {
+    send.split('?').next().unwrap_or_default()
+}
+
+/// A part of an answer, as the value of a placeholder.
+fn picked(answer: &Value, pick: &str) -> Option<String> {
+    answer.pointer(pick).map(|found| found.as_str().map_or(found.to_string(), str::to_owned))
 }
 
 fn fill(text: &str, values: &Placeholders, write: impl Fn(&str) -> String) -> String {

@@ -12,7 +12,7 @@ pub mod questions;
 use bytes::Bytes;
 
 use crate::{
-    asking::{Question, Response},
+    asking::{Keep, Question, Response},
     world::core::Instant,
 };
 
@@ -42,7 +42,7 @@ pub enum Input {
     },
     /// JSON lines, by HTTP.
     Events(Bytes),
-    Request(Question),
+    Request(Question, Option<Keep>),
 }
 
 /// What the unfailing node gets, and what it is asked.

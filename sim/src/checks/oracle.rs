@@ -63,7 +63,7 @@ fn lost(evidence: &Evidence, first: &str) -> Option<Excused> {
     let of_site = evidence.witness.oracle.taken.iter().filter(|taken| evidence.are_mates(&taken.node, first));
     let has_cloud = evidence.scenario.trusts_of(first).iter().any(|trust| trust.uplink);
     let excuse_of = |taken: &Taken| match taken.input {
-        Input::Request(_) => faults::edit_lost_with_disk(evidence, &taken.node, taken.at),
+        Input::Request(..) => faults::edit_lost_with_disk(evidence, &taken.node, taken.at),
         _ => faults::event_lost_with_disk(evidence, &taken.node, taken.at),
     };
     // A cloud refills a site that has lost all its disks.

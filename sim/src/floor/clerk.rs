@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use millpond_client::{
-    mqtt::{Connection, Options},
-    node::HttpClient,
-};
+use bytes::Bytes;
+use millpond_client::mqtt::{Connection, Options};
 use millpond_core::time::Span;
 use millpond_env::Env;
 
 use super::{Floor, NodeAddresses, plant::vantage, rollout::client, true_time};
 use crate::{
-    asking::{Placeholders, Question, Response},
+    asking::{Kept, Placeholders, Question, Response},
     oracle::{
         Answer, Input, Place, Script, Taken,
         questions::{self, Asked},
@@ -83,10 +81,11 @@ impl Clerk {
 
     /// One after the other, so that a later one can rely on an earlier one.
     async fn request(self, requests: Vec<(RequestSpec, Vec<NodeAddresses>)>) {
+        let mut kept = Kept::default();
         for (spec, nodes) in requests {
             self.until(spec.at.0.max(0) as u64).await;
             for to in nodes.iter().cycle() {
-                if self.floor.is_closed() || self.try_request(&spec, to).await {
+                if self.floor.is_closed() || self.try_request(&spec, to, &mut kept).await {
                     break;
                 }
                 self.env.sleep(READY_WITHIN).await;
@@ -95,16 +94,18 @@ impl Clerk {
     }
 
     /// Returns whether the request has been made.
-    async fn try_request(&self, spec: &RequestSpec, to: &NodeAddresses) -> bool {
+    async fn try_request(&self, spec: &RequestSpec, to: &NodeAddresses, kept: &mut Kept) -> bool {
         let Some(client) = client(&self.env, to) else { return true };
         if !matches!(self.env.timeout(READY_WITHIN, client.get("/readyz")).await, Ok(Ok(_))) {
             return false;
         }
         let question = spec.question().filled(&times(&self.env, self.duration));
-        let response = question.ask(&client).await;
+        let response = kept.ask(&client, &question, spec.keep.as_ref()).await;
         let (node, at) = (to.host.clone(), true_time(&self.env));
         self.floor.with_witness(|witness| match response {
-            Response::Given(_) => witness.oracle.taken.push(Taken { at, node, input: Input::Request(question) }),
+            Response::Given(_) => {
+                witness.oracle.taken.push(Taken { at, node, input: Input::Request(question, spec.keep.clone()) })
+            }
             Response::None(_) | Response::Refused { status: 500.., .. } => witness.oracle.uncertain.push(node),
             Response::Refused { .. } | Response::NothingFound => {
                 witness.refused_requests.push(format!("{} at {node}: {response}", question.send));
@@ -157,9 +158,14 @@ impl Clerk {
     async fn play(self, Script { taken, questions }: Script, to: NodeAddresses) {
         let Some(client) = client(&self.env, &to) else { return };
         let mut connection = self.connect(&to).await;
+        let mut kept = Kept::default();
         for Taken { at, input, .. } in taken {
             self.until(at.0).await;
-            self.give(input, &client, &mut connection).await;
+            match input {
+                Input::Message { topic, payload } => self.publish(&mut connection, &to, &topic, &payload).await,
+                Input::Events(body) => drop(client.post_bytes("/v1/telemetry", "application/x-ndjson", body).await),
+                Input::Request(question, keep) => drop(kept.ask(&client, &question, keep.as_ref()).await),
+            }
         }
         self.floor.until_last_look(&self.env).await;
         self.ask(questions, (&to.host, ""), Place::Own, &to).await;
@@ -183,14 +189,16 @@ impl Clerk {
         }
     }
 
-    async fn give(&self, input: Input, client: &HttpClient, connection: &mut Connection) {
-        match input {
-            Input::Message { topic, payload } => {
-                connection.session().publish(&topic.into(), payload, 0, self.env.now());
-                while connection.session().acks().next().is_none() && connection.pump().await.is_ok() {}
+    /// A request may have ended the connection.
+    async fn publish(&self, connection: &mut Connection, to: &NodeAddresses, topic: &str, payload: &Bytes) {
+        loop {
+            connection.session().publish(&topic.into(), payload.clone(), 0, self.env.now());
+            while connection.pump().await.is_ok() {
+                if connection.session().acks().next().is_some() {
+                    return;
+                }
             }
-            Input::Events(body) => drop(client.post_bytes("/v1/telemetry", "application/x-ndjson", body).await),
-            Input::Request(question) => drop(question.ask(client).await),
+            *connection = self.connect(to).await;
         }
     }
 }

@@ -38,7 +38,10 @@ impl Comparison {
             (Value::Object(given), Value::Object(right)) => {
                 let of =
                     |(key, right)| self.at(&format!("{field}/{key}"), given.get(key).unwrap_or(&Value::Null), right);
-                right.iter().flat_map(of).collect()
+                let is_raised =
+                    right.get("rule").and_then(Value::as_str).is_some_and(|rule| rule.starts_with("raised-"));
+                let is_volatile = |key: &String| is_raised && TABLE.volatile_if_raised.contains(key);
+                right.iter().filter(|(key, _)| !is_volatile(key)).flat_map(of).collect()
             }
             // A point is a time and a value.
             (Value::Array(given), Value::Array(right)) if given.len() == right.len() && right[0].is_number() => {

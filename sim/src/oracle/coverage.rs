@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::questions::TABLE;
-use crate::{scenario::Scenario, swarm};
+use crate::{asking::route_of, scenario::Scenario, swarm};
 
 /// Enough for each part of the swarm to be drawn.
 const SEEDS: u64 = 300;
@@ -44,7 +44,7 @@ fn each_route_is_drawn_or_left_out_with_a_reason() {
         all.extend(methods.as_object().unwrap().keys().map(|method| format!("{} {path}", method.to_uppercase())));
     }
     let requests = swarm::works::features().into_values().flat_map(|feature| feature.requests);
-    let mut drawn = BTreeSet::from_iter(requests.map(|request| request["send"].as_str().unwrap().to_owned()));
+    let mut drawn = BTreeSet::from_iter(requests.map(|request| route_of(request["send"].as_str().unwrap()).to_owned()));
     drawn.extend(TABLE.entries.iter().map(|entry| entry.question().route().to_owned()));
     assert_eq!(Vec::from_iter(drawn.difference(&all)), Vec::<&String>::new(), "these are no routes");
     assert_covered(&all, &drawn, &left_out().routes);

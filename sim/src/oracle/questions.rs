@@ -20,6 +20,8 @@ pub static TABLE: LazyLock<Table> =
 pub struct Table {
     /// The keys whose values depend on the node that answers, or on the moment at which something reached it.
     pub volatile: Vec<String>,
+    /// The same in an alert that a request has raised.
+    pub volatile_if_raised: Vec<String>,
     #[serde(rename = "ask")]
     pub entries: Vec<Entry>,
 }
@@ -41,7 +43,7 @@ pub struct Entry {
     /// Other places have it only for shifts that have ended, and say so.
     #[serde(default)]
     pub needs_finished_shift: bool,
-    /// Its items have no identity, so one that was sent again is listed again.
+    /// A site may list more items than one node, as when they have no identity and one is sent again.
     #[serde(default)]
     pub may_repeat: bool,
     /// Further volatile keys.

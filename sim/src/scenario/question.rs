@@ -5,7 +5,7 @@ use millpond_core::time::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::asking::{Find, Question};
+use crate::asking::{Find, Keep, Question};
 
 /// A request that a person or a program makes once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,6 +22,8 @@ pub struct RequestSpec {
     pub body: Option<Value>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub find: Option<Find>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep: Option<Keep>,
 }
 
 /// A question, and what its answer must be when all faults have ended.

@@ -14,15 +14,36 @@ const CLASSES: [&str; 4] = ["alert", "state", "pane", "raw"];
 const OTHER_SITE: &str = "office";
 /// The machine that requests are about.
 const DEVICE: &str = "press-0001";
+/// The hosts that features send to.
+pub const RECEIVERS: [&str; 2] = ["people.example", "lab.example"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Feature {
     #[serde(default)]
     pub config: Table,
-    /// Those of a scenario without `at`. `with` has the values of placeholders in the path.
+    /// The same for the cloud.
+    #[serde(default)]
+    pub cloud_config: Table,
+    pub needs: Option<Need>,
+    #[serde(default)]
+    pub is_rare: bool,
+    /// Nodes of further sites, as in a scenario.
+    #[serde(default, rename = "node")]
+    pub nodes: Vec<Table>,
+    #[serde(default, rename = "fault")]
+    pub faults: Vec<Table>,
+    /// As in a scenario, but `at` and `nodes` are drawn where they are missing. `with` has the values of placeholders in the path.
     #[serde(default, rename = "request")]
     pub requests: Vec<Table>,
+}
+
+/// What a works must have for a feature.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Need {
+    Cloud,
+    Peer,
 }
 
 /// The content of `features.toml`, by name.
@@ -36,16 +57,26 @@ impl Plant<'_> {
         self.duration_s = self.rng.random_range(50..=70);
         self.nodes = NODES[..self.pick(&[1, 2, 2, 3])].to_vec();
         self.clouds = if self.chance(0.5) { vec!["first"] } else { Vec::new() };
-        self.receivers.push("people.example");
+        self.receivers.extend(RECEIVERS);
         self.config = toml! { site = { ack = "auto" } };
         let share = self.pick(&[0.2, 0.4, 0.6]);
+        let (mut cloud_config, mut further_nodes) = (Table::new(), Vec::new());
         for (name, feature) in features() {
-            if name == "base" || self.chance(share) {
+            let share = if feature.is_rare { 0.05 } else { share };
+            if name == "base" || self.has(feature.needs) && self.chance(share) {
                 merge(&mut self.config, feature.config);
+                merge(&mut cloud_config, feature.cloud_config);
+                further_nodes.extend(feature.nodes);
+                feature.faults.into_iter().for_each(|fault| self.add("fault", fault));
                 self.draw_requests(feature.requests);
             }
         }
-        self.draw_places_of_works();
+        // It cannot stand beside the budget of written bytes, which a feature sets.
+        if !self.config.contains_key("store") && self.chance(0.2) {
+            self.config.extend(toml! { store = { linger = "20ms" } });
+        }
+        self.draw_places_of_works(&cloud_config);
+        further_nodes.into_iter().for_each(|node| self.add("node", node));
         self.draw_presses();
         for kind in FAULTS {
             if self.chance(0.2) {
@@ -58,6 +89,13 @@ impl Plant<'_> {
             self.draw_new_box();
         }
         toml! { oracle = true }
+    }
+
+    fn has(&self, need: Option<Need>) -> bool {
+        need.is_none_or(|need| match need {
+            Need::Cloud => !self.clouds.is_empty(),
+            Need::Peer => self.nodes.len() > 1,
+        })
     }
 
     /// The first node loses its disk, or is lost and removed. The last one may have joined before that.
@@ -89,12 +127,12 @@ impl Plant<'_> {
         nodes.rotate_left(self.rng.random_range(0..self.nodes.len()));
         for (request, second) in requests.into_iter().zip(seconds) {
             let mut request = request_at(request, &format!("{second}s"));
-            request.insert("nodes".into(), nodes.clone().into());
+            request.entry("nodes").or_insert_with(|| nodes.clone().into());
             self.add("request", request);
         }
     }
 
-    fn draw_places_of_works(&mut self) {
+    fn draw_places_of_works(&mut self, cloud_config: &Table) {
         let is_fetched = self.chance(0.25);
         let mut trusts = Vec::new();
         if !self.clouds.is_empty() {
@@ -117,9 +155,14 @@ impl Plant<'_> {
         }
         for name in self.clouds.clone() {
             let site = toml! { site = SITE tenant = (self.pick(&["default", "default", "acme"])) };
-            let config = toml! { cloud = { archive_every = "30s", hot = (self.pick(&["10s", "7d"])), sites = [site] } };
+            let mut config =
+                toml! { cloud = { archive_every = "30s", hot = (self.pick(&["10s", "7d"])), sites = [site] } };
+            merge(&mut config, cloud_config.clone());
             let trust = toml! { site = SITE classes = [] };
-            self.add("node", toml! { name = name site = CLOUD cloud = true trusts = [trust] config = config });
+            self.add(
+                "node",
+                toml! { name = name site = CLOUD cloud = true founder = true trusts = [trust] config = config },
+            );
         }
     }
 
@@ -161,7 +204,8 @@ pub fn request_at(mut request: Table, at: &str) -> Table {
     for (name, value) in request.remove("with").iter().filter_map(Value::as_table).flatten() {
         send = send.replace(&format!("{{{name}}}"), value.as_str().unwrap_or_default());
     }
-    request.extend(toml! { send = (send.replace("{device}", DEVICE)) at = at });
+    request.insert("send".into(), send.replace("{device}", DEVICE).into());
+    request.entry("at").or_insert(at.into());
     request
 }
 

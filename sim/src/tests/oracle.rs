@@ -11,38 +11,63 @@ use crate::{
     asking::Response,
     oracle::{known, questions::TABLE},
     promise::Promise,
-    swarm::works,
+    swarm::works::{self, Need},
 };
 
-/// One node with all features of the swarm.
-fn with_all_features() -> String {
-    let (mut config, mut requests) = (Table::new(), Vec::new());
-    for feature in works::features().into_values() {
+/// A site with a cloud, and all features of the swarm. It has a peer only for those that need one, and no others then.
+fn with_all_features(has_peer: bool) -> String {
+    let (mut config, mut cloud_config) = (Table::new(), Table::new());
+    let (mut further_nodes, mut faults, mut requests) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, feature) in works::features() {
+        if name != "base" && has_peer != (feature.needs == Some(Need::Peer)) {
+            continue;
+        }
         works::merge(&mut config, feature.config);
+        works::merge(&mut cloud_config, feature.cloud_config);
+        further_nodes.extend(feature.nodes);
+        faults.extend(feature.faults);
         for request in feature.requests {
             let at = format!("{}ms", 8000 + 200 * requests.len());
             requests.push(works::request_at(request, &at));
         }
     }
+    let uplink = toml! { site = "cloud" classes = ["alert", "state", "pane", "raw"] uplink = true };
+    let member = |name: &str| {
+        toml! { name = name site = "mill" founder = (name == "north") config = (config.clone()) trusts = [(uplink.clone())] }
+    };
+    let mut nodes = vec![member("north")];
+    nodes.extend(has_peer.then(|| member("south")));
+    nodes.push(toml! { name = "first" site = "cloud" cloud = true founder = true config = cloud_config trusts = [{ site = "mill", classes = [] }] });
+    nodes.extend(further_nodes);
     let scenario = toml! {
         name = "all"
         about = "All features."
-        duration = "20s"
+        duration = "35s"
         settle = "50s"
         oracle = true
-        receivers = ["people.example"]
-        node = [{ name = "north", site = "mill", founder = true, config = config }]
+        receivers = (works::RECEIVERS.to_vec())
+        node = nodes
         fleet = [{ device_type = "press", devices = 2, every = "2s" }]
         request = requests
+        fault = faults
     };
     scenario.to_string()
 }
 
 #[test]
-fn each_request_takes_effect_and_each_question_has_an_answer() {
-    let outcome = run(&with_all_features(), 1);
+fn each_request_that_needs_a_peer_takes_effect() {
+    let outcome = run(&with_all_features(true), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
     assert_eq!(outcome.evidence.witness.refused_requests, Vec::<String>::new());
+    assert_eq!(outcome.evidence.witness.oracle.uncertain, Vec::<String>::new());
+}
+
+#[test]
+fn each_request_takes_effect_and_each_question_has_an_answer() {
+    let outcome = run(&with_all_features(false), 1);
+    assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
+    assert_eq!(outcome.evidence.witness.refused_requests, Vec::<String>::new());
+    assert_eq!(outcome.evidence.witness.oracle.uncertain, Vec::<String>::new());
     let answers = &outcome.evidence.unfailing["north"];
     let mut unanswered = Vec::new();
     for entry in &TABLE.entries {
