@@ -474,6 +474,11 @@ impl Scenario {
         self.nodes.iter().filter(move |other| other.name == node.name || node.site.is_some() && other.site == node.site)
     }
 
+    /// Whether the method and path of a request contain this text.
+    pub fn has_request(&self, part: &str) -> bool {
+        self.requests.iter().any(|request| request.send.contains(part))
+    }
+
     /// The nodes that a request or an assertion names, or else the first node and its peers.
     pub fn asked<'a>(&'a self, named: &'a [String]) -> Vec<&'a str> {
         match named {

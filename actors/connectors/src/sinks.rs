@@ -208,6 +208,16 @@ impl SinkSpec {
         !matches!(&self.settings, SinkSettings::Postgres(settings) if !settings.tables.is_empty())
     }
 
+    /// Whether it gets each event of its site as it is stored, from the oldest on.
+    pub fn takes_all_events(&self) -> bool {
+        let SelectionSettings { classes, devices, device_types, metrics, places, attributes, near, mask, .. } =
+            &self.selection;
+        classes.as_deref().unwrap_or(self.kind().defaults().classes).contains(&Class::Raw)
+            && [devices, device_types, metrics].iter().all(|patterns| **patterns == selection::all())
+            && (places.is_empty() && attributes.is_empty() && near.is_none() && mask.is_empty())
+            && self.start() == Some(Start::Oldest)
+    }
+
     /// One node of a cloud sends the same records to the same place.
     pub(crate) fn duty_in_cloud(&self, region: &str) -> Option<Duty> {
         let variant = device_hash(&json!((region, &self.target, &self.selection)).to_string());

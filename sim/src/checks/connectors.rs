@@ -6,6 +6,7 @@ use super::{
     calm::{FaultPeriods, RECOVERY_NS},
     faults,
     journal::Journal,
+    modelled::gets_all_events,
     site::{Reading, Site},
     stays_bounded::metric,
     tally::{Example, Findings, Tally, at, true_time},
@@ -83,15 +84,15 @@ pub fn arrive(
     let witness = &evidence.witness;
     let mates = evidence.mates(node);
     let undelivered = |sink| mates.iter().filter_map(move |mate| mate.undelivered.get::<String>(sink));
-    let mut lost =
-        Vec::from_iter(node.config.sinks.iter().map(|sink| undelivered(&sink.name).map(|of| of.lost).sum::<u64>()));
-    let mut reported = mates.iter().map(|mate| forwarded_twice(mate)).sum::<u64>() * node.config.sinks.len() as u64;
+    let sinks = Vec::from_iter(node.config.sinks.iter().filter(|sink| gets_all_events(sink, &evidence.scenario)));
+    let mut lost = Vec::from_iter(sinks.iter().map(|sink| undelivered(&sink.name).map(|of| of.lost).sum::<u64>()));
+    let mut reported = mates.iter().map(|mate| forwarded_twice(mate)).sum::<u64>() * sinks.len() as u64;
     for ((number, seq), is_owed) in readings {
         let device = &witness.devices[number as usize];
         let example = |text: String| Example::about(Subject::event(&device.name, seq), text);
         let acked = device.readings.get((seq as usize).wrapping_sub(1)).map(|sent| sent.acked);
         let lost_with_disk = || faults::event_lost_with_disk(evidence, witness.node_at(device, acked?), acked?);
-        for (sink, lost) in node.config.sinks.iter().zip(&mut lost) {
+        for (sink, lost) in sinks.iter().zip(&mut lost) {
             let is_kept = |key| undelivered(&sink.name).any(|of| of.refused.contains::<String>(key));
             let keys = witness.forwarded.get(&sink.target).and_then(|keys| keys.get(&(number, seq)));
             said.compared(u64::from(is_owed || keys.is_some()));

@@ -94,7 +94,13 @@ fn of_node(
         if let Err(why) = &copy.replica {
             unreadable.add(|| why.clone());
         }
-        if !taken.iter().any(|trust| trust.site == copy.site) {
+        // The scenario does not show the terms of sites that a request has connected.
+        let may_have_joined =
+            |site: &str| evidence.scenario.has_request("POST /v1/site/join") && is_loose(evidence, site);
+        if !taken.iter().any(|trust| trust.site == copy.site)
+            && !may_have_joined(&copy.site)
+            && !may_have_joined(own_site)
+        {
             unasked.add(|| copy.site.clone());
         }
     }
@@ -139,6 +145,11 @@ fn of_node(
     said.tell(&unasked, "copies are of a site of which nothing is fetched");
     said.tell(&more, "parts of records are there that the box may not have, or are there twice");
     compared
+}
+
+/// Whether a site begins without trust in any other.
+fn is_loose(evidence: &Evidence, site: &str) -> bool {
+    evidence.scenario.nodes_of(site).all(|node| node.trusts.is_empty())
 }
 
 /// The rules that a cloud gives its sites.

@@ -1,6 +1,7 @@
 //! What the checkers have a model of. They pass over the rest of a configuration, and the report names it.
 
 use millpond_actors::settings::WebhookSettings;
+use millpond_connectors::sinks::SinkSpec;
 use millpond_core::{age::EARLIEST, rule::RuleSpec, time::Span};
 use millpond_node::config::Config;
 
@@ -55,6 +56,16 @@ pub fn gets_all(hook: &WebhookSettings, config: &Config, scenario: &Scenario) ->
         && scenario.requests.is_empty()
 }
 
+/// It takes each event, and no request makes it skip or repeat any.
+pub fn gets_all_events(sink: &SinkSpec, scenario: &Scenario) -> bool {
+    sink.takes_all_events() && !scenario.has_request(&format!("/v1/sinks/{}/", sink.name))
+}
+
+/// A request stores events, of which the checkers know nothing.
+pub fn has_events_of_requests(scenario: &Scenario) -> bool {
+    scenario.has_request("/write") || scenario.has_request("POST /v1/telemetry")
+}
+
 /// A sentence for each part of a configuration that the checkers pass over.
 pub fn unjudged(config: &Config, scenario: &Scenario) -> Vec<String> {
     let types = Types::of(config);
@@ -62,6 +73,8 @@ pub fn unjudged(config: &Config, scenario: &Scenario) -> Vec<String> {
     let hooks = config.webhooks.iter().filter(|hook| !gets_all(hook, config, scenario));
     let mut all = Vec::from_iter(windows.map(|spec| format!("windows/{} is not compared with a model", spec.name)));
     all.extend(hooks.map(|hook| format!("receivers/{} is not checked for missing notifications", hook.name)));
+    let sinks = config.sinks.iter().filter(|sink| !gets_all_events(sink, scenario));
+    all.extend(sinks.map(|sink| format!("sinks/{} is not checked for missing events", sink.name)));
     all.extend(samples(config).then(|| "`sampling` turns off the promises that follow single readings".to_owned()));
     all.extend(
         is_too_early(scenario).then(|| format!("clocks are not judged: nodes doubt any time before {EARLIEST}")),

@@ -9,6 +9,7 @@ use millpond_core::{
 use super::{
     faults,
     journal::Journal,
+    modelled::has_events_of_requests,
     tally::{Example, Findings, Tally, at, stamp, true_time},
 };
 use crate::{
@@ -25,7 +26,9 @@ pub fn check(node: &NodeEvidence, journal: &Journal, evidence: &Evidence, said: 
     }
     said.tell(&journal.altered, "readings are not stored as they were sent");
     said.tell(&journal.searched.fewer, "searches lack stored readings");
-    said.tell(&journal.strangers, "stored events were never sent");
+    if !has_events_of_requests(&evidence.scenario) {
+        said.tell(&journal.strangers, "stored events were never sent");
+    }
     said.tell(&journal.unreadable, "records cannot be read");
     numbers(journal, said);
 }

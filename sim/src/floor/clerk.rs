@@ -103,7 +103,8 @@ impl Clerk {
         let response = kept.ask(&client, &question, spec.keep.as_ref()).await;
         let (node, at) = (to.host.clone(), true_time(&self.env));
         self.floor.with_witness(|witness| match response {
-            Response::Given(_) => {
+            // Status 422 says that events are stored as dead letters.
+            Response::Given(_) | Response::Refused { status: 422, .. } => {
                 witness.oracle.taken.push(Taken { at, node, input: Input::Request(question, spec.keep.clone()) })
             }
             Response::None(_) | Response::Refused { status: 500.., .. } => witness.oracle.uncertain.push(node),
