@@ -170,6 +170,10 @@ pub struct Brought {
     /// The format level of the receiver, in the same entry. Version 0.5 does not tell it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
+    /// Changes whenever the receiver loses records of the journal, which voids its earlier acknowledgements. Version 0.5
+    /// neither sends nor reads it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_loss: Option<u64>,
 }
 
 impl Brought {

@@ -146,7 +146,9 @@ struct Entry {
     theirs: Option<Holding>,
     /// By class. See [`SiteMsg::Wanted`].
     wanted: [RangeSet; 4],
-    /// A node trusts its acknowledgements until it reconnects, so its next delivery is refused.
+    /// See [`Brought::last_loss`].
+    last_loss: Option<u64>,
+    /// A node of version 0.5 trusts its acknowledgements until it reconnects, so the next delivery after a loss is refused.
     must_reconnect: bool,
     open: Option<replicas::Open>,
     usage: Usage,
@@ -251,7 +253,8 @@ impl State {
                         let told = std::mem::replace(entry, Entry::new(journal_id, self.shared.env.now()));
                         told.intake.abandon().for_each(|sender| sender.refuse(OTHER_RECORDS));
                         self.streams.retain(|_, (of, _)| *of != journal_id);
-                        entry.must_reconnect = true;
+                        entry.last_loss = told.last_loss;
+                        entry.note_loss();
                     }
                     entry.timeline = Some(stored);
                 }
@@ -281,7 +284,9 @@ impl State {
         let unpacks = self.shared.unpacks();
         let brought = |entry: &Entry| {
             let tip = entry.timeline.as_ref().and_then(|timeline| timeline.epoch_of(Seq::END));
-            let mut brought = Brought { pause_ms, unpacks, tip, ..entry.intake.brought(self.shared.env.now()) };
+            let last_loss = entry.last_loss;
+            let mut brought =
+                Brought { pause_ms, unpacks, tip, last_loss, ..entry.intake.brought(self.shared.env.now()) };
             for (class, wanted) in Class::ALL.into_iter().zip(&entry.wanted).filter(|(_, wanted)| !wanted.is_empty()) {
                 let held = brought.held(class.track()).without(wanted);
                 brought.ranges[class.track() as usize] =
@@ -294,7 +299,9 @@ impl State {
 
     fn want(&mut self, journal_id: JournalId, class: Class, wanted: RangeSet) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
-        entry.must_reconnect |= !entry.wanted[class as usize].includes(&wanted);
+        if !entry.wanted[class as usize].includes(&wanted) {
+            entry.note_loss();
+        }
         entry.wanted[class as usize] = wanted;
     }
 
@@ -530,7 +537,8 @@ impl State {
         self.shared.threads.write(journal_id, move || replicas.set_aside(&site, journal_id, &why));
         self.open(journal_id);
         self.journals.entry(journal_id).and_modify(|new| {
-            new.must_reconnect = true;
+            new.last_loss = entry.last_loss;
+            new.note_loss();
             new.timeline = entry.timeline;
         });
     }
@@ -657,11 +665,18 @@ impl Entry {
             awaits_reopening: false,
             theirs: None,
             wanted: Default::default(),
+            last_loss: None,
             must_reconnect: false,
             open: None,
             usage: Usage::default(),
             intake: Intake::new(journal_id, now),
         }
+    }
+
+    /// Voids the acknowledgements so far, for every node that delivers the journal.
+    fn note_loss(&mut self) {
+        self.last_loss = Some(self.last_loss.map_or(1, |last| last + 1));
+        self.must_reconnect = true;
     }
 }
 

@@ -183,7 +183,10 @@ impl<'a> Deliveries<'a> {
 
     fn review_feeds(&mut self, placed: &[Placed], ledger: &[Brought]) {
         for feed in self.feeding.values() {
-            if !placed.iter().any(|now| now.offer.journal_id == feed.source && now.part == feed.part) {
+            let is_placed = placed.iter().any(|now| now.offer.journal_id == feed.source && now.part == feed.part);
+            let brought = row_of(ledger, feed.part.journal_id);
+            let is_outdated = brought.is_some_and(|brought| feed.book.lock().is_outdated(brought));
+            if !is_placed || is_outdated {
                 feed.ended.cancel();
             }
         }
@@ -218,7 +221,6 @@ impl<'a> Deliveries<'a> {
         if !(is_live || has_room && takeover::is_orphan(&offer.ranges, brought, is_abandoned)) {
             return;
         }
-        let held = Track::ALL.map(|track| brought.map(|brought| brought.held(track)).unwrap_or_default());
         let head = if is_live { sites.own.node.progress.head() } else { Seq(u64::MAX - 2) };
         let feed = Arc::new(Feeding {
             line: self.line.clone(),
@@ -233,7 +235,7 @@ impl<'a> Deliveries<'a> {
             beat: self.beat.clone(),
             reach: self.reach.clone(),
             level: self.level.clone(),
-            book: Mutex::new(Feed::new(held, head)),
+            book: Mutex::new(Feed::from_ledger(brought, head)),
             here: Mutex::new(offer.ranges.clone()),
             ended: self.session.child_token(),
             broken: self.broken.clone(),

@@ -332,3 +332,9 @@ fn namesakes_stay_apart_at_other_sites_and_in_the_cloud() {
 fn another_site_warns_of_panes_that_a_restore_has_left_short() {
     check(include_str!("../../regressions/panes_after_site_restore.toml"), &[Bug::HideGaps]);
 }
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_node_that_was_paused_sends_again_what_its_cloud_has_lost_meanwhile() {
+    check(include_str!("../../regressions/loss_during_pause.toml"), &[]);
+}

@@ -130,6 +130,7 @@ mod tests {
                 tip: None,
                 clock: None,
                 level: None,
+                last_loss: None,
             };
             let offered = [(journal_id, [RangeSet::default(), RangeSet::from_iter([events])])].into();
             catch_up.look(at(second), ME, offered, &[brought]);

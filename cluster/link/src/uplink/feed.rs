@@ -1,12 +1,14 @@
 //! Decides which records of a journal are delivered next.
 //!
 //! The lanes share the account of what is acknowledged and in flight, so that none sends what another one has sent.
-//! Records that are newer than the connection belong to the live lane, older ones to the backlog lane. That changes
-//! only with a new connection.
+//! Records that are newer than the feed belong to the live lane, older ones to the backlog lane.
+//!
+//! The acknowledged ranges of a feed only grow. When the receiver loses records, the feed [is outdated](Feed::is_outdated),
+//! and a new one starts from the receiver's ledger.
 
 use millpond_core::{ids::Seq, ranges::RangeSet, record::Track};
 
-use super::{Lane, UNCONFIRMED_BYTES_MAX};
+use super::{Brought, Lane, UNCONFIRMED_BYTES_MAX};
 
 /// Maximum number of sequence numbers in one delivery. Usually a run reaches its limit of bytes long before.
 const NUMBERS_MAX: u64 = 65_536;
@@ -19,6 +21,8 @@ pub struct Feed {
     lanes: [Flight; 3],
     /// The first number of the live lane.
     live: Seq,
+    /// [`Brought::last_loss`] of the ledger from which the feed has started.
+    last_loss: Option<u64>,
 }
 
 /// The unacknowledged deliveries of a lane.
@@ -37,9 +41,21 @@ pub struct Progress {
 }
 
 impl Feed {
-    /// Starts with the ranges that the cloud has, by track, and the journal's last record when the connection came up.
+    /// Starts with the ranges that the cloud has, by track, and the journal's last record.
     pub fn new(held: [RangeSet; 2], head: Seq) -> Feed {
-        Feed { held, sent: Default::default(), lanes: Default::default(), live: head.next() }
+        Feed { held, sent: Default::default(), lanes: Default::default(), live: head.next(), last_loss: None }
+    }
+
+    /// Starts with the journal's row of the receiver's ledger, if there is one.
+    pub fn from_ledger(brought: Option<&Brought>, head: Seq) -> Feed {
+        let Some(brought) = brought else { return Feed::new(Default::default(), head) };
+        let held = Track::ALL.map(|track| brought.held(track));
+        Feed { last_loss: brought.last_loss, ..Feed::new(held, head) }
+    }
+
+    /// Whether the receiver has lost records since the start of the feed.
+    pub fn is_outdated(&self, brought: &Brought) -> bool {
+        brought.last_loss != self.last_loss
     }
 
     /// The next range of a lane, out of the ranges on this node. The range then counts as in flight. Call

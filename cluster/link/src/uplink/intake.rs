@@ -414,6 +414,7 @@ impl<S> Intake<S> {
             clock: None,
             level: None,
             tip: None,
+            last_loss: None,
         }
     }
 

@@ -70,6 +70,7 @@ mod tests {
             clock: None,
             level: None,
             tip: None,
+            last_loss: None,
         };
         let here = |last| [[(1, 9)].into_iter().collect(), [(1, last)].into_iter().collect()];
         assert!(super::is_orphan(&here(6), Some(&Brought { by: Some(origin), ..idle.clone() }), true));

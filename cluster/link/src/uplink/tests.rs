@@ -5,16 +5,20 @@ use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     ranges::RangeSet,
     record::{Class, DropRange, DropReason, Hlc, RecordKind, Track},
-    time::Timestamp,
+    time::{Mono, Timestamp},
 };
 use millpond_mesh::{
     definitions::order::Order,
+    replication::JournalId,
     wire,
     wire::{Record, Run},
 };
 use proptest::prelude::*;
 
-use super::{Brought, Delivery, Head, Lane, Receipt, Sent, account::Account, cloud_definitions::Outcome, feed::Feed};
+use super::{
+    Brought, Delivery, Head, Lane, Receipt, Sent, account::Account, cloud_definitions::Outcome, feed::Feed,
+    intake::Intake,
+};
 use crate::sites::{Answer, Question};
 
 fn set(ranges: &[(u64, u64)]) -> RangeSet {
@@ -51,6 +55,30 @@ fn what_others_brought_is_not_sent() {
     assert_eq!(feed.next(Lane::Backlog, &here), Some((Seq(16), Seq(19))));
     assert_eq!(feed.next(Lane::Backlog, &here), Some((Seq(31), Seq(40))));
     assert_eq!(feed.next(Lane::Backlog, &here), None);
+}
+
+fn row_of_events(ranges: &[(u64, u64)], last_loss: Option<u64>) -> Brought {
+    let journal_id = JournalId { origin: Origin([1; 16]), incarnation: Incarnation(1) };
+    let blank = Intake::<()>::new(journal_id, Mono(0)).brought(Mono(0));
+    Brought { ranges: [Vec::new(), ranges.to_vec()], last_loss, ..blank }
+}
+
+#[test]
+fn each_loss_of_the_receiver_outdates_a_feed() {
+    let first = Feed::from_ledger(None, Seq(10));
+    assert!(!first.is_outdated(&row_of_events(&[(1, 10)], None)));
+    let after_loss = row_of_events(&[(5, 10)], Some(1));
+    assert!(first.is_outdated(&after_loss));
+
+    let second = Feed::from_ledger(Some(&after_loss), Seq(10));
+    assert!(!second.is_outdated(&after_loss));
+    assert!(second.is_outdated(&row_of_events(&[(5, 10)], Some(2))));
+}
+
+#[test]
+fn a_feed_that_starts_after_a_loss_sends_the_lost_records() {
+    let mut feed = Feed::from_ledger(Some(&row_of_events(&[(5, 10)], Some(1))), Seq(10));
+    assert_eq!(feed.next(Lane::Backlog, &set(&[(1, 10)])), Some((Seq(1), Seq(4))));
 }
 
 #[test]
