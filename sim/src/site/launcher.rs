@@ -15,6 +15,7 @@ use millpond_macros::boxed_async;
 use millpond_node::config::Config;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use toml::toml;
 
 use super::Phase;
 use crate::{
@@ -82,7 +83,7 @@ impl Launcher {
         let is_new = choice.path.is_some();
         let program = if is_new { self.new } else { NewProgram::Sound };
         if program == NewProgram::RejectsEvents {
-            config.ingest.max_age = Some(Span(1));
+            reject_events(config);
         }
         let run = ProgramRun { is_new, is_trial: choice.is_trial, began: now, passed: None, ended: None };
         self.history.lock().runs.push(run);
@@ -96,6 +97,14 @@ impl Launcher {
             stop: CancellationToken::new(),
         })
     }
+}
+
+/// Gives all devices a schema that no event satisfies, whatever the clocks show.
+fn reject_events(config: &mut Config) {
+    let schema = toml! { name = "flaw" version = 1 metrics = {} additional = false };
+    let device_type = toml! { name = "flaw" devices = ["*"] schema = "flaw" };
+    config.schemas.push(schema.try_into().expect("it is a schema"));
+    config.device_types.insert(0, device_type.try_into().expect("it is a device type"));
 }
 
 impl Process {

@@ -338,3 +338,9 @@ fn another_site_warns_of_panes_that_a_restore_has_left_short() {
 fn a_node_that_was_paused_sends_again_what_its_cloud_has_lost_meanwhile() {
     check(include_str!("../../regressions/loss_during_pause.toml"), &[]);
 }
+
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_program_that_rejects_events_is_left_by_a_node_that_was_killed_after_its_trial() {
+    check(include_str!("../../regressions/kill_after_trial.toml"), &[]);
+}
