@@ -29,6 +29,12 @@ fn a_released_device_stays_released_after_a_crash() {
     assert_eq!(report.holds(Promise::AssertionsHold), Some(true), "{:#?}", report.broken);
 }
 
+#[test]
+fn an_unknown_device_stays_refused_when_it_moves() {
+    let report = run(include_str!("../../regressions/unknown_device_moves.toml"), 1).report;
+    assert_eq!(report.holds(Promise::AssertionsHold), Some(true), "{:#?}", report.broken);
+}
+
 fn check_company(scenario: &str) {
     for seed in 1..=4 {
         let report = run(scenario, seed).report;

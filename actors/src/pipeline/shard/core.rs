@@ -184,7 +184,10 @@ impl ShardCore {
         received: Timestamp,
         out: &mut Vec<Signal>,
     ) {
-        self.register(device, received);
+        // Without a state, no node may have accepted the device, and the gate has yet to decide on it.
+        if *rules != RuleBook::no_stages() {
+            self.register(device, received);
+        }
         let is_behind = self.gate.known(device).is_some_and(|own| own.last_time > newest.0);
         if let Some(found) = self.find(device).filter(|_| !is_behind && !planted::is(Bug::LoseAlertInHandover)) {
             self.rules.take_over(found, device, &rules.0, out);
