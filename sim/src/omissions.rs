@@ -58,7 +58,7 @@ mod tests {
             [[node]]
             name = "north"
             config.sinks = [
-                { name = "erp", kind = "webhook", target = "http://erp.example/in" },
+                { name = "erp", kind = "webhook", target = "http://erp.example/in", classes = ["raw"] },
                 { name = "bus", kind = "kafka", target = "kafka://bus:9092" },
             ]
             config.sources.modbus = [{ name = "meter", url = "modbus://10.0.0.9", registers = [{ name = "kw", address = 1 }] }]

@@ -33,7 +33,7 @@ pub struct EndedJournal {
     pub journal_id: JournalId,
     /// Its records of events that this node or a linked peer has.
     pub available: RangeSet,
-    /// More of them are about to arrive.
+    /// More of its records are about to arrive at this node.
     pub is_filling: bool,
     /// This node has compared its events with the journal while that was written.
     pub was_a_peer: bool,

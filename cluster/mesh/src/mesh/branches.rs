@@ -155,6 +155,15 @@ impl<R: RngExt> MeshCore<R> {
 
     /// Whether more events of a journal are about to arrive.
     pub(super) fn is_filling(&self, time: Time, journal_id: JournalId) -> bool {
+        self.awaits(time, journal_id, &Track::ALL)
+    }
+
+    /// Whether exclusions of a journal may be about to arrive. Every node gets these, while only holders get its events.
+    fn awaits_results(&self, time: Time, journal_id: JournalId) -> bool {
+        self.awaits(time, journal_id, &[Track::Results])
+    }
+
+    fn awaits(&self, time: Time, journal_id: JournalId, tracks: &[Track]) -> bool {
         let Some(timeline) = self.epochs.timelines.get(journal_id) else { return false };
         let is_new = time.now.since(self.epochs.changed_at) < ANNOUNCING;
         let is_coming = |track: Track| {
@@ -164,7 +173,7 @@ impl<R: RngExt> MeshCore<R> {
         };
         self.is_moving(journal_id)
             || self.epochs.refilling.values().any(|journals| journals.contains(&journal_id))
-            || Track::ALL.into_iter().any(is_coming)
+            || tracks.iter().copied().any(is_coming)
     }
 
     /// Devices may have sent events of a branch again, or may still do so.
@@ -190,7 +199,7 @@ impl<R: RngExt> MeshCore<R> {
             let mut available = lacking.without(&self.replication.unoffered(journal_id, Track::Raw, lacking.clone()));
             available.merge(&RangeSet::from_iter(self.records_of(journal_id, Track::Raw)));
             let was_a_peer = of.origin != self.me.origin && !of.is_refilled;
-            EndedJournal { journal_id, available, is_filling: self.is_filling(time, journal_id), was_a_peer }
+            EndedJournal { journal_id, available, is_filling: self.awaits_results(time, journal_id), was_a_peer }
         };
         let ended = self.epochs.timelines.iter().filter(|of| !is_own_branch(of) && self.has_ended(JournalId::of(of)));
         self.dedup.review_ended(time.now, ended.map(describe).collect(), compared);
@@ -208,7 +217,7 @@ impl<R: RngExt> MeshCore<R> {
             return InEnded::Elsewhere;
         }
         // A replica that lacks an exclusion would let both copies be excluded.
-        let is_ready = self.has_ended(journal_id) && !self.is_filling(time, journal_id);
+        let is_ready = self.has_ended(journal_id) && !self.awaits_results(time, journal_id);
         let known = self.failover.known(journal_id, &records, devices).filter(|_| is_ready);
         known.map_or(InEnded::NotReadYet, InEnded::Known)
     }
