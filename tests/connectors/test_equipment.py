@@ -134,7 +134,8 @@ class Equipment(Case):
         self.start("kafka", f'url = "kafka://127.0.0.1:{broker.port}"\ntopics = [{{ pattern = "hall/{{device}}" }}]')
         self.end("faults.0", is_marked=False)
         self.suffer(broker, "broken", goes_stale=False)
-        self.is_redated()
+        # A record that is too far ahead is a dead letter, because a new reader could not recognize it with another time.
+        self.wait("the alert for the clock", lambda: self.fires(DOWN))
 
     def test_sparkplug(self) -> None:
         broker = Mosquitto(self)

@@ -45,7 +45,7 @@ fn check_company(scenario: &str) {
 #[test]
 #[ignore = "slow: a long simulation"]
 fn a_cloud_reopens_a_replica_after_its_disk_has_failed() {
-    check(include_str!("../../regressions/cloud_disk_fails.toml"), &[Bug::ReplicaStaysClosed]);
+    check(include_str!("../../regressions/cloud_disk_fails.toml"), &[]);
 }
 
 #[test]
