@@ -89,6 +89,17 @@ fn do_no_harm(folder: &str) {
     }
 }
 
+/// With seed 2, the reading is sent again, and the pane counts it twice. That is an open fault: the pane of a lost journal
+/// stays as it was published, although no node has that journal's events.
+#[test]
+#[ignore = "slow: a long simulation"]
+fn a_pane_is_not_blamed_for_a_reading_that_was_lost_with_both_disks() {
+    for (path, trace) in traces_in("regressions/lost_disks") {
+        let report = replay(&trace, trace.seed);
+        assert!(report.kept(), "{}: {:#?}", path.display(), report.broken);
+    }
+}
+
 #[test]
 #[ignore = "slow: a long simulation"]
 fn the_faults_that_lost_or_repeated_messages_do_no_harm() {
