@@ -64,4 +64,4 @@ class Restores(Case):
         self.each_event_counts_once()
         # The stop may have left an older checkpoint too.
         nodes = (self.mill, self.cloud)
-        until("the warnings", lambda: all("again after a restore" in json.dumps(of.call(PANES)) or in_panes(of) == 80 for of in nodes))
+        until("the warnings", lambda: all("were found too late" in json.dumps(of.call(PANES)) or in_panes(of) == 80 for of in nodes))
