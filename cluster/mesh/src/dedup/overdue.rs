@@ -13,12 +13,15 @@ use std::collections::BTreeMap;
 use millpond_core::{
     ids::{Origin, Seq},
     ranges::RangeSet,
-    time::Mono,
+    time::{Mono, Span},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{CHECKPOINT_HELD, RESENDING};
 use crate::replication::JournalId;
+
+/// Answers warn when a pass has not caught up within this time. Any comparison takes some seconds.
+const CATCHING_UP: Span = Span::from_secs(10);
 
 /// The other side of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +71,8 @@ struct Ended {
     open_since: Mono,
     /// The running pass has reached the end of this node's journal once.
     has_caught_up: bool,
+    /// A round has found that this takes longer than [`CATCHING_UP`].
+    is_slow: bool,
 }
 
 #[derive(Debug, Default)]
@@ -102,6 +107,7 @@ impl Ended {
             begun: now,
             open_since: now,
             has_caught_up: false,
+            is_slow: false,
         }
     }
 
@@ -113,6 +119,7 @@ impl Ended {
         self.position.records = records;
         self.begun = now;
         self.has_caught_up = false;
+        self.is_slow = false;
     }
 
     /// The last record that the running pass has compared, if it can go on.
@@ -190,6 +197,7 @@ impl Overdue {
         for (journal_id, ended) in self.ended.iter_mut().filter(|(_, ended)| !ended.is_filling) {
             let Some(through) = ended.passing() else { continue };
             if through < last {
+                ended.is_slow = now.since(ended.begun) >= CATCHING_UP;
                 due.push((With::Ended(*journal_id), through.next()));
                 continue;
             }
@@ -227,7 +235,7 @@ impl Overdue {
     /// Whether this node has events that it has yet to compare with records which answers include.
     pub fn is_behind(&self, is_linked: impl Fn(Origin) -> bool) -> bool {
         self.peers.keys().copied().any(is_linked)
-            || self.ended.values().any(|ended| ended.passing().is_some() && !ended.has_caught_up)
+            || self.ended.values().any(|ended| ended.passing().is_some() && ended.is_slow && !ended.has_caught_up)
     }
 }
 
@@ -275,11 +283,13 @@ mod tests {
     fn a_pass_follows_new_events_until_devices_have_resent_theirs() {
         let mut overdue = Overdue::default();
         overdue.review(at(0), vec![lost(30)], Seq(5));
-        assert!(overdue.is_behind(|_| false));
         assert_eq!(overdue.due(at(0), &[], Seq(9)), [(WITH_LOST, Seq(6))]);
-        overdue.compared(at(0), WITH_LOST, Seq(9), Seq(9));
-        assert!(!overdue.is_behind(|_| false) && overdue.holds_checkpoint(at(1)));
-        assert_eq!(overdue.due(at(1), &[], Seq(9)), []);
+        assert!(!overdue.is_behind(|_| false));
+        assert_eq!(overdue.due(at(10), &[], Seq(9)), [(WITH_LOST, Seq(6))]);
+        assert!(overdue.is_behind(|_| false));
+        overdue.compared(at(10), WITH_LOST, Seq(9), Seq(9));
+        assert!(!overdue.is_behind(|_| false) && overdue.holds_checkpoint(at(11)));
+        assert_eq!(overdue.due(at(11), &[], Seq(9)), []);
         assert_eq!(overdue.due(at(89), &[], Seq(12)), [(WITH_LOST, Seq(10))]);
         overdue.compared(at(90), WITH_LOST, Seq(12), Seq(12));
         assert_eq!(overdue.due(at(91), &[], Seq(20)), []);
