@@ -138,8 +138,6 @@ pub enum Bug {
     MoveWithoutQueue,
     /// Omits a record of each segment that it merges.
     MergeLosesRecords,
-    /// A cloud node does not reopen a replica that a failure of its disk has closed.
-    ReplicaStaysClosed,
     /// A site's actor in the cloud restarts with the ranges that a replica had when it was first opened.
     CoverageOfFirstOpening,
     /// A site's actor in the cloud publishes results again after it has restarted.

@@ -545,9 +545,6 @@ impl State {
 
     fn reopen(&mut self, journal_id: JournalId) {
         let Some(entry) = self.journals.get_mut(&journal_id) else { return };
-        if planted::is(Bug::ReplicaStaysClosed) {
-            return;
-        }
         entry.awaits_reopening = false;
         entry.intake.save();
         self.work(journal_id);
