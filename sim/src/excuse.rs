@@ -105,9 +105,7 @@ impl Excuse {
             Excuse::LastCopyDamaged => {
                 Limit { page: "operations/archive.md", words: "when no site has the events any more" }
             }
-            Excuse::LostBeforeComparison => site(
-                "a node is lost before its site has a copy of a resent event, or both nodes that stored the event are lost before they have compared it",
-            ),
+            Excuse::LostBeforeComparison => site("a node is lost before it has compared a resent event"),
             Excuse::ResentWhileApart => failover("If it cannot reach that node, it stores them again"),
             Excuse::ForwardedByTwo => site("both forward them before they have compared them"),
             Excuse::PolledByTwo => site("a query can return the readings of both pollers"),

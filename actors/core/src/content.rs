@@ -4,7 +4,7 @@
 
 use crate::{
     alert::Alert,
-    record::{self, DropRange, Home, Homecoming, LeftOut, RecordKind, Undecodable},
+    record::{self, DropRange, EndedExclusion, Home, Homecoming, LeftOut, RecordKind, Undecodable},
     window::{LateEvent, Pane, decode_panes},
 };
 
@@ -20,7 +20,16 @@ pub const ALERTS: Content<Alert> = Content::new(RecordKind::Alerts, |bytes| reco
 pub const LATE: Content<LateEvent> = Content::new(RecordKind::Late, |bytes| record::decode(bytes));
 pub const HOMES: Content<Home> = Content::new(RecordKind::Homes, |bytes| record::decode(bytes));
 pub const HOMECOMINGS: Content<Homecoming> = Content::new(RecordKind::Homes, |bytes| record::decode(bytes));
-pub const EXCLUSIONS: Content<LeftOut> = Content::new(RecordKind::LeftOut, |bytes| record::decode(bytes));
+/// Those of the journal's own events.
+pub const EXCLUSIONS: Content<LeftOut> = Content::new(RecordKind::LeftOut, |bytes| {
+    let all: Vec<LeftOut> = record::decode(bytes)?;
+    Ok(all.into_iter().filter(|left| left.in_ended.is_none()).collect())
+});
+/// Those that a journal has written for journals that have ended.
+pub const ENDED_EXCLUSIONS: Content<EndedExclusion> = Content::new(RecordKind::LeftOut, |bytes| {
+    let all: Vec<LeftOut> = record::decode(bytes)?;
+    Ok(all.into_iter().filter_map(LeftOut::into_ended).collect())
+});
 pub const DROP_RANGES: Content<DropRange> =
     Content::new(RecordKind::DropRange, |bytes| record::decode(bytes).map(|range| vec![range]));
 
@@ -40,5 +49,22 @@ impl<T> Content<T> {
     /// For the copy of a record whose journal reports it if it is unreadable: `millpond_cluster::mesh::check_record`.
     pub fn of_checked(&self, kind: RecordKind, payload: &[u8]) -> Vec<T> {
         self.of(kind, payload).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{Incarnation, Origin};
+
+    #[test]
+    fn an_exclusion_for_an_ended_journal_excludes_nothing_in_the_one_that_has_it() {
+        let left = LeftOut { record: 7, device: "press".into(), seqs: vec![3], ..LeftOut::default() };
+        let ended = EndedExclusion { origin: Origin([2; 16]), incarnation: Incarnation(5), left: left.clone() };
+        let written = LeftOut::from(ended.clone());
+        assert!(written.seqs.is_empty() && written.times.is_empty() && written.events() == 1);
+        let payload = record::encode(&vec![left.clone(), written]);
+        assert_eq!(EXCLUSIONS.of_checked(RecordKind::LeftOut, &payload), [left]);
+        assert_eq!(ENDED_EXCLUSIONS.of_checked(RecordKind::LeftOut, &payload), [ended]);
     }
 }

@@ -140,7 +140,7 @@ mod tests {
         let batch = builder.finish().remove(0);
         let times = vec![(Timestamp::from_millis(5), Some(1)), (Timestamp::from_millis(6), None)];
         let exclusions: Exclusions =
-            [LeftOut { record: 9, device: "a".into(), seqs: vec![2], times }].into_iter().collect();
+            [LeftOut { record: 9, device: "a".into(), seqs: vec![2], times, in_ended: None }].into_iter().collect();
         let expected = ExcludedRows(vec![false, false, true, true, true, false]);
         assert_eq!(exclusions.rows(9, &batch), expected);
         assert!(exclusions.rows(8, &batch).is_empty());

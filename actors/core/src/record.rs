@@ -8,7 +8,11 @@ use serde::{
     de::{self, SeqAccess, Visitor},
 };
 
-use crate::{erased::Erased, time::Timestamp};
+use crate::{
+    erased::Erased,
+    ids::{Incarnation, Origin},
+    time::Timestamp,
+};
 
 /// The content of a record's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::VariantArray)]
@@ -187,12 +191,51 @@ pub struct LeftOut {
     /// among them follows, from 0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<(Timestamp, Option<u32>)>,
+    /// The events are those of a journal that has ended, and so cannot exclude them itself. The fields above then name no
+    /// event, so version 0.5 excludes nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_ended: Option<Box<EndedEvents>>,
+}
+
+/// See [`LeftOut::in_ended`]. The device is named only there, where sharing policies and masks find it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedEvents {
+    origin: Origin,
+    incarnation: Incarnation,
+    record: u64,
+    seqs: Vec<u64>,
+    times: Vec<(Timestamp, Option<u32>)>,
+}
+
+/// An exclusion as the journal that has ended would have written it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EndedExclusion {
+    pub origin: Origin,
+    pub incarnation: Incarnation,
+    pub left: LeftOut,
 }
 
 impl LeftOut {
     /// The number of events.
     pub fn events(&self) -> usize {
-        self.seqs.len() + self.times.len()
+        match &self.in_ended {
+            Some(ended) => ended.seqs.len() + ended.times.len(),
+            None => self.seqs.len() + self.times.len(),
+        }
+    }
+
+    /// `None` if the events are those of the journal that has this exclusion.
+    pub fn into_ended(self) -> Option<EndedExclusion> {
+        let EndedEvents { origin, incarnation, record, seqs, times } = *self.in_ended?;
+        let left = LeftOut { record, device: self.device, seqs, times, in_ended: None };
+        Some(EndedExclusion { origin, incarnation, left })
+    }
+}
+
+impl From<EndedExclusion> for LeftOut {
+    fn from(EndedExclusion { origin, incarnation, left }: EndedExclusion) -> LeftOut {
+        let events = EndedEvents { origin, incarnation, record: left.record, seqs: left.seqs, times: left.times };
+        LeftOut { device: left.device, in_ended: Some(Box::new(events)), ..LeftOut::default() }
     }
 }
 

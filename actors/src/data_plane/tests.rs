@@ -272,7 +272,7 @@ async fn what_counts_in_another_journal_is_no_part_of_an_answer() {
         record: *record,
         device: "a".into(),
         seqs: vec![7, 9, 39, 40],
-        times: Vec::new(),
+        ..LeftOut::default()
     });
     let record = Append {
         kind: RecordKind::LeftOut,

@@ -9,7 +9,7 @@ use std::{
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
     batch::Batch,
-    ids::Seq,
+    ids::{Incarnation, Origin, Seq},
     record::{self, Class, LeftOut},
     time::Timestamp,
     window::{GroupBy, Pane},
@@ -57,15 +57,29 @@ impl Skipped {
     }
 }
 
-/// The rows for those excluded events that are in the oldest checkpoint, and so stay in their panes.
+/// The rows for those excluded events that stay in their panes: they are in the oldest checkpoint, or in a journal that has
+/// ended. `replicas` are those of such journals.
 ///
 /// # Errors
 /// When the store cannot be read.
-pub fn marks_of_late(reader: &Reader, excluded: &[LeftOut]) -> Result<Vec<Put>, ApiError> {
+pub fn marks_of_late(
+    reader: &Reader,
+    excluded: &[LeftOut],
+    replicas: &BTreeMap<(Origin, Incarnation), Reader>,
+) -> Result<Vec<Put>, ApiError> {
     let cursor = Saved::read(reader).map_err(unreadable)?.settled();
+    let mut records = BTreeSet::new();
+    for left in excluded {
+        match left.clone().into_ended() {
+            Some(ended) => _ = records.insert((Some((ended.origin, ended.incarnation)), Seq(ended.left.record))),
+            None if Seq(left.record) <= cursor => _ = records.insert((None, Seq(left.record))),
+            None => {}
+        }
+    }
     let mut times = Vec::new();
-    for record in BTreeSet::from_iter(excluded.iter().map(|left| Seq(left.record))).range(..=cursor) {
-        let scanned = reader.scan(Class::Raw, *record, |row| {
+    for (journal, record) in records {
+        let Some(reader) = journal.map_or(Some(reader), |journal| replicas.get(&journal)) else { continue };
+        let scanned = reader.scan(Class::Raw, record, |row| {
             times.extend([row.min_time, row.max_time]);
             ControlFlow::Break(())
         });

@@ -13,7 +13,7 @@ mod plant;
 mod problems;
 mod refill;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_actors::{
     DataPlaneHandle,
@@ -21,7 +21,11 @@ use millpond_actors::{
     supervision::{Inbox, Mailbox, Owner},
 };
 use millpond_cluster::intake::Resent;
-use millpond_core::{content, record::Class, time::Span};
+use millpond_core::{
+    content,
+    record::{Class, EndedExclusion, LeftOut},
+    time::Span,
+};
 use millpond_env::{Env, Mono, catalog::Register};
 use millpond_lake::{Lake, LakeError, Lakes, Misplaced, Remains, Source, Tombstone, results::noun};
 use millpond_mesh::{replication::JournalId, wire::Record};
@@ -200,8 +204,20 @@ impl Archive {
 
     /// Removes events from the lake that were excluded after they had been moved.
     pub async fn apply(&self, site: &str, journal_id: JournalId, records: &[Record]) {
-        let late = records.iter().flat_map(|record| content::EXCLUSIONS.of_checked(record.kind, &record.payload));
-        let late = Vec::from_iter(late);
+        let mut by_journal = BTreeMap::<JournalId, Vec<LeftOut>>::new();
+        for Record { kind, payload, .. } in records {
+            by_journal.entry(journal_id).or_default().extend(content::EXCLUSIONS.of_checked(*kind, payload));
+            for EndedExclusion { origin, incarnation, left } in content::ENDED_EXCLUSIONS.of_checked(*kind, payload) {
+                by_journal.entry(JournalId { origin, incarnation }).or_default().push(left);
+            }
+        }
+        for (journal_id, late) in by_journal {
+            self.take_out(site, journal_id, late).await;
+        }
+    }
+
+    /// Retries until it succeeds.
+    async fn take_out(&self, site: &str, journal_id: JournalId, late: Vec<LeftOut>) {
         while !late.is_empty() {
             let source = source_of(site, journal_id);
             let late = late.clone();

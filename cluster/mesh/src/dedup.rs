@@ -18,7 +18,8 @@
 //! 3. A round waits only briefly for a node that does not respond, if it has a majority without that node.
 //! 4. After a start, arriving devices wait until all peers have reported which devices have published to them, but at
 //!    most for [`TIMEOUT`]. Otherwise a device could resend events that this node does not know to be stored.
-//! 5. No comparison is given up. What a round cannot compare is made up for later ([`overdue`]).
+//! 5. No comparison is given up. What a round cannot compare is made up for later ([`overdue`]), also for
+//!    journals that have ended ([`pairs`]).
 //!
 //! Events are identified by their sequence numbers ([`events`]), or else by time and content ([`timed`]). The clock is
 //! monotonic.
@@ -27,6 +28,7 @@ pub mod events;
 pub mod finality;
 pub mod overdue;
 pub mod own_past;
+pub mod pairs;
 pub mod round;
 pub mod timed;
 
@@ -37,7 +39,7 @@ use std::{
 
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
-    record::Home,
+    record::{EndedExclusion, Home, LeftOut},
     time::{Mono, Span},
 };
 
@@ -83,6 +85,8 @@ pub struct Dedup {
     is_open: bool,
     /// The last record of each replica that excludes events from its node's windows.
     excluded: BTreeMap<JournalId, Seq>,
+    /// What any journal of the site has excluded for those that have ended.
+    in_ended: BTreeMap<JournalId, Vec<LeftOut>>,
     own_past: OwnPast,
     overdue: Overdue,
     /// The node has a cloud, and has not heard from it since its start.
@@ -181,6 +185,7 @@ impl Dedup {
             others: BTreeMap::new(),
             is_open: false,
             excluded: BTreeMap::new(),
+            in_ended: BTreeMap::new(),
             own_past: OwnPast::new(now),
             overdue: Overdue::default(),
             has_unmet_cloud: false,
@@ -212,6 +217,16 @@ impl Dedup {
     /// The last such record; 0 for none.
     pub fn excluded(&self, journal_id: JournalId) -> Seq {
         self.excluded.get(&journal_id).copied().unwrap_or_default()
+    }
+
+    /// A record of any journal excludes events of one that has ended.
+    pub fn excludes_in_ended(&mut self, EndedExclusion { origin, incarnation, left }: EndedExclusion) {
+        self.in_ended.entry(JournalId { origin, incarnation }).or_default().push(left);
+    }
+
+    /// The exclusions that belong into the replicas of journals that have ended. Each list only grows.
+    pub fn exclusions_in_ended(&self) -> &BTreeMap<JournalId, Vec<LeftOut>> {
+        &self.in_ended
     }
 
     /// The numbers of a journal after `last` now stand for other records.
@@ -247,8 +262,10 @@ impl Dedup {
         self.overdue = Overdue::resume(self.begun, stored);
     }
 
-    /// See [`Overdue::review`].
-    pub fn review_ended(&mut self, now: Mono, journals: Vec<EndedJournal>, compared: Seq) {
+    /// See [`Overdue::review`]. The journal of `me` is compared with its own branches by [`own_past`].
+    pub fn review_ended(&mut self, now: Mono, me: Origin, mut journals: Vec<EndedJournal>, compared: Seq) {
+        self.overdue.review_pairs(&journals);
+        journals.retain(|ended| ended.journal_id.origin != me || !ended.journal_id.incarnation.is_branch());
         self.overdue.review(now, journals, compared);
     }
 

@@ -5,14 +5,18 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 use bytes::Bytes;
 use millpond_actors::supervision::Address;
 use millpond_core::{
+    content,
     ids::Seq,
     planted::{self, Bug},
-    record::Class,
+    record::{Class, EndedExclusion, LeftOut},
     time::Span,
 };
-use millpond_link::uplink::causal_order::{Applied, Progress, select};
+use millpond_link::uplink::{
+    JOURNALS_MAX,
+    causal_order::{Applied, Progress, select},
+};
 use millpond_mesh::{replication::JournalId, wire::Record};
-use millpond_store::{ReadError, Reader, RecordRef};
+use millpond_store::{ReadError, Reader, RecordRef, history::Copying};
 use tokio::sync::{Notify, oneshot};
 
 use super::{Shared, site::SiteMsg};
@@ -67,6 +71,10 @@ pub(super) async fn apply(
             if done.through < first {
                 continue;
             }
+            if let Err(why) = adopt_exclusions(&shared, &site, &records).await {
+                tracing::warn!(site, why, "exclusions could not be added to a replica; retrying");
+                continue;
+            }
             let mut published = published.lock().await;
             let last = published.entry(journal_id).or_insert(Seq(0));
             records.retain(|record| record.seq > *last || planted::is(Bug::PublishAgainAfterRestart));
@@ -88,6 +96,32 @@ pub(super) async fn apply(
             }
         }
     }
+}
+
+/// Adds the exclusions that these records have for ended journals to the replicas of those. Their events may arrive later.
+async fn adopt_exclusions(shared: &Shared, site: &str, records: &[Record]) -> Result<(), String> {
+    let mut by_journal = BTreeMap::<JournalId, Vec<LeftOut>>::new();
+    let all = records.iter().flat_map(|record| content::ENDED_EXCLUSIONS.of_checked(record.kind, &record.payload));
+    for EndedExclusion { origin, incarnation, left } in all {
+        by_journal.entry(JournalId { origin, incarnation }).or_default().push(left);
+    }
+    for (journal_id, exclusions) in by_journal {
+        let known = shared.replicas.journals_of(site);
+        // The events of a further journal would be refused.
+        if known.len() >= JOURNALS_MAX && !known.contains(&journal_id) {
+            continue;
+        }
+        let replicas = shared.replicas.clone();
+        let site = site.to_owned();
+        let (done, result) = oneshot::channel();
+        shared.threads.write(journal_id, move || {
+            let step = Copying::adopted(exclusions);
+            let open = replicas.copy(&site, journal_id);
+            let _ = done.send(open.and_then(|open| open.replica.lock().copy(&step).map_err(|error| error.to_string())));
+        });
+        result.await.map_err(|_| "the node is stopping")??;
+    }
+    Ok(())
 }
 
 fn read(

@@ -59,6 +59,8 @@ struct Task {
     finality: BTreeMap<Origin, Finality>,
     arrivals: Arc<Arrivals>,
     absent: Absent,
+    /// The replicas of the ended journals that the round compares with each other.
+    yielding: BTreeMap<(Origin, Incarnation), Reader>,
     node: DataPlaneHandle,
 }
 
@@ -92,6 +94,7 @@ impl Mesh {
         if let Some(fork) = self.core.take_new_fork() {
             self.context.node.progress.compare_again_after(fork);
         }
+        self.adopt_exclusions();
         let before = finality_of(&self.context.node.progress);
         self.core.review_ended(time, before.compared);
         let plan = match self.core.deduplicate(time, (last[Track::Raw as usize], head), before) {
@@ -113,6 +116,7 @@ impl Mesh {
             records: plan.records,
             finality: finality.chain([(REPLICAS, before)]).collect(),
             absent: self.absent(&peers),
+            yielding: self.yielding_replicas(&plan.overdue),
             node: node.clone(),
             peers,
             arrivals: self.core.dedup().arrivals(),
@@ -133,7 +137,7 @@ impl Mesh {
                         let _ = reply.send(mesh.core.forwarding().forwarded_by_peers());
                     });
                     let forwarded = before.settled.max(forwarded_by_peers.await.unwrap_or_default());
-                    exclude(&node, &excluded).await.then_some(()).ok_or(Outcome::Failed)?;
+                    exclude(&node, &excluded, task.yielding.clone()).await.then_some(()).ok_or(Outcome::Failed)?;
                     excluded_events.inc_by(excluded.iter().map(LeftOut::events).sum::<usize>() as u64);
                     twice.inc_by(report_forwarded(&excluded, forwarded));
                 }
@@ -273,18 +277,19 @@ impl Task {
             shared.entry(device.clone()).or_default().insert(REPLICAS);
         }
         let round = Round::new(self.me, self.finality.clone(), shared);
-        self.compare(round, self.records, None).await
+        self.compare(round, &self.reader, self.records, None).await
     }
 
-    /// Takes a round over some records to its end. [`REPLICAS`] stands for `ended`, if there is one.
+    /// Takes a round over some records of a journal to its end. [`REPLICAS`] stands for `ended`, if there is one.
     async fn compare(
         &self,
         mut round: Round,
+        journal: &Reader,
         records: (Seq, Seq),
         ended: Option<JournalId>,
     ) -> Result<Vec<LeftOut>, Outcome> {
         loop {
-            let reader = self.reader.clone();
+            let reader = journal.clone();
             match round.step() {
                 Step::ReadNumbers(shared) => {
                     let read = move || scan::numbers(&reader, records, |device| shared.contains_key(device));
@@ -380,10 +385,10 @@ async fn homes_of(env: &Env, actor: &Address<MeshMsg>, link: &Link, query: Homes
 
 /// Writes the exclusions and rebuilds the windows without these events. No checkpoint may be kept in between, because
 /// it would still contain them.
-async fn exclude(node: &DataPlaneHandle, excluded: &[LeftOut]) -> bool {
+async fn exclude(node: &DataPlaneHandle, excluded: &[LeftOut], ended: BTreeMap<(Origin, Incarnation), Reader>) -> bool {
     node.checkpoints.suspend();
     let all = excluded.to_vec();
-    let Ok(marks) = node.read(move |reader| skipped::marks_of_late(reader, &all)).await else { return false };
+    let Ok(marks) = node.read(move |reader| skipped::marks_of_late(reader, &all, &ended)).await else { return false };
     let record = |excluded: &[LeftOut]| Append::new(RecordKind::LeftOut, record::encode(&excluded));
     if !node.writer.write(Class::State, Append::split(excluded, record), marks).await {
         return false;

@@ -6,7 +6,10 @@ mod moves;
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -22,7 +25,7 @@ use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     limits::STATE_KEY_BYTES_MAX,
     ranges::RangeSet,
-    record::{Class, DropReason, Track},
+    record::{Class, DropReason, LeftOut, Track},
     time::{Mono, Span},
 };
 use millpond_env::{Disk, Env, Worker};
@@ -35,7 +38,8 @@ use millpond_mesh::{
 };
 use millpond_store::{
     Append, CommitError, NodeLog, OpenDevice, OpenError, Options, Put, ReadError, Reader, ReplicaCommit,
-    ReplicaCommitted, ReplicaRun, ReplicaStore, Retention, RetentionRule, RowKind, Rows, Table, Usage, history::Policy,
+    ReplicaCommitted, ReplicaRun, ReplicaStore, Retention, RetentionRule, RowKind, Rows, Table, Usage,
+    history::{Copying, Policy},
     merge_log,
 };
 use parking_lot::Mutex;
@@ -97,6 +101,8 @@ pub struct Open {
     /// The records that were on disk when it was opened.
     pub copied: Vec<Copied>,
     share: Share,
+    /// How many exclusions of other journals it has got since then.
+    adopted: Arc<AtomicUsize>,
 }
 
 impl Open {
@@ -289,6 +295,23 @@ impl Replicas {
 
     pub fn reader(&self, journal_id: JournalId) -> Option<&Reader> {
         self.all.get(&journal_id)?.open.as_ref().map(|open| &open.reader)
+    }
+
+    /// Adds to a replica the exclusions that other journals have for it, unless it has them. `all` only grows.
+    pub fn adopt(&mut self, journal_id: JournalId, all: &[LeftOut]) {
+        let Some(Replica { open: Some(open), worker, .. }) = self.all.get(&journal_id) else { return };
+        if open.adopted.swap(all.len(), Ordering::Relaxed) == all.len() {
+            return;
+        }
+        let step = Copying::adopted(all.to_vec());
+        let replica = Arc::downgrade(&open.replica);
+        let adopted = open.adopted.clone();
+        worker.run(Box::new(move || {
+            if let Some(Err(error)) = replica.upgrade().map(|replica| replica.lock().copy(&step)) {
+                tracing::warn!(origin = %journal_id.origin, %error, "exclusions could not be added to a replica; retrying");
+                adopted.store(0, Ordering::Relaxed);
+            }
+        }));
     }
 
     /// What fills the holes of a replica.
@@ -628,7 +651,7 @@ pub(crate) fn opened(replica: ReplicaStore, journal_id: JournalId) -> Open {
     let copied = |track| Copied { journal_id, track, covered: held.track(track).clone(), floor: held.floor(track) };
     let copied = Track::ALL.into_iter().map(copied).collect();
     let reader = replica.reader();
-    Open { replica: Arc::new(Mutex::new(replica)), reader, copied, share: Share::default() }
+    Open { replica: Arc::new(Mutex::new(replica)), reader, copied, share: Share::default(), adopted: Arc::default() }
 }
 
 /// Removes the log of a stopped node whose journal is lost. The commits of replicas are moved to their files first. Blocks.

@@ -29,7 +29,7 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
         };
         let mut said = Findings::new(Promise::LikeOneNode, first);
         let mut tallies = BTreeMap::<String, Tally>::new();
-        let excused = lost(evidence, first);
+        let excused = lost(evidence, first, verdicts);
         for answer in evidence.witness.oracle.answers.iter().filter(|answer| answer.about == *first) {
             let Some(right) = unfailing.iter().find(|right| right.asked == answer.asked) else { continue };
             if evidence.node(&answer.node).is_none() || says_what_it_lacks(answer) {
@@ -58,12 +58,14 @@ fn place(place: Place) -> &'static str {
     }
 }
 
-/// The excuse for the loss of an input that a site has acknowledged.
-fn lost(evidence: &Evidence, first: &str) -> Option<Excused> {
+/// The excuse for the loss of an input that a site has acknowledged. Events need none if `nothing_lost` has found them all.
+fn lost(evidence: &Evidence, first: &str, verdicts: &Verdicts) -> Option<Excused> {
+    let has_all_events = verdicts.trials.get(&Promise::NothingLost).is_some_and(|trial| trial.excused_count() == 0);
     let of_site = evidence.witness.oracle.taken.iter().filter(|taken| evidence.are_mates(&taken.node, first));
     let has_cloud = evidence.scenario.trusts_of(first).iter().any(|trust| trust.uplink);
     let excuse_of = |taken: &Taken| match taken.input {
         Input::Request(..) => faults::edit_lost_with_disk(evidence, &taken.node, taken.at),
+        _ if has_all_events => None,
         _ => faults::event_lost_with_disk(evidence, &taken.node, taken.at),
     };
     // A cloud refills a site that has lost all its disks.

@@ -238,6 +238,12 @@ fn events_that_a_lost_node_had_count_once_when_they_are_resent_to_its_peer() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn resent_events_count_once_when_both_nodes_that_stored_them_are_lost() {
+    check(include_str!("../../regressions/both_lost.toml"), &[Bug::IgnoreAbsentJournals]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn resent_events_count_once_when_the_cloud_is_late_after_a_restore() {
     check(include_str!("../../regressions/resent_before_refill.toml"), &[]);
 }

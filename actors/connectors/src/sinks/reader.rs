@@ -565,7 +565,7 @@ mod tests {
             builder.cell("t", Value::F64(1.5));
             builder.end();
         }
-        let left = LeftOut { record: 7, device: "press".into(), seqs: vec![2], times: Vec::new() };
+        let left = LeftOut { record: 7, device: "press".into(), seqs: vec![2], ..LeftOut::default() };
         let (batch, exclusions) = (builder.finish().remove(0), Exclusions::from_iter([left]));
         let stones = [("badge", 5), ("oven", 4)].map(|(device, ms)| Tombstone::new(device, Timestamp::from_millis(ms)));
         let forgotten = Forgotten::from_iter(stones);

@@ -115,7 +115,7 @@ fn a_total_shrinks_when_a_clone_has_excluded_all_its_events_of_the_pane() {
     assert_eq!(node.sum(), Some(201.0));
     let events =
         Append { rows: 1, min_time: Timestamp(0), max_time: Timestamp(0), ..Append::new(RecordKind::Events, vec![0]) };
-    let excluded = vec![LeftOut { record: 1, device: "press".to_owned(), seqs: vec![1], times: Vec::new() }];
+    let excluded = vec![LeftOut { record: 1, device: "press".to_owned(), seqs: vec![1], ..LeftOut::default() }];
     let records = vec![events, Append::new(RecordKind::LeftOut, record::encode(&excluded))];
     node.branch.commit(&Commit { records, ..Commit::default() }).expect("they are stored");
     node.total(Vec::new(), true);

@@ -60,7 +60,7 @@ fn journal(node: usize, records: &[Append]) -> (Reader, millpond_store::Store) {
 }
 
 fn left_out() -> Append {
-    let left = vec![LeftOut { record: 1, device: "d".into(), seqs: vec![1], times: Vec::new() }];
+    let left = vec![LeftOut { record: 1, device: "d".into(), seqs: vec![1], ..LeftOut::default() }];
     let payload = Bytes::from(record::encode(&left));
     let time = Timestamp(0);
     let kind = RecordKind::LeftOut;

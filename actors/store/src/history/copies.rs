@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millpond_core::{
     ids::Seq,
     ranges::RangeSet,
-    record::{Class, Track},
+    record::{Class, LeftOut, Track},
 };
 use redb::WriteTransaction;
 use serde::{Deserialize, Serialize};
@@ -70,6 +70,7 @@ enum Step {
     /// The replica has the records of these rollups again.
     Rebuild(Vec<u64>),
     Exclusions(Vec<(Seq, Bytes)>),
+    Adopted(Vec<LeftOut>),
     /// The origin has deleted these records between others.
     Gaps(RangeSet),
 }
@@ -210,6 +211,11 @@ impl Copying {
         Copying(Step::Exclusions(records))
     }
 
+    /// Exclusions that other journals have written for this one, because it has ended.
+    pub fn adopted(exclusions: Vec<LeftOut>) -> Copying {
+        Copying(Step::Adopted(exclusions))
+    }
+
     /// The arguments for [`Reader::rollup_part`] at the source; `None` when the change is complete.
     pub fn next_part(&self) -> Option<(u64, u64)> {
         let Step::Rollup { rollup, content, .. } = &self.0 else { return None };
@@ -229,6 +235,7 @@ impl Copying {
             Step::Exclusions(records) => {
                 records.iter().try_for_each(|(record, payload)| excluded::keep_payload(txn, *record, payload))
             }
+            Step::Adopted(exclusions) => exclusions.iter().try_for_each(|left| excluded::adopt(txn, left)),
             Step::Rebuild(ids) => Tiers::change(txn, |tiers| {
                 for rollup in tiers.remove(txn, |rollup| ids.contains(&rollup.id))? {
                     tiers.mark(rollup.tier(), &rollup.records, false);

@@ -8,7 +8,7 @@ use millpond_core::{
     exclusions::Exclusions,
     ids::Seq,
     ranges::RangeSet,
-    record::{Class, LeftOut, RecordKind},
+    record::{self, Class, LeftOut, RecordKind},
 };
 use redb::{ReadableTable, WriteTransaction};
 
@@ -67,6 +67,15 @@ pub(crate) fn keep(txn: &WriteTransaction, record: &RecordRef<'_>) -> Result<(),
 
 pub(super) fn keep_payload(txn: &WriteTransaction, record: Seq, payload: &[u8]) -> Result<(), Fault> {
     entries::replace(txn, Table::History, &key(record.0), Some(payload)).map(drop)
+}
+
+/// Keeps an exclusion that another journal has written for this one. Its key is that of a record which follows the events,
+/// and a checksum, so adding it again changes nothing.
+pub(super) fn adopt(txn: &WriteTransaction, left: &LeftOut) -> Result<(), Fault> {
+    let payload = record::encode(&[left]);
+    let mut key = key(left.record.saturating_add(1));
+    key.extend(crc32fast::hash(&payload).to_be_bytes());
+    entries::replace(txn, Table::History, &key, Some(&payload)).map(drop)
 }
 
 /// All events up to record `last` are deleted.

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_cluster::intake::Resent;
-use millpond_core::{ranges::RangeSet, record::Class, time::Timestamp};
+use millpond_core::{ids::Seq, ranges::RangeSet, time::Timestamp};
 use millpond_lake::{Loss, Source, Taken};
 use millpond_store::ReadError;
 
@@ -113,7 +113,9 @@ impl Archiver {
             let records = BTreeMap::from_iter(resent.iter().flat_map(|of| &of.records).map(|of| (of.seq, of)));
             let saved = Saved::current(&reader)?;
             let deleted = saved.head.deleted_among(class, &lacking);
-            let exclusions = if class == Class::Raw { saved.exclusions() } else { Default::default() };
+            let mut exclusions = saved.exclusions();
+            // The saved state lacks those that other journals have written for this one.
+            reader.left_out(Seq(0), |left| exclusions.add(left))?;
             let mut reading = Reading::new(class, of, tenant, exclusions);
             let mut load = Load::default();
             records.into_iter().for_each(|(seq, record)| reading.add(&mut load, seq, record.kind, &record.payload));

@@ -63,7 +63,7 @@ fn events_that_count_elsewhere_are_not_taken() {
         let of_device = |said: &Said| said.1 == "press-1" && said.4 == 2;
         let left_out: Vec<u64> = said(&pieces).into_iter().filter(of_device).filter_map(|said| said.3).collect();
         assert!(!left_out.is_empty());
-        let left = LeftOut { record: 2, device: "press-1".into(), seqs: left_out, times: Vec::new() };
+        let left = LeftOut { record: 2, device: "press-1".into(), seqs: left_out, ..LeftOut::default() };
         pieces[1].left_out = Exclusions::from_iter([left]).rows(2, &pieces[1].batch);
         lake.append(&pieces, &[taken(1, 3)], T0).await.unwrap();
         let mut expected = said(&pieces);

@@ -183,7 +183,7 @@ fn bytes_that_cannot_be_read_stay_unless_everything_may_leave() {
 
 #[test]
 fn what_leaves_events_out_goes_with_the_panes_and_names_only_allowed_devices() {
-    let left = |device: &str| LeftOut { record: 7, device: device.to_owned(), seqs: vec![1], times: Vec::new() };
+    let left = |device: &str| LeftOut { record: 7, device: device.to_owned(), seqs: vec![1], ..LeftOut::default() };
     let record = of(RecordKind::LeftOut, record::encode(&[left("a-1"), left("b-1")].as_slice()));
     let given = filter(&terms(&[Class::Pane], &["a-*"])).record(record.clone()).expect("panes may leave");
     assert_eq!(record::decode::<Vec<LeftOut>>(&given.payload), Ok(vec![left("a-1")]));

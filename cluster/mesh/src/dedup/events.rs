@@ -112,7 +112,7 @@ pub fn excluded(
         record: record.0,
         device: device.to_owned(),
         seqs,
-        times: Vec::new(),
+        ..LeftOut::default()
     };
     by_record.into_iter().map(left).collect()
 }
@@ -136,7 +136,7 @@ mod tests {
         let claimed = |all: &[OwnEvent]| all.iter().map(|own| own.event).collect::<Vec<_>>();
         let of_b = doubles(&at_b, &claimed(&at_a), Finality::through(Seq(0)));
         let of_a = doubles(&at_a, &claimed(&at_b), Finality::through(Seq(0)));
-        let left = [LeftOut { record: 5, device: "d".into(), seqs: vec![11], times: Vec::new() }];
+        let left = [LeftOut { record: 5, device: "d".into(), seqs: vec![11], ..LeftOut::default() }];
         assert_eq!(excluded((a, Finality::default()), "d", &at_a, b, &of_b), left);
         assert_eq!(excluded((b, Finality::default()), "d", &at_b, a, &of_a), [], "one node keeps the event");
         // Events that are final at one node stay there.

@@ -17,7 +17,10 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{CHECKPOINT_HELD, RESENDING};
+use super::{
+    CHECKPOINT_HELD, RESENDING,
+    pairs::{Compared, Pair, Pairs},
+};
 use crate::replication::JournalId;
 
 /// Answers warn when a pass has not caught up within this time. Any comparison takes some seconds.
@@ -28,6 +31,8 @@ const CATCHING_UP: Span = Span::from_secs(10);
 pub enum With {
     Peer(Origin),
     Ended(JournalId),
+    /// Neither side is this node's journal. The records of its pages are those of the yielding one.
+    EachOther(Pair),
 }
 
 /// A journal that has ended, as this node sees it now.
@@ -36,18 +41,22 @@ pub struct EndedJournal {
     pub journal_id: JournalId,
     /// Its records of events that this node or a linked peer has.
     pub available: RangeSet,
+    /// Those of them in this node's replica. Empty if that of a peer speaks for the journal.
+    pub read_here: RangeSet,
     /// More of its records are about to arrive at this node.
     pub is_filling: bool,
     /// This node has compared its events with the journal while that was written.
     pub was_a_peer: bool,
 }
 
-/// How far the comparisons have come. All record numbers but those in `records` are of this node's journal.
+/// How far the comparisons have come. All record numbers but those in `records` and `pairs` are of this node's journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Positions {
     /// The last record that was compared with each peer that has been away for long.
     peers: Vec<(Origin, Seq)>,
     ended: Vec<(JournalId, Position)>,
+    #[serde(default)]
+    pairs: Vec<(Pair, Compared)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +88,7 @@ struct Ended {
 pub struct Overdue {
     peers: BTreeMap<Origin, Seq>,
     ended: BTreeMap<JournalId, Ended>,
+    pairs: Pairs,
     /// The positions differ from the stored ones.
     is_unsaved: bool,
 }
@@ -136,12 +146,17 @@ impl Ended {
 impl Overdue {
     pub fn resume(now: Mono, stored: Positions) -> Overdue {
         let ended = stored.ended.into_iter().map(|(journal_id, position)| (journal_id, Ended::new(now, position)));
-        Overdue { peers: stored.peers.into_iter().collect(), ended: ended.collect(), is_unsaved: false }
+        let pairs = Pairs::resume(stored.pairs);
+        Overdue { peers: stored.peers.into_iter().collect(), ended: ended.collect(), pairs, is_unsaved: false }
     }
 
     pub fn positions(&self) -> Positions {
         let ended = self.ended.iter().map(|(journal_id, ended)| (*journal_id, ended.position.clone()));
-        Positions { peers: self.peers.clone().into_iter().collect(), ended: ended.collect() }
+        Positions {
+            peers: self.peers.clone().into_iter().collect(),
+            ended: ended.collect(),
+            pairs: self.pairs.positions(),
+        }
     }
 
     pub fn is_unsaved(&self) -> bool {
@@ -170,11 +185,16 @@ impl Overdue {
         self.peers.get(&peer).copied()
     }
 
+    /// `journals` are all that have ended, with the branches of this node.
+    pub fn review_pairs(&mut self, journals: &[EndedJournal]) {
+        self.pairs.review(journals);
+    }
+
     /// Begins a pass for each journal that has new records. `compared`: the last record that was compared with all peers.
     pub fn review(&mut self, now: Mono, journals: Vec<EndedJournal>, compared: Seq) {
         // A journal that is not listed may be so again, when the node has learned more after its start.
         self.ended.values_mut().for_each(|ended| (ended.available, ended.is_filling) = (RangeSet::default(), false));
-        for EndedJournal { journal_id, available, is_filling, was_a_peer } in journals {
+        for EndedJournal { journal_id, available, is_filling, was_a_peer, .. } in journals {
             let with_writer = self.compared_with(journal_id.origin).map_or(compared, |overdue| overdue.min(compared));
             let ended = self.ended.entry(journal_id).or_insert_with(|| {
                 self.is_unsaved = true;
@@ -204,6 +224,7 @@ impl Overdue {
             ended.has_caught_up = true;
             self.is_unsaved |= ended.end_if_over(now);
         }
+        due.extend(self.pairs.due().map(|(pair, first)| (With::EachOther(pair), first)));
         due
     }
 
@@ -213,6 +234,7 @@ impl Overdue {
         match with {
             With::Peer(peer) if through < head => _ = self.peers.insert(peer, through),
             With::Peer(peer) => _ = self.peers.remove(&peer),
+            With::EachOther(pair) => self.pairs.compared(pair, through),
             With::Ended(journal_id) => {
                 let Some(ended) = self.ended.get_mut(&journal_id) else { return };
                 // When a holder that has left returns, its records are new again.
@@ -255,7 +277,13 @@ mod tests {
 
     fn lost(last: u64) -> EndedJournal {
         let available = RangeSet::from_iter([(1, last)]);
-        EndedJournal { journal_id: LOST, available, is_filling: false, was_a_peer: true }
+        EndedJournal {
+            journal_id: LOST,
+            available,
+            read_here: RangeSet::default(),
+            is_filling: false,
+            was_a_peer: true,
+        }
     }
 
     fn restarted(overdue: &Overdue, now: Mono) -> Overdue {

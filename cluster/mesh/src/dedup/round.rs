@@ -274,7 +274,7 @@ mod tests {
             provisional: false,
         }]));
         let times = vec![(event.time, Some(1))];
-        let excluded = LeftOut { record: 4, device: "press".to_owned(), seqs: Vec::new(), times };
+        let excluded = LeftOut { record: 4, device: "press".to_owned(), seqs: Vec::new(), times, in_ended: None };
         assert_eq!(round.step(), Step::Done(vec![excluded]));
     }
 
@@ -292,7 +292,7 @@ mod tests {
         assert_eq!(round.step(), Step::Ask { peer: PEER, request });
         let double = Double { seq: 9, moves: 2, settled: false, provisional: false };
         assert_eq!(round.answered(Reply::Doubles(vec![double])), Some(()));
-        let excluded = LeftOut { record: 5, device: "press".to_owned(), seqs: vec![9], times: Vec::new() };
+        let excluded = LeftOut { record: 5, device: "press".to_owned(), seqs: vec![9], ..LeftOut::default() };
         assert_eq!(round.step(), Step::Done(vec![excluded]));
     }
 

@@ -71,8 +71,8 @@ pub fn excluded(
     let left = |(record, times): (Seq, BTreeSet<_>)| LeftOut {
         record: record.0,
         device: device.to_owned(),
-        seqs: Vec::new(),
         times: times.into_iter().collect(),
+        ..LeftOut::default()
     };
     by_record.into_iter().map(left).collect()
 }

@@ -17,6 +17,7 @@ use rand::RngExt;
 use super::{Effect, MeshCore, Time};
 use crate::{
     dedup::{Unmet, overdue::EndedJournal, own_past::Branch},
+    failover::Ranges,
     replication::{JournalId, RunKey},
     timelines::{Teller, parts},
     wire::Run,
@@ -191,7 +192,6 @@ impl<R: RngExt> MeshCore<R> {
 
     /// Call it before each step of deduplication. `compared` is the last record that was compared with all peers.
     pub fn review_ended(&mut self, time: Time, compared: Seq) {
-        let is_own_branch = |of: &Timeline| of.origin == self.me.origin && of.is_branch();
         let describe = |of: &Timeline| {
             let journal_id = JournalId::of(of);
             let all = RangeSet::from_iter([(1, u64::MAX - 1)]);
@@ -199,21 +199,28 @@ impl<R: RngExt> MeshCore<R> {
             let mut available = lacking.without(&self.replication.unoffered(journal_id, Track::Raw, lacking.clone()));
             available.merge(&RangeSet::from_iter(self.records_of(journal_id, Track::Raw)));
             let was_a_peer = of.origin != self.me.origin && !of.is_refilled;
-            EndedJournal { journal_id, available, is_filling: self.awaits_results(time, journal_id), was_a_peer }
+            let read_here = RangeSet::from_iter(self.records_read_here(journal_id));
+            let is_filling = self.awaits_results(time, journal_id);
+            EndedJournal { journal_id, available, read_here, is_filling, was_a_peer }
         };
-        let ended = self.epochs.timelines.iter().filter(|of| !is_own_branch(of) && self.has_ended(JournalId::of(of)));
-        self.dedup.review_ended(time.now, ended.map(describe).collect(), compared);
+        let ended = self.epochs.timelines.iter().filter(|of| self.has_ended(JournalId::of(of)));
+        self.dedup.review_ended(time.now, self.me.origin, ended.map(describe).collect(), compared);
     }
 
-    /// What the replica of a journal that has ended says about devices, for the comparison with a live one.
-    pub fn known_in_ended(&self, time: Time, journal_id: JournalId, devices: &[String]) -> InEnded {
-        let records = self.records_of(journal_id, Track::Raw);
+    /// The records of events in the replica of a journal that has ended. None if the replica of a peer speaks for it.
+    fn records_read_here(&self, journal_id: JournalId) -> Ranges {
         let is_read_elsewhere = if self.is_recalled(journal_id) {
             !self.is_keeper(journal_id.origin)
         } else {
             self.replication.has_better_replica(journal_id)
         };
-        if records.is_empty() || is_read_elsewhere {
+        if is_read_elsewhere { Ranges::default() } else { self.records_of(journal_id, Track::Raw) }
+    }
+
+    /// What the replica of a journal that has ended says about devices, for the comparison with a live one.
+    pub fn known_in_ended(&self, time: Time, journal_id: JournalId, devices: &[String]) -> InEnded {
+        let records = self.records_read_here(journal_id);
+        if records.is_empty() {
             return InEnded::Elsewhere;
         }
         // A replica that lacks an exclusion would let both copies be excluded.

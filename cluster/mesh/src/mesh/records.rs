@@ -118,6 +118,7 @@ impl<R: RngExt> MeshCore<R> {
                     self.failover.outdate(journal_id);
                 }
             }
+            self.learn_exclusions_in_ended(kind, payload);
             homes.extend(content::HOMES.of_checked(kind, payload));
             twins.extend(REPORTS.of_checked(kind, payload));
         }
@@ -137,6 +138,7 @@ impl<R: RngExt> MeshCore<R> {
             if record.kind == RecordKind::LeftOut {
                 effects.push(Effect::Excluded(record.seq));
             }
+            self.learn_exclusions_in_ended(record.kind, &record.payload);
             for home in content::HOMES.of_checked(record.kind, &record.payload) {
                 self.dedup.arrived(record.seq, &home);
                 self.devices.learn(self.me.origin, &home);
@@ -153,6 +155,12 @@ impl<R: RngExt> MeshCore<R> {
         }
         if !elsewhere.is_empty() {
             effects.push(Effect::Release(elsewhere));
+        }
+    }
+
+    fn learn_exclusions_in_ended(&mut self, kind: RecordKind, payload: &[u8]) {
+        for exclusion in content::ENDED_EXCLUSIONS.of_checked(kind, payload) {
+            self.dedup.excludes_in_ended(exclusion);
         }
     }
 

@@ -4,22 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use millpond_core::{
-    ids::{Incarnation, Seq},
+    ids::{Incarnation, Origin, Seq},
     planted::{self, Bug},
-    record::LeftOut,
+    record::{EndedExclusion, LeftOut},
 };
 use millpond_mesh::{
     dedup::{
         events,
         finality::Finality,
         overdue::{Positions, With},
+        pairs::Pair,
         round::{self, REPLICAS, Round},
     },
     mesh::InEnded,
     replication::JournalId,
     wire::{Reply, Request},
 };
-use millpond_store::{FirstNumbers, Put, ReadError, RowKind, Rows};
+use millpond_store::{FirstNumbers, Put, ReadError, Reader, RowKind, Rows};
 
 use super::{ANSWER, Task, scan};
 use crate::mesh::{
@@ -44,6 +45,21 @@ impl Mesh {
         }
         self.core.resume_comparisons(positions);
         Ok(())
+    }
+
+    pub(super) fn yielding_replicas(&self, due: &[(With, Seq)]) -> BTreeMap<(Origin, Incarnation), Reader> {
+        let replica = |(with, _): &(With, Seq)| {
+            let With::EachOther(Pair { yielding, .. }) = with else { return None };
+            Some(((yielding.origin, yielding.incarnation), self.replicas.reader(*yielding)?.clone()))
+        };
+        due.iter().filter_map(replica).collect()
+    }
+
+    /// Gives the replicas of ended journals the exclusions that other journals have for them.
+    pub(super) fn adopt_exclusions(&mut self) {
+        for (journal_id, exclusions) in self.core.dedup().exclusions_in_ended() {
+            self.replicas.adopt(*journal_id, exclusions);
+        }
     }
 
     /// The reply to [`Request::InEnded`].
@@ -80,7 +96,7 @@ impl Task {
                 let Some((last, found)) = self.compare_page(*with, first).await else { break };
                 pages.push((*with, last));
                 excluded.extend(found);
-                if last >= self.records.1 {
+                if last >= self.end_of(*with) {
                     break;
                 }
                 first = last.next();
@@ -89,20 +105,41 @@ impl Task {
         pages
     }
 
+    /// A comparison that has come to this record is complete.
+    fn end_of(&self, with: With) -> Seq {
+        match with {
+            With::Peer(_) | With::Ended(_) => self.records.1,
+            With::EachOther(_) => Seq::END,
+        }
+    }
+
     async fn compare_page(&self, with: With, first: Seq) -> Option<(Seq, Vec<LeftOut>)> {
-        let (reader, (live, head)) = (self.reader.clone(), self.records);
-        let (peer, finality, ended, last) = match with {
+        let last = match with {
             // The round itself has compared the later records with the peer.
-            With::Peer(peer) => (peer, *self.finality.get(&peer)?, None, Seq(live.0.saturating_sub(1))),
-            // However final an event is, it yields.
-            With::Ended(journal_id) => (REPLICAS, Finality::default(), Some(journal_id), head),
+            With::Peer(_) => Seq(self.records.0.0.saturating_sub(1)),
+            With::Ended(_) | With::EachOther(_) => self.end_of(with),
         };
+        // However final an event is, it yields to a journal that has ended.
+        let (peer, finality, ended) = match with {
+            With::Peer(peer) => (peer, *self.finality.get(&peer)?, None),
+            With::Ended(keeping) | With::EachOther(Pair { keeping, .. }) => {
+                (REPLICAS, Finality::default(), Some(keeping))
+            }
+        };
+        let journal = match with {
+            With::Peer(_) | With::Ended(_) => &self.reader,
+            With::EachOther(Pair { yielding, .. }) => self.yielding.get(&(yielding.origin, yielding.incarnation))?,
+        };
+        let reader = journal.clone();
         let (end, devices) = self.env.unblock(move || scan::page(&reader, (first, last))).await?.ok()?;
         let is_ignored = ended.is_some() && planted::is(Bug::IgnoreAbsentJournals);
         let shared = devices.into_iter().filter(|_| !is_ignored).map(|device| (device, BTreeSet::from([peer])));
         let round = Round::new(self.me, BTreeMap::from([(peer, finality)]), shared.collect());
-        let found = self.compare(round, (first, end), ended).await.ok()?;
-        Some((if end < last { end } else { head }, found))
+        let mut found = self.compare(round, journal, (first, end), ended).await.ok()?;
+        if let With::EachOther(Pair { yielding: JournalId { origin, incarnation }, .. }) = with {
+            found = found.into_iter().map(|left| EndedExclusion { origin, incarnation, left }.into()).collect();
+        }
+        Some((if end < last { end } else { self.end_of(with) }, found))
     }
 
     /// Joins the replies of the nodes that speak for a journal. `None` unless there is one, and all could say theirs.

@@ -31,6 +31,8 @@ pub struct JournalIndex {
     pub letters: BTreeSet<Reading>,
     /// Readings by record that the node excludes from its windows, because another node has them too.
     pub left_out: BTreeSet<(u64, Reading)>,
+    /// Those of them that another node has excluded, because this journal had ended.
+    pub left_out_by_peers: BTreeSet<Reading>,
     pub receipts: Vec<DropRange>,
     /// When the last of them was written, by the origin's clock.
     pub deleted_ms: i64,
@@ -72,6 +74,14 @@ impl JournalIndex {
     pub fn of_copy(reader: &Reader, witness: &Witness) -> Result<JournalIndex, String> {
         let mut book = JournalIndex::default();
         each(reader, |row| book.take(row, witness))?;
+        let adopt = |left: LeftOut| {
+            for (record, reading) in readings_of(&left, witness) {
+                if book.left_out.insert((record, reading)) {
+                    book.left_out_by_peers.insert(reading);
+                }
+            }
+        };
+        reader.left_out(Seq(0), adopt).map_err(|error| error.to_string())?;
         Ok(book)
     }
 
@@ -91,6 +101,7 @@ impl JournalIndex {
         }
         self.homes.extend(other.homes.iter().cloned());
         self.left_out.extend(&other.left_out);
+        self.left_out_by_peers.extend(&other.left_out_by_peers);
         for late in &other.late {
             if !self.late.contains(late) {
                 self.late.push(late.clone());
@@ -125,10 +136,7 @@ impl JournalIndex {
             RecordKind::Late => self.late.extend(record::decode::<Vec<LateEvent>>(row.payload).unwrap_or_default()),
             RecordKind::LeftOut => {
                 for left in record::decode::<Vec<LeftOut>>(row.payload).unwrap_or_default() {
-                    let Some(device) = witness.by_name.get(&*left.device) else { continue };
-                    let timed = left.times.iter().filter_map(|(time, _)| witness.number(*device, None, *time));
-                    let seqs = left.seqs.iter().copied().chain(timed);
-                    self.left_out.extend(seqs.map(|seq| (left.record, (*device, seq))));
+                    self.left_out.extend(readings_of(&left, witness));
                 }
             }
             RecordKind::Panes | RecordKind::Alerts | RecordKind::Twin => {}
@@ -145,6 +153,13 @@ impl JournalIndex {
             self.readings.extend(seqs.map(|seq| ((*device, seq), row.seq.0)));
         }
     }
+}
+
+/// Each with its record.
+fn readings_of(left: &LeftOut, witness: &Witness) -> Vec<(u64, Reading)> {
+    let Some(device) = witness.by_name.get(&*left.device) else { return Vec::new() };
+    let timed = left.times.iter().filter_map(|(time, _)| witness.number(*device, None, *time));
+    left.seqs.iter().copied().chain(timed).map(|seq| (left.record, (*device, seq))).collect()
 }
 
 /// The numbers of the records of a track, ascending.

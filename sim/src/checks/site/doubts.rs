@@ -1,7 +1,8 @@
 //! The readings that a node may have counted in its panes shortly before it lost its disk.
 //!
 //! Such a pane can have reached the peers or the cloud without the reading. If the device resends the reading, it then
-//! counts twice, and no node can compare the two. Only the panes that contain such a reading are excused.
+//! counts twice, and no node can compare the two. The panes of a lost journal also keep a reading that a peer has excluded
+//! for it. Only the panes that contain such a reading are excused.
 
 use millpond_core::{
     time::{Span, Timestamp},
@@ -25,7 +26,7 @@ struct Doubt {
     device: String,
     from: Timestamp,
     to: Timestamp,
-    /// A replica has the record in which the lost disk had it.
+    /// A replica has the record in which the lost disk had it, and no peer has had to exclude it.
     is_copied: bool,
     fault: &'static str,
 }
@@ -75,7 +76,8 @@ fn add(site: &Site<'_>, loss: &Injection, all: &mut Vec<Doubt>) {
             let written = sent.acked.min(lost_at);
             let is_stranded = witness.stranded.get(&(number, seq)).is_some_and(|nodes| nodes.contains(node));
             if (is_stranded || witness.node_at(device, written) == node) && may_be_uncopied(written) {
-                let is_copied = is_copied(site, node, (number, seq), lost_at);
+                let is_left_out = site.lost.values().any(|book| book.left_out_by_peers.contains(&(number, seq)));
+                let is_copied = !is_left_out && is_copied(site, node, (number, seq), lost_at);
                 all.push(Doubt { device: device.name.clone(), from: sent.stamp, to: sent.stamp, is_copied, fault });
             }
         }

@@ -53,8 +53,6 @@ struct Polled {
     seq: Option<u64>,
     /// The number of the device's response.
     response: Option<f64>,
-    /// Its journal is lost, so it cannot be excluded any more.
-    is_of_lost: bool,
 }
 
 /// By the witness's device number, in the order of time.
@@ -150,8 +148,7 @@ fn read(site: &Site<'_>) -> Result<Sources, String> {
                 run.rows().filter(|row| !batch.seq(*row).is_some_and(is_out) && batch.quality_of(*row) != Quality::Bad)
             {
                 let response = batch.shape.position("count").and_then(|at| batch.columns[at].value(row)?.as_f64());
-                let is_of_lost = site.lost.contains_key(&journal_id);
-                readings.push(Polled { time: batch.times[row], seq: batch.seq(row), response, is_of_lost });
+                readings.push(Polled { time: batch.times[row], seq: batch.seq(row), response });
             }
         }
     })?;
@@ -175,13 +172,8 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
     for (device, readings) in sources {
         let Some((_, _, every)) = pollers(site, *device).next() else { continue };
         let (name, slot) = (&witness.devices[*device as usize].name, every.min(SLOT_MAX).0);
-        let mut with_lost_disk = Vec::new();
         for pair in readings.windows(2).filter(|pair| pair[0].time.0 / slot == pair[1].time.0 / slot) {
-            let losses = faults::disk_losses(site.evidence, site.any_node());
-            let loss = losses.last().filter(|_| pair.iter().all(|reading| reading.is_of_lost));
-            let excused = loss.map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name()));
-            twice.add_unless(excused, || format!("{name} at {}", stamp(pair[0].time)));
-            with_lost_disk.extend(excused);
+            twice.add(|| format!("{name} at {}", stamp(pair[0].time)));
         }
         said.compared(readings.len() as u64);
         for reading in readings {
@@ -193,9 +185,7 @@ fn slots(site: &Site<'_>, sources: &Sources, said: &mut Findings) {
         let queries = witness.queries.iter().filter(|query| query.device == *device && query.repeated > 0);
         for query in queries {
             let apart = were_apart(first, site.evidence, (query.asked, query.answered));
-            // A response has the slots twice that the journals have twice, and no more.
-            let in_journals = with_lost_disk.get(query.repeated - 1).copied();
-            repeated.add_unless(apart.map(|fault| Excuse::PolledByTwo.by(fault)).or(in_journals), || {
+            repeated.add_unless(apart.map(|fault| Excuse::PolledByTwo.by(fault)), || {
                 format!("{name} at {} after {}", query.node, at(query.asked))
             });
         }

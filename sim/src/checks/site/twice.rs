@@ -8,8 +8,8 @@
 //!
 //! A source that several nodes have is another: two of them may poll it in one time slot.
 //!
-//! In every case, all but one of the nodes that have a reading exclude it from their windows by the end. The exception
-//! are readings that only lost journals have, because no node can exclude them.
+//! In every case, all but one of the nodes that have a reading exclude it from their windows by the end. A peer does
+//! that for a journal that is lost.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ const CLOCKS_NS: u64 = 1_000_000_000;
 pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let mut first: BTreeMap<Reading, (JournalId, u64)> = BTreeMap::new();
     let (mut excused, mut twice, mut counted, mut nowhere) = (0, Tally::default(), Tally::default(), Tally::default());
-    let mut doubles: BTreeMap<Reading, [u32; 2]> = BTreeMap::new();
+    let mut doubles: BTreeMap<Reading, u32> = BTreeMap::new();
     let outages: BTreeMap<&str, Outages> =
         site.members.iter().map(|member| (&*member.node.name, Outages::of(member.node, site.evidence))).collect();
     for (journal_id, book) in site.books() {
@@ -71,11 +71,10 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             });
         }
     }
-    for (journal_id, book) in site.books() {
+    for (_, book) in site.books() {
         for (reading, record) in &book.readings {
             if let Some(counts) = doubles.get_mut(reading) {
-                let is_lost = site.lost.contains_key(&journal_id);
-                counts[usize::from(is_lost)] += u32::from(!book.left_out.contains(&(*record, *reading)));
+                *counts += u32::from(!book.left_out.contains(&(*record, *reading)));
             }
         }
     }
@@ -83,12 +82,8 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
         let name = &site.evidence.witness.devices[device as usize].name;
         let example = || Example::about(Subject::event(name, seq), format!("{name} seq {seq}"));
         match counts {
-            [0, 0] => nowhere.add(example),
-            [0, 1] | [1, 0] => {}
-            [0, _] => {
-                let loss = faults::disk_losses(site.evidence, site.any_node()).pop();
-                counted.add_unless(loss.map(|loss| Excuse::LostBeforeComparison.by(loss.fault.name())), example);
-            }
+            0 => nowhere.add(example),
+            1 => {}
             _ => counted.add(example),
         }
     }

@@ -240,7 +240,7 @@ fn stored_again_and([edge, west]: [bool; 2]) -> Stage {
     let mut pair = Pair::honest();
     pair.west.events(&batch("d1", 99..=99), 120);
     for (stage, leaves) in [(&mut pair.edge, edge), (&mut pair.west, west)] {
-        let left = |record| LeftOut { record, device: "d1".to_owned(), seqs: vec![99], times: Vec::new() };
+        let left = |record| LeftOut { record, device: "d1".to_owned(), seqs: vec![99], ..LeftOut::default() };
         let all: Vec<LeftOut> = (1..10).map(left).collect();
         if leaves {
             stage.append(RecordKind::LeftOut, 0, record::encode(&all), 121);

@@ -25,7 +25,7 @@ fn it_follows_commits_seals_exclusions_and_deletions() {
             // That of the last record of the commit before.
             let at = 10 * number - 1;
             let record = store.usage().class(Class::Raw).last_seq.0;
-            let left = LeftOut { record, device: format!("press-{}", at % 3), seqs: vec![at], times: Vec::new() };
+            let left = LeftOut { record, device: format!("press-{}", at % 3), seqs: vec![at], ..LeftOut::default() };
             next.records = vec![Append::new(RecordKind::LeftOut, record::encode(&[left]))];
         }
         if number == 100 {

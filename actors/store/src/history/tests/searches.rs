@@ -53,7 +53,7 @@ fn an_exclusion_reaches_sealed_events_and_outlives_its_record() {
     let ((_, mut store), (_, mut expected)) = (sealed(120), plain(120));
     let count = |store: &Store| steps(&store.reader(), ALWAYS, HOUR, Part::Count).0.values().sum::<f64>();
     let before = count(&store);
-    let left = LeftOut { record: 7, device: "press-0".into(), seqs: vec![6], times: Vec::new() };
+    let left = LeftOut { record: 7, device: "press-0".into(), seqs: vec![6], ..LeftOut::default() };
     let records = vec![Append::new(RecordKind::LeftOut, record::encode(&[left]))];
     let mut retain = Retention::default();
     retain.rules[Class::State as usize].max_age_ms = 1;

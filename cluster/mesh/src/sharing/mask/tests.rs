@@ -328,7 +328,7 @@ fn no_kind_of_record_says_the_name_of_a_device_that_is_replaced() {
         record(RecordKind::Homes, record::encode(&vec![Home { device: "press-1".into(), moves: 3 }])),
         record(
             RecordKind::LeftOut,
-            record::encode(&vec![LeftOut { record: 1, device: "press-1".into(), seqs: vec![1], times: Vec::new() }]),
+            record::encode(&vec![LeftOut { record: 1, device: "press-1".into(), seqs: vec![1], ..LeftOut::default() }]),
         ),
         record(RecordKind::Twin, record::encode(&vec![("press-1", &reported)])),
     ];

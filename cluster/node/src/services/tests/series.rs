@@ -186,7 +186,7 @@ async fn events_that_count_in_another_journal_are_no_part_of_a_series() {
         ControlFlow::Break(())
     });
     scan.expect("a journal");
-    let left = vec![LeftOut { record: first, device: "a".into(), seqs: vec![4000, 5002], times: Vec::new() }];
+    let left = vec![LeftOut { record: first, device: "a".into(), seqs: vec![4000, 5002], ..LeftOut::default() }];
     let record = Append {
         kind: RecordKind::LeftOut,
         hlc: Hlc::default(),
