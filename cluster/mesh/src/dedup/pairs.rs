@@ -7,7 +7,8 @@
 //!
 //! Invariants
 //! 1. The names of two journals decide which one yields. So all nodes exclude the same copy, and one copy remains.
-//! 2. Journals of one store are not compared here. Their node has done that.
+//! 2. A journal is not compared with its own branches. A holder that has not heard of a branch has its records under the name
+//!    of the journal, so the only copy of an event could be excluded.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,7 @@ pub(super) struct Pairs {
 
 /// The clone that writes a branch may still exclude its events, so no event is excluded in favor of those.
 fn yields_to(one: JournalId, other: JournalId) -> bool {
-    let is_same_store = one.origin == other.origin && one.incarnation.store() == other.incarnation.store();
+    let is_same_store = one.origin == other.origin && one.incarnation.founding() == other.incarnation.founding();
     let rank = |journal_id: JournalId| (journal_id.incarnation.is_branch(), journal_id);
     !is_same_store && rank(one) > rank(other)
 }
