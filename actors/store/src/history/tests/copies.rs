@@ -1,6 +1,9 @@
 //! A replica has the aggregates of its origin, however late it begins and whatever it has deleted.
 
-use millpond_core::{ids::Incarnation, record::Track};
+use millpond_core::{
+    ids::Incarnation,
+    record::{LeftOut, Track},
+};
 
 use super::*;
 use crate::{
@@ -147,4 +150,27 @@ fn a_copy_is_as_old_as_its_records_and_keeps_what_the_origin_has() {
     assert_eq!(replica.store.held().floor(Track::Raw), Seq(1));
     replica.store.commit(&ReplicaCommit { retain, ..ReplicaCommit::default() }).unwrap();
     assert_eq!(replica.store.held().floor(Track::Raw), Seq(2));
+}
+
+#[test]
+fn a_replica_adopts_an_exclusion_once_whether_its_events_come_before_or_after_it() {
+    let (_, origin) = plain(120);
+    let count = |reader: &Reader| steps(reader, ALWAYS, HOUR, Part::Count).0.values().sum::<f64>();
+    let left = LeftOut { record: 7, device: "press-0".into(), seqs: vec![6], ..LeftOut::default() };
+    let step = Copying::adopted(vec![left.clone()]);
+
+    let mut late = Replica::new();
+    late.fetch(&origin.reader(), 1, 100);
+    let before = count(&late.store.reader());
+    late.store.copy(&step).unwrap();
+    late.store.copy(&step).unwrap();
+    assert_eq!(count(&late.store.reader()), before - 1.0);
+    let mut kept = Vec::new();
+    late.store.reader().left_out(Seq(7), |left| kept.push(left)).unwrap();
+    assert_eq!(kept, [left]);
+
+    let mut early = Replica::new();
+    early.store.copy(&step).unwrap();
+    early.fetch(&origin.reader(), 1, 100);
+    early.assert_has_all(&late.store.reader(), &[HOUR]);
 }
