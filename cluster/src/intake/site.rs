@@ -358,7 +358,11 @@ impl State {
             return sender.refuse("the run is malformed or belongs to another lane");
         }
         if std::mem::take(&mut entry.must_reconnect) {
-            return sender.refuse("the receiver needs earlier records again");
+            sender.refuse("the receiver needs earlier records again");
+            // Without the head, totals would take the journal for complete while its node reconnects.
+            if !matches!(delivery, Delivery::Head(_)) {
+                return;
+            }
         }
         if let Delivery::Sent(Sent { run, .. }) = &delivery
             && entry.wanted.iter().any(|wanted| !wanted.is_empty())
