@@ -230,9 +230,13 @@ fn it_finds_a_full_session_that_tells_no_one() {
 #[test]
 #[ignore = "slow: it hunts a planted bug"]
 fn it_finds_a_right_clock_that_is_doubted_for_a_wrong_peer() {
-    // Few draws have a wrong clock, a peer and a cloud.
+    // Few draws have a wrong clock, a peer and a cloud, and no other fault that may keep these apart.
     fn draw(number: u64) -> String {
-        let fits = |text: &String| ["clock_set_right", "south", "uplink"].iter().all(|word| text.contains(word));
+        let fits = |text: &String| {
+            let mut kinds = text.lines().filter(|line| line.starts_with("kind = "));
+            ["clock_set_right", "south", "uplink", "[[plant]]"].iter().all(|word| text.contains(word))
+                && kinds.all(|kind| kind.contains("clock_"))
+        };
         (1..).map(|seed| swarm::draw(seed, None)).filter(fits).nth(number as usize - 1).unwrap()
     }
     finds_in(draw, Bug::DoubtForOneWitness, &[]);
