@@ -160,7 +160,8 @@ impl Reader {
         let total = state.records + state.dropped.iter().map(|dropped| dropped.records).sum::<u64>();
         let mut known = self.caches().excluded.clone();
         let (before, last) = known.read;
-        if before != total {
+        // A replica without such records can still have adopted exclusions.
+        if before != total || total == 0 {
             // A replica can get older records later.
             if before == 0 || before + self.left_out_in_journal(last.next(), |left| known.add(left))? != total {
                 known = Excluded::default();
