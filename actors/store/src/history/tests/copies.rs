@@ -154,7 +154,7 @@ fn a_copy_is_as_old_as_its_records_and_keeps_what_the_origin_has() {
 
 #[test]
 fn a_replica_adopts_an_exclusion_once_whether_its_events_come_before_or_after_it() {
-    let (_, origin) = plain(120);
+    let (_, mut origin) = plain(120);
     let count = |reader: &Reader| steps(reader, ALWAYS, HOUR, Part::Count).0.values().sum::<f64>();
     let left = LeftOut { record: 7, device: "press-0".into(), seqs: vec![6], ..LeftOut::default() };
     let step = Copying::adopted(vec![left.clone()]);
@@ -164,7 +164,12 @@ fn a_replica_adopts_an_exclusion_once_whether_its_events_come_before_or_after_it
     let before = count(&late.store.reader());
     late.store.copy(&step).unwrap();
     late.store.copy(&step).unwrap();
-    assert_eq!(count(&late.store.reader()), before - 1.0);
+    let at_origin = count(&origin.reader());
+    let own = Append::new(RecordKind::LeftOut, millpond_core::record::encode(&[&left]));
+    origin.commit(&Commit { records: vec![own], ..Commit::default() }).unwrap();
+    let excluded = at_origin - count(&origin.reader());
+    assert!(excluded > 0.0);
+    assert_eq!(count(&late.store.reader()), before - excluded);
     let mut kept = Vec::new();
     late.store.reader().left_out(Seq(7), |left| kept.push(left)).unwrap();
     assert_eq!(kept, [left]);
