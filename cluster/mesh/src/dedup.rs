@@ -18,7 +18,7 @@
 //! 3. A round waits only briefly for a node that does not respond, if it has a majority without that node.
 //! 4. After a start, arriving devices wait until all peers have reported which devices have published to them, but at
 //!    most for [`TIMEOUT`]. Otherwise a device could resend events that this node does not know to be stored.
-//! 5. No comparison is given up. What a round cannot compare is made up for later ([`overdue`]), also for
+//! 5. No comparison is abandoned. What a round cannot compare is made up for later ([`overdue`]), also for
 //!    journals that have ended ([`pairs`]).
 //!
 //! Events are identified by their sequence numbers ([`events`]), or else by time and content ([`timed`]). The clock is
