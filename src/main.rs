@@ -13,6 +13,9 @@ mod world;
 
 use std::process::ExitCode;
 
+// The program needs only the features that this crate turns on in other packages.
+use millpond_features as _;
+
 fn main() -> ExitCode {
     world::os::return_large_buffers();
     roles::log::hide_damage();

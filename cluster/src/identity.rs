@@ -26,7 +26,6 @@ pub use millpond_mesh::{
 };
 use rustls::{
     RootCertStore,
-    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer},
 };
 
@@ -41,11 +40,6 @@ pub use self::{
     trusted::{load_trusted, remove_trusted, save_trusted},
 };
 use crate::quic::Identity;
-
-/// The cryptography for production. A simulation provides its own, with random numbers from its seed.
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
 
 /// The node's identity, and the nodes that it trusts and has revoked.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 # docker build -f deploy/container/Dockerfile -t millpond .
 # docker run --hostname HOST -p 8883:8883 -p 8443:8443 -v millpond:/var/lib/millpond millpond
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --features dtls,opcua,s3,sql --bin millpond

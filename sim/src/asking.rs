@@ -69,7 +69,7 @@ impl Question {
     /// `None` unless it begins with a method and a `/`.
     pub fn method_and_path(&self) -> Option<(&'static str, &str)> {
         let (method, path) = self.send.split_once(' ')?;
-        Some((METHODS.into_iter().find(|known| *known == method)?, path)).filter(|_| path.starts_with('/'))
+        path.starts_with('/').then_some((METHODS.into_iter().find(|known| *known == method)?, path))
     }
 
     /// Method and path without the query, as the OpenAPI document has them.

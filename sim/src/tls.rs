@@ -26,6 +26,6 @@ pub fn provider(env: &Env, purpose: &str) -> Arc<CryptoProvider> {
         cipher_suites: vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![Box::leak(Box::new(SeededX25519(random("x25519"))))],
         secure_random: Box::leak(Box::new(random("tls"))),
-        ..ring::default_provider()
+        ..Arc::unwrap_or_clone(millpond_client::tls::provider())
     })
 }

@@ -153,7 +153,7 @@ impl Name {
         self.node_in(env, rng, "north", &[], Some(data.path.clone()))?;
         let me =
             identity::NodeIdentity::load(World::new(&data.path.join("data"))?.disk.as_ref())?.context("an identity")?;
-        let (origin, listen, provider) = (me.origin, ([127, 0, 0, 1], 0).into(), identity::provider());
+        let (origin, listen, provider) = (me.origin, ([127, 0, 0, 1], 0).into(), millpond_client::tls::provider());
         let opened = Transport::open(env, Options { listen, identity: me.into(), provider }).await;
         let (transport, mut heard) = opened.context("each site needs a socket: see `ulimit -n`")?;
         env.spawn(async move { while heard.recv().await.is_some() {} });

@@ -158,7 +158,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
 pub async fn join(data: &Path, token: &Token, name: String) -> anyhow::Result<NodeIdentity> {
     let env = World::new(data)?;
     let newcomer = newcomer_of(&env, data, name)?;
-    identity::accept(&env, &identity::provider(), token, &newcomer).await.map_err(|error| enrol_told(error, token))
+    identity::accept(&env, &millpond_client::tls::provider(), token, &newcomer)
+        .await
+        .map_err(|error| enrol_told(error, token))
 }
 
 async fn remove(remote: &Remote, node: &str, force: bool) -> anyhow::Result<()> {

@@ -160,7 +160,7 @@ pub async fn connect(data: &Path, ticket: &Token) -> anyhow::Result<()> {
             .hint("run this command on a node of the other site, or name its directory with --data")
             .into());
     }
-    let connected = identity::connect(&env, &identity::provider(), ticket, &me).await;
+    let connected = identity::connect(&env, &millpond_client::tls::provider(), ticket, &me).await;
     let cloud = connected.map_err(|error| enrol_told(error, ticket))?;
     eprintln!(
         "Site {} delivers to {} at {}; `millpond uplinks` shows the progress.",

@@ -127,7 +127,7 @@ async fn start_site(
             let until = env.wall().saturating_add(INVITED_FOR);
             let mut rng = env.rng("demo.invitation");
             let token = identity::invite(&founder_env, &mut rng, &me, vec![addr], until, identity::Guests::Nodes(1))?;
-            let (provider, newcomer) = (identity::provider(), newcomer(&newcomer_env, name));
+            let (provider, newcomer) = (millpond_client::tls::provider(), newcomer(&newcomer_env, name));
             identity::accept(&newcomer_env, &provider, &token, &newcomer)
                 .await
                 .with_context(|| format!("{name} cannot join the site"))?;

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use millpond_actors::StartError;
 use millpond_cloud::Parts;
-use millpond_cluster::{identity, mesh::MeshError, rehearsal::RehearsalOptions, transport};
+use millpond_cluster::{mesh::MeshError, rehearsal::RehearsalOptions, transport};
 use millpond_core::time::Span;
 use millpond_env::Env;
 use millpond_lake::{ObjectStore, bucket, folder};
@@ -46,7 +46,7 @@ pub async fn open(config: &Config, role: Role, source: Option<Source>) -> anyhow
             millpond_node::Role::Cloud { parts, location: location_of(&config) }
         }
     };
-    let (cores, crypto, models) = (os::cores(), identity::provider(), Some(Arc::new(Onnx) as _));
+    let (cores, crypto, models) = (os::cores(), millpond_client::tls::provider(), Some(Arc::new(Onnx) as _));
     let examiner = source.clone().map(|source| Arc::new(super::examiner::Examiner { source, data: data.clone() }) as _);
     let updates = child::has_launcher() || !config.update.keys.is_empty();
     let host = source

@@ -141,7 +141,7 @@ const freePort = () =>
   });
 
 async function until(what, attempt) {
-  for (const start = Date.now(); ; ) {
+  for (const start = Date.now(); ;) {
     const found = await attempt().catch(() => undefined);
     if (found) return found;
     if (Date.now() - start > WAIT_MS) throw new Error(`waited a minute for ${what}`);

@@ -77,7 +77,7 @@ const VERBS = [
 async function carryOut(step) {
   console.log(step);
   let actions = 0;
-  for (let at = 0; at < step.length; ) {
+  for (let at = 0; at < step.length;) {
     for (const [pattern] of VERBS) pattern.lastIndex = at;
     const [match, action] =
       VERBS.map(([pattern, action]) => [pattern.exec(step), action]).find(([match]) => match) ?? [];

@@ -15,8 +15,8 @@ fuzz_target!(|bytes: &[u8]| {
     let segment = &include_bytes!("../golden/history/segment-v1.bin")[COLUMNS_AT..];
     for sound in [segment, include_bytes!("../golden/history/rollup-v1.bin")] {
         let mut changed = sound.to_vec();
-        for change in bytes.chunks_exact(3) {
-            changed[usize::from(u16::from_le_bytes([change[0], change[1]])) % sound.len()] = change[2];
+        for &[low, high, byte] in bytes.as_chunks().0 {
+            changed[usize::from(u16::from_le_bytes([low, high])) % sound.len()] = byte;
         }
         decode_all(&changed);
     }

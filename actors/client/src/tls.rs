@@ -11,13 +11,19 @@ use tokio_rustls::{
             WebPkiServerVerifier,
             danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         },
-        crypto::ring,
+        crypto::{CryptoProvider, ring},
         pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
         time_provider::TimeProvider,
     },
 };
 
 use crate::http::HttpError;
+
+/// The cryptography of all TLS and QUIC. A simulation derives its own, with random numbers from its seed.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but the alternative is a second library in C")]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
 
 /// Trusted root certificates. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -52,7 +58,7 @@ impl Trust {
             }
         }
         let bad = |error: &dyn std::fmt::Display| HttpError::BadTrust(error.to_string());
-        let (now, provider) = (Arc::new(WallTime(env.clock.clone())), Arc::new(ring::default_provider()));
+        let (now, provider) = (Arc::new(WallTime(env.clock.clone())), provider());
         let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build();
         let verifier = Verifier { signed: signed.map_err(|error| bad(&error))?, known };
         let config = ClientConfig::builder_with_details(provider, now)
@@ -73,7 +79,7 @@ impl Trust {
     /// When the library supports no version of TLS.
     pub fn unverified(env: &Env) -> Result<Trust, HttpError> {
         let now = Arc::new(WallTime(env.clock.clone()));
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let verifier = AnyServer(provider.signature_verification_algorithms.supported_schemes());
         let config = ClientConfig::builder_with_details(provider, now)
             .with_safe_default_protocol_versions()

@@ -56,7 +56,7 @@ enum Variable {
 
 /// The positions of an expression's metrics among the columns of one shape.
 #[derive(Clone, Debug)]
-pub struct Binding(SmallVec<[Option<u16>; 4]>);
+pub struct Binding(SmallVec<Option<u16>, 4>);
 
 /// One event, as input for an expression.
 #[derive(Clone, Copy, Debug)]

@@ -147,7 +147,7 @@ impl Meaning {
 
 /// The lower one of two middle values, so that an outlier is never the usual value.
 fn median<T: Copy + PartialOrd>(values: impl Iterator<Item = T>) -> Option<T> {
-    let mut values: smallvec::SmallVec<[T; 2 * SAMPLES]> = values.collect();
+    let mut values: smallvec::SmallVec<T, { 2 * SAMPLES }> = values.collect();
     values.sort_unstable_by(|a, b| a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal));
     values.get(values.len().checked_sub(1)? / 2).copied()
 }

@@ -135,8 +135,7 @@ fn operation(route: &Route, types: &mut Types) -> Value {
     let mut parameters: Vec<Value> = in_path
         .map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
         .collect();
-    let tenant =
-        Some(&TENANT).filter(|_| route.of_tenants && route.params.iter().all(|param| param.name != TENANT.name));
+    let tenant = (route.of_tenants && route.params.iter().all(|param| param.name != TENANT.name)).then_some(&TENANT);
     parameters.extend(route.params.iter().chain(tenant).map(|param| {
         let kind = if param.name == "limit" { "integer" } else { "string" };
         json!({

@@ -7,8 +7,8 @@
 use proc_macro::TokenStream;
 use quote::{ToTokens, format_ident};
 use syn::{
-    Block, FnArg, ImplItem, Item, Lifetime, ParenthesizedGenericArguments, Receiver, ReturnType, Signature, Stmt,
-    TraitItem, Type, TypeBareFn, TypeReference, parse_macro_input, parse_quote,
+    Block, FnArg, ImplItem, Item, Lifetime, ParenthesizedGenericArguments, Receiver, ReceiverKind, ReturnType,
+    Signature, Stmt, TraitItem, Type, TypeFnPtr, TypeReference, parse_macro_input, parse_quote,
     visit_mut::{self, VisitMut},
 };
 
@@ -97,7 +97,7 @@ struct NameLifetimes;
 
 impl VisitMut for NameLifetimes {
     fn visit_receiver_mut(&mut self, receiver: &mut Receiver) {
-        if let Some((_, lifetime)) = &mut receiver.reference {
+        if let ReceiverKind::Reference(_, lifetime, _) = &mut receiver.kind {
             lifetime.get_or_insert_with(|| parse_quote!('call));
         }
         visit_mut::visit_receiver_mut(self, receiver);
@@ -117,5 +117,5 @@ impl VisitMut for NameLifetimes {
     // The lifetimes in `Fn(&A)` and `fn(&A)` belong to the calls of that function.
     fn visit_parenthesized_generic_arguments_mut(&mut self, _: &mut ParenthesizedGenericArguments) {}
 
-    fn visit_type_bare_fn_mut(&mut self, _: &mut TypeBareFn) {}
+    fn visit_type_fn_ptr_mut(&mut self, _: &mut TypeFnPtr) {}
 }

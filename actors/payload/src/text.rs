@@ -11,7 +11,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 pub(super) fn text(payload: &[u8]) -> Option<Cow<'_, str>> {
     // Only the first characters count, because a fixed buffer may have anything behind its text.
     if let Some(encoding) = utf16_encoding(&payload[..payload.len().min(4)]) {
-        let units = payload.chunks_exact(2).take_while(|unit| *unit != [0, 0]).count();
+        let units = payload.as_chunks().0.iter().take_while(|unit| **unit != [0, 0]).count();
         let (text, is_malformed) = encoding.decode_with_bom_removal(&payload[..2 * units]);
         if !is_malformed && !text.is_empty() {
             return Some(text);
@@ -34,7 +34,7 @@ pub(super) fn utf16_encoding(start: &[u8]) -> Option<&'static Encoding> {
     if let Some((marked, _)) = Encoding::for_bom(start) {
         return Some(marked).filter(|marked| *marked != UTF_8);
     }
-    start.chunks_exact(4).take(16).find_map(|characters| match characters {
+    start.as_chunks::<4>().0.iter().take(16).find_map(|characters| match characters {
         [1..=0xff, 0, 1..=0xff, 0] => Some(UTF_16LE),
         [0, 1..=0xff, 0, 1..=0xff] => Some(UTF_16BE),
         _ => None,

@@ -173,7 +173,7 @@ impl Packed {
         // Version 0.4 skips a field that it does not know only if that has a name.
         let has_orders = stops.iter().any(|stop| !stop.order.is_empty());
         let encoded = if has_orders { record::encode(&stops) } else { encode(&stops) };
-        Packed { bytes: lz4_flex::compress_prepend_size(&encoded).into(), ..self }
+        Packed { bytes: lz4_flex::block::compress_prepend_size(&encoded).into(), ..self }
     }
 
     /// Stops as another site gets them: without the logins that gave their reasons.
@@ -240,7 +240,7 @@ impl Packed {
         if size > STOPS_BYTES_MAX {
             return None;
         }
-        record::decode(&lz4_flex::decompress(packed, size).ok()?).ok()
+        record::decode(&lz4_flex::block::decompress(packed, size).ok()?).ok()
     }
 }
 

@@ -134,8 +134,8 @@ impl<V: Item> FirstPoints<V> {
                 return Ok(());
             }
         }
-        for row in first..first + count {
-            if self.range.contains(&run.times[row]) {
+        for (row, time) in (first..).zip(&run.times[first..first + count]) {
+            if self.range.contains(time) {
                 self.push(point(row))?;
             }
         }

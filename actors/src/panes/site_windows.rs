@@ -219,7 +219,7 @@ impl Shares {
     pub fn warning_of_end(&self, ended: &Replica, cause: End, asked: &PaneQuery) -> Result<Option<Warning>, ApiError> {
         let mut last = None;
         newest(&ended.reader, Class::Raw, |row| {
-            last = Some(row.max_time).filter(|_| row.kind == RecordKind::Events);
+            last = (row.kind == RecordKind::Events).then_some(row.max_time);
             last.is_none()
         })?;
         let Some(last) = last else { return Ok(None) };

@@ -427,9 +427,9 @@ fn apply(recovered: &mut Recovered, (record, batch): (Seq, &Batch), left_out: &L
         excluded.has(row) || poisoned.is_some_and(|devices| devices.contains(device) || devices.contains(""))
     };
     let shards = recovered.shards.len();
-    for shard in 0..shards {
-        let part = rows_of(batch, |device, row| is_out(device, row) && shard_of(device, shards) == shard);
-        recovered.shards[shard].observe(received, &part, &mut Vec::new());
+    for (number, shard) in recovered.shards.iter_mut().enumerate() {
+        let part = rows_of(batch, |device, row| is_out(device, row) && shard_of(device, shards) == number);
+        shard.observe(received, &part, &mut Vec::new());
     }
     let rest = rows_of(batch, |device, row| !is_out(device, row));
     if rest.rows() > 0 {

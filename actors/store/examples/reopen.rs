@@ -94,7 +94,7 @@ fn write(path: &str, megabytes: u64, quick_above: u64) {
     let (mut store, _) = Store::open(device(path), options, Origin([1; 16])).expect("opens");
     let payload: Bytes = (0..60_000u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     let mut took = Vec::new();
-    for commit in 0u64.. {
+    for commit in 0..u64::MAX {
         let records = (0..16)
             .map(|i| Append {
                 kind: RecordKind::Events,

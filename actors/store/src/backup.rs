@@ -18,7 +18,7 @@ use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{Class, RecordKind},
 };
-use redb::{Database, ReadTransaction};
+use redb::{Database, ReadTransaction, ReadableTable};
 
 use crate::{
     bloom,
@@ -174,7 +174,7 @@ impl Cut {
         let pieces = self.txn.open_table(PIECES).map_err(Fault::from)?;
         for &table in Table::ALL {
             let Some(rows) = verify::state_table(&self.txn, table)? else { continue };
-            for entry in rows.range::<&[u8]>(..).map_err(Fault::from)? {
+            for entry in rows.range(..).map_err(Fault::from)? {
                 let (key, row) = entry.map_err(Fault::from)?;
                 let value = entries::read_value(row.value(), table, key.value(), &pieces)?;
                 push(&mut piece, table as u8, key.value(), &value);
@@ -199,7 +199,7 @@ impl Cut {
             }
         }
         if store.get(names::FLOORS)?.is_some() {
-            for row in self.txn.open_table(HELD)?.range::<(u8, u64)>(..)? {
+            for row in self.txn.open_table(HELD)?.range(..)? {
                 let (key, last) = row?;
                 let (track, first) = key.value();
                 let mut key = vec![track];

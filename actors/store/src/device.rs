@@ -10,6 +10,7 @@ use std::{
 
 use millpond_core::disk::{BlockDevice, DiskSpace};
 use parking_lot::{Mutex, RwLock};
+use redb::{BackendError, StorageBackend};
 
 /// Opens the store's file. Called again after a failure, when the previous device has been dropped.
 pub type OpenDevice = Box<dyn Fn() -> io::Result<Box<dyn BlockDevice>> + Send + Sync>;
@@ -189,16 +190,16 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-impl redb::StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.with(|device| device.len())
+impl StorageBackend for Backend {
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.with(|device| device.len())?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.with(|device| device.read(offset, out))
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.with(|device| device.read(offset, out))?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.with(|device| {
             let growth = len.saturating_sub(self.watch.len());
             if growth == 0 {
@@ -218,7 +219,7 @@ impl redb::StorageBackend for Backend {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.with(|device| device.sync())?;
         let mut header = self.watch.header.lock();
         let Header { current, synced } = &mut *header;
@@ -226,7 +227,7 @@ impl redb::StorageBackend for Backend {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.with(|device| device.write(offset, data))?;
         self.watch.written.fetch_add((data.len() as u64).max(PAGE), Ordering::Relaxed);
         if offset < HEADER_BYTES as u64 {
@@ -238,7 +239,7 @@ impl redb::StorageBackend for Backend {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.device.write().take();
         Ok(())
     }

@@ -18,7 +18,7 @@ use millpond_core::{
     record::{Class, DropRange, RecordKind},
 };
 use parking_lot::{Mutex, RwLock};
-use redb::{Database, Durability, ReadableDatabase, TableError, WriteTransaction};
+use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableError, WriteTransaction};
 
 use crate::{
     ReadError,

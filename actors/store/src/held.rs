@@ -89,7 +89,7 @@ impl Held {
             return Err(Fault::corrupt("the row with the deletions of the replica is damaged"));
         }
         let mut held = Held { floors: std::array::from_fn(|class| Seq(u64_at(floors, class * 8))), ..Held::default() };
-        for row in txn.open_table(HELD)?.range::<(u8, u64)>(..)? {
+        for row in txn.open_table(HELD)?.range(..)? {
             let (key, last) = row?;
             let (track, first) = key.value();
             let set = held.tracks.get_mut(usize::from(track));

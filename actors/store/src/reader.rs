@@ -215,7 +215,7 @@ impl Reader {
 
     pub(crate) fn entry(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         let txn = self.begin()?;
-        let Some(row) = txn.open_table(table.definition())?.get(key)? else { return Ok(None) };
+        let Some(row) = txn.open_table(table.definition())?.get_owned(key)? else { return Ok(None) };
         entries::read_value(row.value(), table, key, &txn.open_table(PIECES)?).map(Some)
     }
 
@@ -286,13 +286,13 @@ impl Reader {
     }
 
     pub(crate) fn usage(&self) -> Result<Usage, Fault> {
-        let row = self.begin()?.open_table(STORE)?.get(names::USAGE)?;
+        let row = self.begin()?.open_table(STORE)?.get_owned(names::USAGE)?;
         let row = row.ok_or_else(|| Fault::corrupt("the row with the usage of the store is missing"))?;
         Usage::decode(row.value(), self.shared.watch.len())
     }
 
     pub(crate) fn identity(&self) -> Result<Identity, Fault> {
-        let row = self.begin()?.open_table(STORE)?.get(names::IDENTITY)?;
+        let row = self.begin()?.open_table(STORE)?.get_owned(names::IDENTITY)?;
         Identity::decode(row.ok_or_else(|| Fault::corrupt("the row with the identity is missing"))?.value())
     }
 

@@ -18,7 +18,7 @@ use millpond_core::{
     ranges::RangeSet,
     record::{self, Class, DropRange, DropReason, Hlc, RecordKind},
 };
-use redb::{Database, Durability, ReadTransaction, ReadableDatabase, WriteTransaction};
+use redb::{Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, WriteTransaction};
 
 use crate::{
     Put, TIMELINE,
@@ -484,13 +484,13 @@ fn read_tree(
     let db = survey.db.as_ref().ok_or(Fault::Closed)?;
     guarded(|| {
         let txn = db.begin_read()?;
-        let value = txn.open_table(tables::journal(class))?.get(first)?;
+        let value = txn.open_table(tables::journal(class))?.get_owned(first)?;
         *bytes = stored::whole(&txn, value.ok_or_else(|| Fault::corrupt("a value is missing"))?.value())?.into_owned();
         Ok(())
     })?;
     let old = guarded(|| {
         let txn = db.begin_read()?;
-        let row = txn.open_table(INDEX)?.get((class as u8, first))?;
+        let row = txn.open_table(INDEX)?.get_owned((class as u8, first))?;
         let filter = row.map_or(Ok(Filter::None), |row| IndexRow::decode(row.value()).map(|row| row.filter))?;
         let apart = txn.open_table(BLOOM)?.get(first)?.map(|filter| filter.value().to_vec());
         Ok((filter, apart))
@@ -515,7 +515,7 @@ fn copy_entries(txn: &WriteTransaction, survey: &mut Survey, usage: &mut Usage) 
             let old = db.begin_read()?;
             let pieces = old.open_table(PIECES)?;
             let Some(rows) = state_table(&old, table)? else { return Ok(()) };
-            for entry in rows.range::<&[u8]>(..)? {
+            for entry in rows.range(..)? {
                 let (key, row) = entry?;
                 match entries::read_value(row.value(), table, key.value(), &pieces) {
                     Ok(_) => readable.push(key.value().to_vec()),
@@ -545,7 +545,8 @@ fn copy_entries(txn: &WriteTransaction, survey: &mut Survey, usage: &mut Usage) 
 fn read_entry(db: &Database, table: Table, key: &[u8]) -> Result<bytes::Bytes, Fault> {
     guarded(|| {
         let old = db.begin_read()?;
-        let row = old.open_table(table.definition())?.get(key)?.ok_or_else(|| Fault::corrupt("an entry is missing"))?;
+        let row =
+            old.open_table(table.definition())?.get_owned(key)?.ok_or_else(|| Fault::corrupt("an entry is missing"))?;
         entries::read_value(row.value(), table, key, &old.open_table(PIECES)?)
     })
 }

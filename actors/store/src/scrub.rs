@@ -209,7 +209,7 @@ fn replacement(reader: &Reader, hole: Hole, records: &[(Seq, Append)]) -> Result
         let (row, bytes) = (row_of(&old)?, old.len() as u64);
         return Ok((old, row, bytes));
     }
-    let kept = txn.open_table(INDEX)?.get((hole.class as u8, hole.first.0))?.ok_or_else(gone)?;
+    let kept = txn.open_table(INDEX)?.get_owned((hole.class as u8, hole.first.0))?.ok_or_else(gone)?;
     let kept = IndexRow::decode(kept.value())?;
     let other = || Fault::corrupt("these are not the records of the damaged value");
     let is_inside =

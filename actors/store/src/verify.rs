@@ -13,7 +13,7 @@ use millpond_core::{
     record::{Class, DropRange, RecordKind},
     time::Timestamp,
 };
-use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTableMetadata, TableError};
+use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableError};
 
 use crate::{
     Reader, Store,
@@ -412,7 +412,7 @@ type StateTable = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
 fn walk_entries(txn: &ReadTransaction, table: Table, report: &mut Report) -> Result<(), Fault> {
     let Some(rows) = state_table(txn, table)? else { return Ok(()) };
     let pieces = txn.open_table(PIECES)?;
-    for entry in rows.range::<&[u8]>(..)? {
+    for entry in rows.range(..)? {
         let (key, row) = entry?;
         match entries::read_value(row.value(), table, key.value(), &pieces) {
             Ok(value) => {

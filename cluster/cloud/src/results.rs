@@ -122,7 +122,7 @@ pub(crate) async fn read_archived<T: DeserializeOwned + Send>(
     };
     let has_needed = |spans: &Arc<[SpanOf]>| spans.iter().any(|span| is_needed(&span.source, span.first, span.last));
     // The results of a site that has moved may still be in the table of another tenant.
-    let mut periods = commit.periods(Some(&*places.tenant).filter(|_| archive.misplaced().periods.is_empty()));
+    let mut periods = commit.periods(archive.misplaced().periods.is_empty().then_some(&*places.tenant));
     periods.sort_by_key(|period| Reverse(period.times()));
     let mut first = take(Vec::new())?;
     for period in periods {

@@ -152,7 +152,7 @@ impl Service {
 
     pub async fn run(self: Arc<Self>, links: FirmwareLinks) {
         let (mut seen, mut swept, mut offers) = ((0, 0), BTreeSet::new(), BTreeMap::new());
-        for tick in 0u64.. {
+        for tick in 0..u64::MAX {
             self.env.sleep(TICK).await;
             let steered = self.steered(&links, &mut offers).await;
             let changed = self.state.lock().catalog.review(self.time(), |rollout| steered.contains(&rollout.id));

@@ -262,7 +262,7 @@ impl<'a> Days<'a> {
             let is_worth = fresh.has_readings_since(fresh.start().saturating_sub(SILENCE_MAX));
             let can_wait = is_incomplete && now.since(fresh.end()) < PATIENCE;
             let current = Current { day: fresh, stored_as: None, stops: Stops::Computed(stops) };
-            return Ok(Some(current).filter(|_| is_worth && !can_wait));
+            return Ok((is_worth && !can_wait).then_some(current));
         };
         if is_incomplete && stored.day.lacks.is_empty() {
             return Ok(Some(stored));

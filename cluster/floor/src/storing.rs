@@ -183,7 +183,7 @@ impl Agenda {
                     }
                 }
                 if current.stored_as.as_deref() != Some(machine.name) {
-                    let stops = Some(days.stops(*date, &current.stops).await?).filter(|_| current.day.has_stops);
+                    let stops = current.day.has_stops.then_some(days.stops(*date, &current.stops).await?);
                     let ledger = floor.plane.site.rows.ledger();
                     let names = days.changes.sources().chain([machine.name]);
                     let known = names.filter_map(|name| ledger.stamps("").get(name)?.get(date)).max();

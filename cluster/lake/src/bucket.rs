@@ -98,6 +98,7 @@ pub(crate) fn client(mut builder: AmazonS3Builder) -> io::Result<AmazonS3> {
         builder = builder.with_allow_http(true);
     }
     // reqwest takes its cryptography from the process. An error means that an earlier client has installed it.
+    #[expect(deprecated, reason = "the program has no other cryptography")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     // All work is repeated anyway, and a query should soon turn to the node's own records.
     let retry = object_store::RetryConfig {

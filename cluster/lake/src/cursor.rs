@@ -238,7 +238,7 @@ impl Cursor {
             for (at, row) in filled.enumerate() {
                 self.rows.cell(row, metric, cells.value(at, value_type).ok_or_else(&wrong)?);
             }
-            *kept = Some(reader).filter(|_| open.left > 0);
+            *kept = (open.left > 0).then_some(reader);
         }
         Ok(())
     }

@@ -148,7 +148,7 @@ impl Footer {
     }
 
     pub fn pages(&self, group: usize, column: usize) -> &[parquet::file::page_index::offset_index::PageLocation] {
-        let index = self.meta.offset_index().and_then(|index| index.get(group)?.get(column));
+        let index = self.meta.page_index().and_then(|index| index.offset_index(group, column));
         index.map_or(&[], |index| index.page_locations())
     }
 

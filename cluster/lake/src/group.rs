@@ -81,7 +81,7 @@ pub(crate) fn times_of(footer: &Footer, group: usize) -> Option<(i64, i64)> {
 }
 
 fn index_of(footer: &Footer, group: usize, column: usize) -> Option<&ColumnIndexMetaData> {
-    footer.meta.column_index()?.get(group)?.get(column)
+    footer.meta.page_index()?.column_index(group, column)
 }
 
 /// Reads times in nanoseconds. `nanosecond` reads the column of that name, if the file has one.

@@ -30,7 +30,7 @@ pub fn config() -> Config {
 }
 
 pub async fn open(memory: &Memory, config: Config) -> Node {
-    let (crypto, rehearsal) = (millpond_cluster::identity::provider(), Default::default());
+    let (crypto, rehearsal) = (millpond_client::tls::provider(), Default::default());
     let options = Options {
         role: Role::Edge,
         cores: 1,

@@ -13,7 +13,7 @@ fn a_certificate_that_begins_later_is_valid_and_an_expired_one_is_not() {
     let authority = Authority::found("plant", &Key::new([1; 32]), NOW);
     let mut roots = RootCertStore::empty();
     roots.add(authority.certificate().clone()).unwrap();
-    let peers = Peers::new(Arc::new(roots), &rustls::crypto::ring::default_provider(), true);
+    let peers = Peers::new(Arc::new(roots), &millpond_client::tls::provider(), true);
     let chain = [authority.issue(&Order {
         origin: Origin([7; 16]),
         node: "x",

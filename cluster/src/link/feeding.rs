@@ -86,7 +86,7 @@ impl Feeding {
 
     /// `None` unless it is live.
     fn own(&self) -> Option<&Own> {
-        Some(&self.line.sites.own).filter(|_| self.is_live)
+        self.is_live.then_some(&self.line.sites.own)
     }
 
     fn here(&self) -> [RangeSet; 2] {

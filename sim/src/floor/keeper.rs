@@ -66,7 +66,7 @@ pub(super) async fn run(env: Env, floor: Floor, spec: OperatorSpec, nodes: Vec<N
             }
         };
         let path = format!("/v1/site/config/users/{}-{user}", spec.name);
-        let body = Some(entry.to_string().into()).filter(|_| method == "PUT");
+        let body = (method == "PUT").then_some(entry.to_string().into());
         let response = env.timeout(TIMEOUT, node.administrator.ask(method, &path, body)).await;
         if let (Ok(Ok(_)), Some(token)) = (response, in_force) {
             floor.with_witness(|witness| witness.withdrawn.insert(token, (node.name.clone(), true_time(&env))));

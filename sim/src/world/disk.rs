@@ -258,8 +258,8 @@ impl Disk {
 
     fn note(&self, kind: &'static str, detail: [u64; 4]) {
         let mut bytes = [0; 32];
-        for (to, from) in bytes.chunks_exact_mut(8).zip(detail) {
-            to.copy_from_slice(&from.to_le_bytes());
+        for (to, from) in bytes.as_chunks_mut().0.iter_mut().zip(detail) {
+            *to = from.to_le_bytes();
         }
         self.shared.core.note(self.shared.host, kind, &bytes);
     }

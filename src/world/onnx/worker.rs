@@ -45,9 +45,9 @@ fn load(model: &[u8]) -> Result<Session> {
     let packaged = [std::env::current_exe()?.with_file_name(LIBRARY), PathBuf::from("/usr/lib/millpond").join(LIBRARY)];
     let library = os::var("ORT_DYLIB_PATH").map(PathBuf::from).or(packaged.into_iter().find(|path| path.exists()));
     let runtime = ort::init_from(library.unwrap_or(LIBRARY.into()));
-    runtime.context("ONNX Runtime is missing: set ORT_DYLIB_PATH to its library")?.with_telemetry(false).commit();
-    let session =
-        Session::builder()?.with_intra_threads(1).map_err(|error| anyhow!("{error}"))?.commit_from_memory(model)?;
+    let runtime = runtime.context("ONNX Runtime is missing: set ORT_DYLIB_PATH to its library")?;
+    let builder = Session::builder(&runtime.with_telemetry(false).build()?)?;
+    let session = builder.with_intra_threads(1).map_err(|error| anyhow!("{error}"))?.commit_from_memory(model)?;
     ensure!(session.inputs().len() == 1, "it has {} inputs instead of one", session.inputs().len());
     Ok(session)
 }

@@ -141,13 +141,12 @@ async fn tls_server(env: &Env) -> String {
         TlsAcceptor,
         rustls::{
             ServerConfig,
-            crypto::ring,
             pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         },
     };
     let pem = include_bytes!("tests/server.pem");
     let certificate = CertificateDer::from_pem_slice(pem).expect("a certificate");
-    let config = ServerConfig::builder_with_provider(std::sync::Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(crate::tls::provider())
         .with_safe_default_protocol_versions()
         .expect("ring knows them")
         .with_no_client_auth()

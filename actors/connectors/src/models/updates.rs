@@ -52,7 +52,7 @@ impl Updates<'_> {
 
     async fn report(&self, step: Option<FirmwareStep>, reason: String) -> Option<Offered> {
         let (node, device_type) = (&self.model.node, self.model.name.clone());
-        let firmware = Some(&node.services.firmware).filter(|_| self.model.settings.public_key.is_some())?;
+        let firmware = self.model.settings.public_key.is_some().then_some(&node.services.firmware)?;
         let device = format!("{}.{device_type}", node.settings.node);
         let report =
             FirmwareReport { device_type, version: self.version.clone(), step, reason, state: Default::default() };

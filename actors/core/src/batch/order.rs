@@ -59,7 +59,7 @@ fn in_order_of_arrival<'a>(batches: &'a [Batch], turns: &[Turn]) -> Vec<Row<'a>>
 fn swapped(batches: &[Batch], rows: &[Row<'_>]) -> Vec<bool> {
     let mut is_swapped = vec![false; batches.len()];
     // The time of each device's last row, and the batches of its rows with that time.
-    let mut last: FixedMap<&str, (Timestamp, smallvec::SmallVec<[usize; 4]>)> = FixedMap::default();
+    let mut last: FixedMap<&str, (Timestamp, smallvec::SmallVec<usize, 4>)> = FixedMap::default();
     let mut shared: FixedMap<(usize, usize), bool> = FixedMap::default();
     for &Row { batch, row, device } in rows {
         let time = batches[batch].times[row];

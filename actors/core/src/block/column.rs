@@ -185,8 +185,8 @@ fn decode_f64(body: &mut Reader<'_>, rows: usize, counts: &[u32], memory: &mut M
     let mut exceptions = None;
     let form = match body.u8()? {
         RAW => {
-            let bytes = body.take(rows * 8)?.chunks_exact(8);
-            return Some(bytes.map(|b| f64::from_le_bytes(std::array::from_fn(|i| b[i]))).collect());
+            let bytes = body.take(rows * 8)?.as_chunks().0;
+            return Some(bytes.iter().copied().map(f64::from_le_bytes).collect());
         }
         DECIMAL => {
             let exponent = body.u8().filter(|&exponent| exponent <= EXPONENT_MAX)?;

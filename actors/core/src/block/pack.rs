@@ -45,15 +45,15 @@ fn pack_lanes_u32(run: &[i64; RUN], base: i64, width: u32, out: &mut Vec<u8>) {
     let mut filled = 0u32;
     let mut words = [0u32; 4];
     let mut packed = [0u8; 16 * 32];
-    let mut chunks = packed.chunks_exact_mut(16);
+    let mut chunks = packed.as_chunks_mut::<16>().0.iter_mut();
     let mut flush = |words: [u32; 4]| {
         if let Some(chunk) = chunks.next() {
-            for (to, word) in chunk.chunks_exact_mut(4).zip(words) {
-                to.copy_from_slice(&word.to_le_bytes());
+            for (to, word) in chunk.as_chunks_mut().0.iter_mut().zip(words) {
+                *to = word.to_le_bytes();
             }
         }
     };
-    for four in run.chunks_exact(4) {
+    for four in run.as_chunks::<4>().0 {
         let numbers: [u32; 4] = std::array::from_fn(|lane| four[lane].wrapping_sub(base) as u32);
         words = std::array::from_fn(|lane| words[lane] | numbers[lane] << filled);
         filled += width;
@@ -70,7 +70,7 @@ fn pack_lanes_u32(run: &[i64; RUN], base: i64, width: u32, out: &mut Vec<u8>) {
 fn pack_lanes_u64(run: &[i64; RUN], base: i64, width: u32, out: &mut Vec<u8>) {
     let mut filled = 0u32;
     let mut words = [0u64; 2];
-    for two in run.chunks_exact(2) {
+    for two in run.as_chunks::<2>().0 {
         let numbers: [u64; 2] = std::array::from_fn(|lane| two[lane].wrapping_sub(base) as u64);
         words = std::array::from_fn(|lane| words[lane] | numbers[lane] << filled);
         filled += width;

@@ -48,10 +48,7 @@ impl<'de, V: Visitor<'de>> Expected for VisitorSlot<'de, V> {
 }
 
 fn put<T>(result: Result<T, Error>, slot: &mut Option<T>) -> Result<(), Error> {
-    match result {
-        Ok(value) => *slot = Some(value),
-        Err(error) => return Err(error),
-    }
+    *slot = Some(result?);
     Ok(())
 }
 

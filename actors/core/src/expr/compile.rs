@@ -168,11 +168,10 @@ impl Dialect<'_> {
         }
         let name = call.func_name.as_str();
         if ARITHMETIC.contains(&name) && call.args.len() == 2 {
-            for at in 0..2 {
-                if types == [Static::Int, Static::Other] && at == 0 || types == [Static::Other, Static::Int] && at == 1
-                {
-                    convert(&mut call.args[at], "double");
-                }
+            match types {
+                [Static::Int, Static::Other] => convert(&mut call.args[0], "double"),
+                [Static::Other, Static::Int] => convert(&mut call.args[1], "double"),
+                _ => {}
             }
             return Ok(if types == [Static::Int; 2] { Static::Int } else { Static::Other });
         }

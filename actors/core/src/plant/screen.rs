@@ -83,7 +83,7 @@ impl Screen {
         self.add_states(plant, place, OF_TIMELINE);
         self.alerts.insert(place.to_owned());
         for machine in plant.machines_of(place).filter(|_| !place.is_empty()) {
-            let range = Some(OF_CHART).filter(|_| machine.name == place);
+            let range = (machine.name == place).then_some(OF_CHART);
             machine.metrics.keys().for_each(|metric| self.add_series(&machine.name, metric, range));
             if range.is_some() && machine.metrics.is_empty() {
                 self.add_series(&machine.name, ALL, range);

@@ -108,7 +108,7 @@ impl Slot {
         if !holds {
             return self.end(value, worse);
         }
-        self.pending = Some(value).filter(|_| hold > Span::ZERO && self.stage != Stage::Firing);
+        self.pending = (hold > Span::ZERO && self.stage != Stage::Firing).then_some(value);
         match self.stage {
             Stage::Inactive => {
                 self.since = self.fresh(at);

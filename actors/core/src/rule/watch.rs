@@ -403,7 +403,7 @@ fn nothing_raises(levels: &Levels, column: &Column, run: &Run) -> bool {
     match &column.values {
         ColumnValues::F64(values) => !levels.raised_by_any(&values[run.rows()]),
         ColumnValues::I64(values) => {
-            let values: SmallVec<[f64; 64]> = values[run.rows()].iter().map(|v| *v as f64).collect();
+            let values: SmallVec<f64, 64> = values[run.rows()].iter().map(|v| *v as f64).collect();
             !levels.raised_by_any(&values)
         }
         ColumnValues::Bool(_) => false,

@@ -48,7 +48,7 @@ impl Digest {
             return self.discard();
         }
         let unit = unit_hash(run.unit);
-        let value_at = |row: usize| Some(run.value(row)).filter(|_| run.quality_of(row) != Quality::Bad);
+        let value_at = |row: usize| (run.quality_of(row) != Quality::Bad).then_some(run.value(row));
         let mut since = Timestamp::MIN;
         let mut repeats = Repeats::default();
         for row in 0..run.times.len() {

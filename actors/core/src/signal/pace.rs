@@ -20,7 +20,7 @@ pub(super) struct Rise {
 /// The first rises from a level on.
 #[derive(Default)]
 pub(super) struct Ahead {
-    pub rises: SmallVec<[Rise; SAMPLES]>,
+    pub rises: SmallVec<Rise, SAMPLES>,
     /// The first of them is the step that is judged.
     pub has_own: bool,
     /// The counter falls between them, so they may be the steps of a fault.

@@ -22,7 +22,6 @@ use tokio_rustls::{
     Accept, TlsAcceptor,
     rustls::{
         self, CertificateError, RootCertStore, ServerConfig,
-        crypto::ring,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         server::{ResolvesServerCert, WebPkiClientVerifier},
     },
@@ -164,7 +163,7 @@ fn read_files(disk: &dyn Disk, files: &Files, certifiers: &Certifiers, now: Arc<
         Err(source) => Err(TlsError::Unreadable { path: path.clone(), source }),
     };
     let Files { server, client_authorities } = files;
-    let provider = Arc::new(ring::default_provider());
+    let provider = millpond_client::tls::provider();
     let builder = ServerConfig::builder_with_details(provider.clone(), now).with_safe_default_protocol_versions()?;
     let trusted =
         client_authorities.iter().map(|path| certificates(path, &read(path)?)).next().unwrap_or(Ok(Vec::new()))?;

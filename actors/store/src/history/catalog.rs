@@ -205,7 +205,7 @@ impl Reader {
     }
 
     pub(super) fn index_row(&self, first: u64) -> Result<Option<IndexRow>, Fault> {
-        let row = self.begin()?.open_table(INDEX)?.get((Class::Raw as u8, first))?;
+        let row = self.begin()?.open_table(INDEX)?.get_owned((Class::Raw as u8, first))?;
         row.map(|row| IndexRow::decode(row.value())).transpose()
     }
 

@@ -10,7 +10,7 @@ use millpond_core::{
     ranges::RangeSet,
     record::{Class, Track},
 };
-use redb::WriteTransaction;
+use redb::{ReadableTable, WriteTransaction};
 
 use super::{
     Policy, Search, Urge,

@@ -18,6 +18,7 @@ use millpond_core::{
     time::{Span, Timestamp},
     value::Value,
 };
+use redb::ReadableTable;
 
 use super::{
     catalog::{Catalog, Segment},

@@ -13,7 +13,7 @@
 use std::{borrow::Cow, cell::RefCell, collections::VecDeque, ops::Range};
 
 use millpond_core::record::Class;
-use redb::{AccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, WriteTransaction};
+use redb::{OwnedAccessGuard, ReadOnlyTable, ReadTransaction, ReadableTable, WriteTransaction};
 
 use super::{
     catalog::{self, Segment},
@@ -129,7 +129,7 @@ pub(crate) fn joined(pieces: &impl ReadableTable<(u64, u32), &'static [u8]>, fir
     Ok(value)
 }
 
-type Guard = AccessGuard<'static, &'static [u8]>;
+type Guard = OwnedAccessGuard<&'static [u8]>;
 
 enum Place {
     Segment(ReadOnlyTable<(u64, u32), &'static [u8]>, u64),
@@ -157,15 +157,17 @@ pub(super) fn of_rollup(txn: &ReadTransaction, rollup: &Rollup) -> Result<Column
 impl Pieces {
     fn fetch(&self, number: u32) -> Result<(u32, Guard, usize), Fault> {
         let found = match &self.place {
-            Place::Segment(pieces, first) => pieces.get((*first, number))?.and_then(|row| {
+            Place::Segment(pieces, first) => pieces.get_owned((*first, number))?.and_then(|row| {
                 Piece::parse(row.value()).filter(|piece| (piece.segment.0, piece.number) == (*first, number))?;
                 Some((number, row, PIECE_HEADER))
             }),
-            Place::Rollup(entries, id) => entries.get(tiers::piece_key(*id, number).as_slice())?.and_then(|row| {
-                let Ok(Row::Small { crc, value }) = Row::decode(row.value()) else { return None };
-                let (start, is_sound) = (row.value().len() - value.len(), crc32fast::hash(value) == crc);
-                is_sound.then_some((number, row, start))
-            }),
+            Place::Rollup(entries, id) => {
+                entries.get_owned(tiers::piece_key(*id, number).as_slice())?.and_then(|row| {
+                    let Ok(Row::Small { crc, value }) = Row::decode(row.value()) else { return None };
+                    let (start, is_sound) = (row.value().len() - value.len(), crc32fast::hash(value) == crc);
+                    is_sound.then_some((number, row, start))
+                })
+            }
         };
         found.ok_or_else(|| Fault::corrupt(format!("piece {number} is missing or does not match its checksum")))
     }

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, ops::Range, sync::Arc};
 
 use millpond_core::{ids::Seq, record::Class};
+use redb::ReadableTable;
 
 use super::{catalog::Catalog, columns::overlaps};
 use crate::{Reader, fault::Fault, index::IndexRow, tables::INDEX};
@@ -77,9 +78,9 @@ impl Reader {
             return Ok(Box::new(within.map(|(key, row)| Ok((*key, Cow::Borrowed(row))))));
         }
         let table = self.begin()?.open_table(INDEX)?;
-        let before = table.range((RAW, 0)..=(RAW, first))?.next_back().transpose()?;
+        let before = table.range_owned((RAW, 0)..=(RAW, first))?.next_back().transpose()?;
         let start = before.map_or(first, |(key, _)| key.value().1);
-        let read = table.range((RAW, start)..=(RAW, last))?.map(move |entry| {
+        let read = table.range_owned((RAW, start)..=(RAW, last))?.map(move |entry| {
             let (key, row) = entry?;
             if IndexRow::times(row.value()).is_some_and(|own| !overlaps(own, &times)) {
                 return Ok(None);

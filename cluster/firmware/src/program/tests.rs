@@ -57,7 +57,7 @@ struct FailingDisk {
 
 impl FailingDisk {
     fn change(&self) -> io::Result<()> {
-        let left = self.changes_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let left = self.changes_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         left.map(drop).map_err(|_| io::ErrorKind::StorageFull.into())
     }
 }

@@ -6,7 +6,7 @@
 use std::{fmt, net::IpAddr, sync::Arc};
 
 use millpond_cluster::identity::{
-    self, files, pem,
+    files, pem,
     tls::{self, Certified, Holder, IssueError},
 };
 use millpond_core::time::{Span, Timestamp};
@@ -180,7 +180,7 @@ fn for_handshakes(certified: &Certified) -> Result<Arc<CertifiedKey>, IssueError
     let malformed = || IssueError::Failed("it is not in PEM format".to_owned());
     let certificate = pem::certificate(certified.certificate.as_bytes()).ok_or_else(malformed)?;
     let key = pem::private_key(certified.key.as_bytes()).ok_or_else(malformed)?;
-    let key = CertifiedKey::from_der(vec![certificate], key.into(), &identity::provider());
+    let key = CertifiedKey::from_der(vec![certificate], key.into(), &millpond_client::tls::provider());
     key.map(Arc::new).map_err(|error| IssueError::Failed(error.to_string()))
 }
 

@@ -98,7 +98,7 @@ fn is_as_sent(list: &List<'_>, sent: &BTreeMap<i64, &Published>, tag: &str, foun
         };
         let what = if is_same(sent, listed) {
             // Only the readings of the present are sent in the order of their times.
-            was_listed_as_sent = Some(sent).filter(|_| *ms >= 1000 * list.look.times.start);
+            was_listed_as_sent = (*ms >= 1000 * list.look.times.start).then_some(sent);
             continue;
         } else if !(sent.is_string() && listed.is_number()) {
             "readings are not as they were sent"

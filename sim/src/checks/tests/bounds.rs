@@ -83,8 +83,8 @@ fn a_node_that_refuses_says_so() {
         (0..2).for_each(|device| stage.sent(device, n).acked = second(250));
     }
     check(&said(&mut stage, HealthIsHonest), "`ready` while new events were refused: at 0:02:01");
-    for probe in 4..8 {
-        stage.evidence.witness.probes[probe].answer = Answer::Said { status: 503, body: String::new() };
+    for probe in &mut stage.evidence.witness.probes[4..8] {
+        probe.answer = Answer::Said { status: 503, body: String::new() };
     }
     assert_eq!(said(&mut stage, HealthIsHonest), [""; 0]);
 }

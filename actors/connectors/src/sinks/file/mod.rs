@@ -55,7 +55,7 @@ impl Sink for File {
         let append = move || {
             // Ends a line that was cut off by a crash, so that the next one starts on its own line.
             let at = device.len()?;
-            let mut last = [b'\n'];
+            let mut last = *b"\n";
             if at > 0 {
                 device.read(at - 1, &mut last)?;
             }

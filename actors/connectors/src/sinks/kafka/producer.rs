@@ -102,7 +102,7 @@ impl Sink for Kafka {
         while !pending.is_empty() && answers.not_before <= self.setup.env.now() {
             self.produce(&mut cluster, &mut pending, part, answers).await?;
         }
-        self.cluster = Some(cluster).filter(|_| self.failing_since.is_empty());
+        self.cluster = self.failing_since.is_empty().then_some(cluster);
         Ok(())
     }
 

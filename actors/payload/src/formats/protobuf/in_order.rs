@@ -86,7 +86,7 @@ impl Protobuf {
             row.end();
             return Ok(());
         }
-        let mut entries = SmallVec::<[_; 16]>::new();
+        let mut entries = SmallVec::<_, 16>::new();
         while let Some(range) = next()? {
             entries.push(self.entry(item, payload, range).ok_or(Leave)?);
         }

@@ -15,8 +15,8 @@ fn a_change_reaches_three_nodes_well_below_400_ms() {
         site.edit(0, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "hot", "celsius > 90"));
         assert_eq!(site.docs(0).text(Kind::Rules, "hot").as_deref(), Some("celsius > 90"));
         site.run(600);
-        for node in 1..3 {
-            let (at, kind, name) = site.machines[node].changed.last().expect("it heard").clone();
+        for machine in &site.machines[1..3] {
+            let (at, kind, name) = machine.changed.last().expect("it heard").clone();
             assert_eq!((kind, name.as_str()), (Kind::Rules, "hot"));
             assert!((at - start) / MS < 380, "{} ms, seed {seed}", (at - start) / MS);
         }
