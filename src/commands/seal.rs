@@ -68,7 +68,8 @@ pub fn seal(args: &Seal) -> Result<ExitCode> {
             *value = sealed::seal(value, &key, &mut random).ok_or("the public key is invalid")?.into();
         }
         Ok(())
-    })
+    })?;
+    Ok(exit::OK)
 }
 
 pub fn open(args: &Open) -> Result<ExitCode> {
@@ -109,7 +110,7 @@ fn find<'a>(document: &'a mut Value, is_chosen: &dyn Fn(&str, &Value) -> bool) -
     found
 }
 
-fn each_line(file: &Path, mut change: impl FnMut(&mut Value) -> Result<(), String>) -> Result<ExitCode> {
+fn each_line(file: &Path, mut change: impl FnMut(&mut Value) -> Result<(), String>) -> Result<()> {
     let (mut input, mut line) = (BufReader::new(input(file)?), Vec::new());
     for number in 1u64.. {
         line.clear();
@@ -124,5 +125,5 @@ fn each_line(file: &Path, mut change: impl FnMut(&mut Value) -> Result<(), Strin
             out(changed.map_err(|why| UserError::new(format!("line {number}: {why}")).failure(Failure::BadInput))?)?;
         }
     }
-    Ok(exit::OK)
+    Ok(())
 }

@@ -171,13 +171,13 @@ mod tests {
 
     #[test]
     fn a_new_value_is_not_stored_where_a_replacement_would_hide_it() {
-        let node = AtNode { replaced: vec![0..=5], ..AtNode::default() };
+        let node = AtNode { replaced: vec![RangeInclusive::new(0, 5)], ..AtNode::default() };
         assert_eq!(outcome(&[(5, 1.0), (6, 1.0)], &node), (vec![vec![0]], 1));
     }
 
     #[test]
     fn a_long_replacement_is_divided() {
-        let node = AtNode { replaced: vec![0..=20_000], ..AtNode::default() };
+        let node = AtNode { replaced: vec![RangeInclusive::new(0, 20_000)], ..AtNode::default() };
         let (replacements, _) = outcome(&Vec::from_iter((0..12_000).map(|time| (time, 1.0))), &node);
         assert_eq!(replacements.concat(), Vec::from_iter(0..12_000));
         assert!(replacements.iter().all(|rows| rows.len() <= OWN_VALUES_MAX));
