@@ -18,10 +18,11 @@ use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{Class, RecordKind},
 };
-use redb::{Database, ReadTransaction, ReadableTable};
+use redb::{ReadTransaction, ReadableTable};
 
 use crate::{
     bloom,
+    database::Database,
     device::{OpenDevice, Watch},
     entries,
     fault::Fault,

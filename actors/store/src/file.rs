@@ -18,11 +18,12 @@ use millpond_core::{
     record::{Class, DropRange, RecordKind},
 };
 use parking_lot::{Mutex, RwLock};
-use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableError, WriteTransaction};
+use redb::{Durability, ReadableDatabase, ReadableTable, TableError, WriteTransaction};
 
 use crate::{
     ReadError,
     commit::{Commit, CommitError, Shed},
+    database::Database,
     device::{Backend, OpenDevice, Watch, is_full},
     entries,
     fault::Fault,
@@ -727,11 +728,11 @@ pub(crate) fn open_database(
     let backend = Backend::attach(device, watch, options.min_free_bytes).map_err(Fault::io)?;
     let repaired = Arc::new(AtomicBool::new(false));
     let flag = repaired.clone();
-    let db = Database::builder()
+    let db = redb::Database::builder()
         .set_cache_size(options.cache_bytes)
         .set_repair_callback(move |_| flag.store(true, Ordering::Release))
         .create_with_backend(backend)?;
-    Ok((db, repaired.load(Ordering::Acquire)))
+    Ok((db.into(), repaired.load(Ordering::Acquire)))
 }
 
 /// Reads the rows of the table `store`; `None` when the file was never initialized. With a newer schema only the

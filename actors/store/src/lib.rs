@@ -32,6 +32,7 @@ mod backdated;
 pub mod backup;
 mod bloom;
 mod commit;
+mod database;
 mod device;
 mod entries;
 mod export;

@@ -18,10 +18,11 @@ use millpond_core::{
     ranges::RangeSet,
     record::{self, Class, DropRange, DropReason, Hlc, RecordKind},
 };
-use redb::{Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, WriteTransaction};
+use redb::{Durability, ReadTransaction, ReadableDatabase, ReadableTable, WriteTransaction};
 
 use crate::{
     Put, TIMELINE,
+    database::Database,
     device::{OpenDevice, Watch},
     entries,
     fault::Fault,

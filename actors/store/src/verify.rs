@@ -13,10 +13,11 @@ use millpond_core::{
     record::{Class, DropRange, RecordKind},
     time::Timestamp,
 };
-use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableError};
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableError};
 
 use crate::{
     Reader, Store,
+    database::Database,
     device::{OpenDevice, Watch},
     entries,
     fault::Fault,

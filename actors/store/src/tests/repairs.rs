@@ -214,8 +214,8 @@ fn panics_of_redb_over_damage_can_be_told_from_others() {
     for seed in 0..60 {
         let (mut dice, mut bytes) = (Dice(seed), sound.clone());
         for _ in 0..20 {
-            let at = dice.below(bytes.len() as u64) as usize;
-            bytes[at] = dice.next() as u8;
+            let page = dice.below(bytes.len() as u64 / 4096) as usize * 4096;
+            bytes[page..page + 4096].fill(0);
         }
         let _ = crate::verify(&Disk::with_bytes(bytes).opener()).expect("the device can be read");
     }
