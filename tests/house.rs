@@ -89,7 +89,7 @@ const PURE: [&str; 6] =
     ["millpond-core", "millpond-plant", "millpond-store", "millpond-mesh", "millpond-link", "millpond-broker"];
 
 fn cargo(args: &[&str]) -> String {
-    run(Command::new(env!("CARGO")).args(args).arg("--offline").current_dir(env!("CARGO_MANIFEST_DIR")))
+    run(Command::new(env!("CARGO")).args(args).arg("--locked").current_dir(env!("CARGO_MANIFEST_DIR")))
 }
 
 /// Our crates, as cargo describes them.

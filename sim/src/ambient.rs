@@ -19,7 +19,7 @@ const HARMLESS: [&str; 5] = [
     "end_processing_scheduled_tasks",
     "build_current_thread_runtime_components",
     "hyper::common::date",
-    "QuinnRuntime::new",
+    "QuinnRuntime>::new",
 ];
 
 thread_local! {
