@@ -1,6 +1,7 @@
 //! Tests from outside: the real program, real clients, real files, and the rules for the repository's structure.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests stand in the real world")]
 
+mod answers;
 mod audit;
 mod care;
 mod certificates;

@@ -70,19 +70,24 @@ impl Node {
         assert!(ended.success(), "the node ended with {ended}");
     }
 
-    /// GET as JSON.
-    pub fn get(&self, path: &str) -> Value {
+    /// The status and the body of a GET.
+    pub fn respond(&self, path: &str) -> (u16, String) {
         let mut response = agent().get(format!("http://{}{path}", self.http)).call().expect("an answer");
         let body = response.body_mut().with_config().limit(1 << 30).read_to_string().expect("a body");
-        assert_eq!(response.status(), 200, "GET {path}: {body}");
+        (response.status().as_u16(), body)
+    }
+
+    /// GET as JSON.
+    pub fn get(&self, path: &str) -> Value {
+        let (status, body) = self.respond(path);
+        assert_eq!(status, 200, "GET {path}: {body}");
         serde_json::from_str(&body).expect("JSON")
     }
 
     /// `None` unless the status is 200.
     pub fn try_get(&self, path: &str) -> Option<Value> {
-        let mut response = agent().get(format!("http://{}{path}", self.http)).call().expect("an answer");
-        let body = response.body_mut().read_to_string().expect("a body");
-        (response.status() == 200).then(|| serde_json::from_str(&body).expect("JSON"))
+        let (status, body) = self.respond(path);
+        (status == 200).then(|| serde_json::from_str(&body).expect("JSON"))
     }
 
     /// The sum of a metric over its labels; 0 when it was never counted.

@@ -37,7 +37,7 @@ pub(super) async fn query(
     headers: HeaderMap,
     Params(mut asked): Params<Parameters>,
 ) -> Result<Response, Problem> {
-    asked.scope = scope;
+    asked.scope = many::scope_of(&server, scope, asked.device_id.as_deref()).await?;
     let format = *asked.format.get_or_insert_with(|| Format::accepted(&headers));
     let (metrics, zone, meter) = (asked.metric_names()?, asked.zone()?, server.meter(&who)?);
     let mut plan = request::plan(&server, &asked, &uri, &zone, metrics.len(), meter.clone())?;

@@ -24,6 +24,10 @@ impl CloudApi for Cloud {
         self.context.settings.site(site).tenant
     }
 
+    async fn other_tenants_with(&self, device: &str) -> Result<Vec<String>, ApiError> {
+        crate::devices::other_tenants_with(&self.context, device).await
+    }
+
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         let (all, warnings) = self.ledgers(None).await?;
         let all =

@@ -20,7 +20,7 @@ use millpond_core::{
 };
 use millpond_env::Boxed;
 use millpond_query::{
-    self as query, ApiError, Json, MetricUnits, Query, WHOLE_EVENTS,
+    self as query, ApiError, DEFAULT_TENANT, Json, MetricUnits, Query, WHOLE_EVENTS,
     corrected::View,
     scope::{Directory, Scope},
     warnings::{Listed, Missing, Warning, Warnings},
@@ -75,10 +75,7 @@ impl Cloud {
     pub fn devices<'a>(&'a self, scope: &'a Scope) -> Boxed<'a, Result<Listed<Json>, ApiError>> {
         Box::pin(async move {
             let tenants = match scope {
-                Scope { tenant: None, site: None } => {
-                    let sites = self.context.known_sites()?.into_iter().chain(self.context.control.sites());
-                    sites.map(|site| self.context.settings.site(&site).tenant).collect()
-                }
+                Scope { tenant: None, site: None } => tenants(&self.context)?,
                 _ => BTreeSet::from([self.context.tenant_in(scope)]),
             };
             let mut rows = Vec::new();
@@ -142,6 +139,34 @@ impl Cloud {
         }
         Ok(units)
     }
+}
+
+fn tenants(cloud: &Context) -> Result<BTreeSet<String>, ApiError> {
+    let sites = cloud.known_sites()?.into_iter().chain(cloud.control.sites());
+    Ok(sites.map(|site| cloud.settings.site(&site).tenant).collect())
+}
+
+pub(crate) async fn other_tenants_with(cloud: &Arc<Context>, device: &str) -> Result<Vec<String>, ApiError> {
+    let all = tenants(cloud)?;
+    let mut found = Vec::new();
+    if all.iter().all(|tenant| tenant == DEFAULT_TENANT) {
+        return Ok(found);
+    }
+    for tenant in all {
+        // A device that only a damaged file of the archive shows is found when the request names its tenant.
+        let (devices, _) = match sites_by_device(cloud, &tenant, Some(&[device.to_owned()])).await {
+            Err(ApiError::Failed(_)) if tenant == DEFAULT_TENANT => return Ok(Vec::new()),
+            Err(ApiError::Failed(_)) => continue,
+            sighted => sighted?,
+        };
+        if devices.values().any(|sites| !sites.is_empty()) {
+            found.push(tenant);
+        }
+    }
+    if found.iter().any(|tenant| tenant == DEFAULT_TENANT) {
+        found.clear();
+    }
+    Ok(found)
 }
 
 /// Under this name, after corrections or as it was sent.

@@ -139,9 +139,8 @@ impl MeshApi {
                 Err(_) => _ = responded.remove(&link.peer()),
             }
         }
-        if home.is_some_and(|home| home != self.me.origin && !responded.contains(&home))
-            || known.is_none() && home.is_some()
-        {
+        // A node that was alone has recorded no homes, so only the replicas of its journal show its devices.
+        if known.is_none() || home.is_some_and(|home| home != self.me.origin && !responded.contains(&home)) {
             known = merged_lists(known.into_iter().chain(self.find_orphan(device).await?), 1).pop();
         }
         let name = device.to_owned();

@@ -28,6 +28,8 @@ const FEW: usize = 10;
 pub struct Devices {
     pub(super) types: DeviceTypes,
     pub(super) type_names: Vec<String>,
+    /// The types that other sites have declared, by the devices with their site.
+    pub(super) types_at_sites: BTreeMap<DeviceId, String>,
     pub(super) directory: Directory,
     /// Also devices without namesakes have the label `site`.
     pub(super) with_sites: bool,
@@ -61,12 +63,20 @@ impl Devices {
         let (directory, warnings) = asking.server.node.devices.directory(&asking.scope(None), None).await?;
         asking.warn(warnings);
         let type_names = types.iter().map(|of| of.name.clone()).collect();
-        Ok(Devices { types: DeviceTypes::new(&types), type_names, directory, with_sites })
+        let types_at_sites = types_at_sites(asking, &directory).await?;
+        Ok(Devices { types: DeviceTypes::new(&types), type_names, types_at_sites, directory, with_sites })
     }
 
-    /// The types of a site say nothing about the devices of another.
+    /// The types of a site say nothing about the devices of another. Those of a cloud come before those of its sites.
     pub fn type_of(&self, device: &DeviceId) -> Option<&str> {
-        self.types.of(&device.name).filter(|_| device.site.is_none() || self.directory.sites.contains_key(&device.name))
+        let has_own_types = device.site.is_none() || self.directory.sites.contains_key(&device.name);
+        let own = self.types.of(&device.name).filter(|_| has_own_types);
+        if own.is_some() || self.types_at_sites.is_empty() {
+            return own;
+        }
+        let parts =
+            if device.site.is_some() { vec![device.clone()] } else { self.directory.at_each_site(&device.name) };
+        parts.iter().find_map(|part| self.types_at_sites.get(part)).map(String::as_str)
     }
 
     /// Empty when the device has no such label.
@@ -83,7 +93,7 @@ impl Devices {
     /// All values of the label `type` or `site`.
     pub fn values_of(&self, label: &str) -> BTreeSet<String> {
         match label {
-            TYPE => self.type_names.iter().cloned().collect(),
+            TYPE => self.type_names.iter().chain(self.types_at_sites.values()).cloned().collect(),
             SITE => {
                 let devices = self.directory.sites.keys().flat_map(|name| self.directory.devices(name.clone()));
                 devices.map(|device| self.label(&device, SITE).into_owned()).collect()
@@ -145,6 +155,18 @@ impl Devices {
         }
         labels
     }
+}
+
+/// The types of the devices of a cloud's sites.
+async fn types_at_sites(asking: &Asking<'_>, directory: &Directory) -> Result<BTreeMap<DeviceId, String>, ApiError> {
+    let (queries, scope) = (&asking.server.node.queries, asking.scope(None));
+    if !queries.has_descriptions_of_sites() {
+        return Ok(BTreeMap::new());
+    }
+    let devices = Vec::from_iter(directory.sites.keys().flat_map(|name| directory.at_each_site(name)));
+    let descriptions = queries.descriptions(&scope, &devices).await?;
+    let typed = devices.into_iter().zip(descriptions);
+    Ok(typed.filter_map(|(device, description)| Some((device, description.device_type.clone()?))).collect())
 }
 
 /// The names to read, by the site that a query must name for them. A cloud reads several sites at once.

@@ -242,6 +242,7 @@ mod tests {
         let known = Devices {
             types: DeviceTypes::new(&[]),
             type_names: Vec::new(),
+            types_at_sites: Default::default(),
             directory: Default::default(),
             with_sites: false,
         };

@@ -3,7 +3,7 @@
 use millpond_api::devices::DeviceQuery;
 use millpond_core::{description::Grouping, schema::Pattern};
 use millpond_query::{
-    ApiError,
+    ApiError, DEFAULT_TENANT,
     read::{Devices, Plan, Wanted},
     scope::Scope,
     series::{By, Selection},
@@ -27,6 +27,31 @@ pub(super) async fn selected(
     let many = selection(server, &asked.scope, device, asked.device_type.clone(), by).await?;
     let named = many.map_or_else(|| Devices::One(device.unwrap_or_default().to_owned()), Devices::Many);
     Ok(within(named, server, who, asked)?.described(plan, &wanted, warnings).await?)
+}
+
+/// A login with all tenants need not name the one that has a device. The default tenant comes first.
+pub(super) async fn scope_of(server: &Server, scope: Scope, device: Option<&str>) -> Result<Scope, Problem> {
+    let (Scope { tenant: None, site: None }, Some(cloud), Some(device)) = (&scope, &server.node.cloud, device) else {
+        return Ok(scope);
+    };
+    let tenants = cloud.other_tenants_with(device).await?;
+    if tenants.is_empty() || has_own_events(server, device).await? {
+        return Ok(scope);
+    }
+    if let [first, second, ..] = &tenants[..] {
+        let why = format!("several tenants have `{device}`, such as {first} and {second}; add ?tenant={first}");
+        return Err(ApiError::Invalid(why).into());
+    }
+    Ok(Scope { tenant: tenants.into_iter().next(), site: None })
+}
+
+/// Whether a device has published to the cloud's own nodes. Their registry also has the devices of sites.
+async fn has_own_events(server: &Server, device: &str) -> Result<bool, Problem> {
+    let scope = Scope { tenant: Some(DEFAULT_TENANT.to_owned()), site: None };
+    let mut asked = DeviceQuery { scope, limit: 1, ..DeviceQuery::default() };
+    asked.only.among = Some([device.to_owned()].into());
+    let found = server.node.devices.devices(asked).await?.items;
+    Ok(found.iter().any(|device| device.0.contains_key("last_time") || device.0.contains_key("home")))
 }
 
 /// The node's own types and places are those of its site. In a cloud they also apply to the sites, if it has them.

@@ -177,6 +177,10 @@ impl CloudApi for MemorySite {
         if site == "forge" { "acme" } else { "default" }.to_owned()
     }
 
+    async fn other_tenants_with(&self, _: &str) -> Result<Vec<String>, ApiError> {
+        Ok(Vec::new())
+    }
+
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
         self.called(format!("sites of {tenant:?}"));
         Ok(Sites { warnings: Default::default(), sites: vec![] })
