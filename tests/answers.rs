@@ -30,9 +30,9 @@ fn send(node: &Node, device: &str, force: i64) {
 }
 
 /// The values of a query, or nothing if it fails.
-fn forces(node: &Node, parameters: &str) -> Vec<Value> {
+fn forces(node: &Node, parameters: &str) -> Vec<f64> {
     let response = node.try_get(&format!("/v1/query?metric=force&{parameters}")).unwrap_or_default();
-    response["points"].as_array().into_iter().flatten().map(|point| point[1].clone()).collect()
+    response["points"].as_array().into_iter().flatten().filter_map(|point| point[1].as_f64()).collect()
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_survivor_knows_the_devices_of_a_node_that_was_alone() {
         remove.args(["node", "remove", "north", "--force", "--url", &url, "--data"]).arg(joined.data());
         remove.output().expect("it runs").status.success().then_some(())
     });
-    assert_eq!(forces(&south, "device_id=press-1"), [10]);
+    assert_eq!(forces(&south, "device_id=press-1"), [10.0]);
     let value = south
         .wait_for("the values", |south| south.try_get("/v1/devices/press-1/values")?["values"][0]["value"].as_f64());
     assert_eq!(value, 10.0);
@@ -95,14 +95,14 @@ fn a_login_with_all_tenants_finds_the_device_of_one() {
     for (node, device, force) in [(&north, "saw", 1), (&anvil, "saw", 2), (&north, "door", 3), (&north, "press", 4)] {
         send(node, device, force);
     }
-    above.wait_for("the press", |above| (forces(above, "device_id=press") == [4]).then_some(()));
-    above.wait_for("the saw", |above| (forces(above, "device_id=saw&tenant=zenith") == [2]).then_some(()));
-    assert_eq!(forces(&above, "device_id=press&tenant=zenith"), [0; 0]);
+    above.wait_for("the press", |above| (forces(above, "device_id=press") == [4.0]).then_some(()));
+    above.wait_for("the saw", |above| (forces(above, "device_id=saw&tenant=zenith") == [2.0]).then_some(()));
+    assert_eq!(forces(&above, "device_id=press&tenant=zenith"), [0.0; 0]);
 
     above.wait_for("the refusal", |above| {
         let (status, body) = above.respond("/v1/query?device_id=saw&metric=force");
         (status == 400 && body.contains("add ?tenant=acme")).then_some(())
     });
     send(&above, "door", 5);
-    assert_eq!(forces(&above, "device_id=door"), [5]);
+    assert_eq!(forces(&above, "device_id=door"), [5.0]);
 }
