@@ -26,10 +26,10 @@ process.on('exit', () => {
   if (hasErrors()) process.exitCode = 1;
 });
 
-function note(line) {
+function note(line, cause = '') {
   if (unexpected.has(line) || expected.some((pattern) => pattern.test(line))) return;
   unexpected.add(line);
-  console.error(`unexpected error on the page: ${line}`);
+  console.error(`unexpected error on the page: ${line} ${cause}`.trimEnd());
 }
 
 /** Runs in the page. The console has no `alert`, so a call comes from a text that has become a script. */
@@ -69,7 +69,8 @@ export async function watch(context) {
   });
   context.on('requestfailed', (request) => {
     // A page cancels the requests that it no longer needs.
-    if (request.failure()?.errorText !== 'net::ERR_ABORTED') note(`failed ${nameOf(request)}`);
+    const cause = request.failure()?.errorText;
+    if (cause !== 'net::ERR_ABORTED') note(`failed ${nameOf(request)}`, cause);
   });
   await context.addInitScript(logShownErrors);
 }

@@ -146,25 +146,23 @@ fn tenants(cloud: &Context) -> Result<BTreeSet<String>, ApiError> {
     Ok(sites.map(|site| cloud.settings.site(&site).tenant).collect())
 }
 
+/// If the archive cannot tell which tenants exist or what the default one has, that one's answer warns of the archive.
 pub(crate) async fn other_tenants_with(cloud: &Arc<Context>, device: &str) -> Result<Vec<String>, ApiError> {
-    let all = tenants(cloud)?;
+    let names = [device.to_owned()];
+    let has_device = async |tenant: &str| {
+        let (devices, _) = sites_by_device(cloud, tenant, Some(&names)).await?;
+        Ok::<_, ApiError>(devices.values().any(|sites| !sites.is_empty()))
+    };
+    let mut others = tenants(cloud).unwrap_or_default();
+    others.remove(DEFAULT_TENANT);
     let mut found = Vec::new();
-    if all.iter().all(|tenant| tenant == DEFAULT_TENANT) {
+    if others.is_empty() || has_device(DEFAULT_TENANT).await.unwrap_or(true) {
         return Ok(found);
     }
-    for tenant in all {
-        // A device that only a damaged file of the archive shows is found when the request names its tenant.
-        let (devices, _) = match sites_by_device(cloud, &tenant, Some(&[device.to_owned()])).await {
-            Err(ApiError::Failed(_)) if tenant == DEFAULT_TENANT => return Ok(Vec::new()),
-            Err(ApiError::Failed(_)) => continue,
-            sighted => sighted?,
-        };
-        if devices.values().any(|sites| !sites.is_empty()) {
+    for tenant in others {
+        if has_device(&tenant).await? {
             found.push(tenant);
         }
-    }
-    if found.iter().any(|tenant| tenant == DEFAULT_TENANT) {
-        found.clear();
     }
     Ok(found)
 }
