@@ -163,7 +163,8 @@ fn an_error_on_a_page_fails_its_script() {
     let text = String::from_utf8_lossy(&output.stderr);
     let errors =
         BTreeSet::from_iter(text.lines().map(|line| line.trim_start_matches("unexpected error on the page: ")));
-    let expected = ["404 GET /missing", "failed GET /cut", "logged: A line", "shown: A box", "thrown: A bug"];
+    let expected =
+        ["404 GET /missing", "failed GET /cut net::ERR_FAILED", "logged: A line", "shown: A box", "thrown: A bug"];
     assert_eq!(errors, BTreeSet::from(expected));
     assert!(!output.status.success());
 }

@@ -781,7 +781,7 @@ export type FirmwareImage = {
   type: string;
   version: string;
 }
-export type FirmwarePhase = ('running' | 'rolled_back') | 'done';
+export type FirmwarePhase = 'running' | 'rolled_back' | 'done';
 export type FirmwarePolicy = {
   devices: string[];
   failures_max: number;
@@ -1230,7 +1230,8 @@ export type MetricDescription = {
   unit?: string;
 }
 export type MetricKind =
-  | ('measurement' | 'state')
+  | 'measurement'
+  | 'state'
   | 'counter'
   | 'lifetime_counter'
   | 'resetting_counter'
@@ -1251,7 +1252,7 @@ export type MetricLook = {
   type?: QuotedDigits;
   unit?: string;
 }
-export type Missing = ('events' | 'panes' | 'alerts') | 'devices' | 'device_state' | 'audit' | 'node_state';
+export type Missing = 'events' | 'panes' | 'alerts' | 'devices' | 'device_state' | 'audit' | 'node_state';
 export type MovedSite = {
   earlier_tenant: string;
   site: string;
@@ -1417,7 +1418,9 @@ export type Offered = {
   type?: string;
   version?: string;
 }
-export type OpenApi = {}
+export type OpenApi = {
+  [k: string]: unknown;
+}
 export type OrderEntry = {
   at: number | null;
   order: string;
@@ -1488,7 +1491,7 @@ export type PastEdit = {
   login: string;
   time: number;
 }
-export type PayloadFormat = ('json' | 'ndjson' | 'msgpack') | 'unknown' | 'block';
+export type PayloadFormat = 'json' | 'ndjson' | 'msgpack' | 'unknown' | 'block';
 export type PayloadGuess = {
   device: string;
   has_decimals?: boolean;
@@ -2080,7 +2083,7 @@ export type SinkRewind = {
 export type SinkSkip = {
   only_waiting_topics?: boolean;
 }
-export type SinkState = ('up' | 'down') | 'behind' | 'partial';
+export type SinkState = 'up' | 'down' | 'behind' | 'partial';
 export type Sinks = {
   sinks: Sink[];
   warnings?: Warnings;
@@ -2145,7 +2148,7 @@ export type SourceOffer = {
   notes: string[];
   rows: Json[][];
 }
-export type SourceState = ('connecting' | 'up' | 'down') | 'partial';
+export type SourceState = 'connecting' | 'up' | 'down' | 'partial';
 export type Sources = {
   sources: Source[];
   warnings?: Warnings;
