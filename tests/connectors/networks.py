@@ -58,13 +58,20 @@ class TwoPaths:
             run(*f"ip link set path{path} up".split())
 
 
+def without_ipv6(link: str) -> None:
+    """A link gets its IPv6 address seconds after it is up. Chromium takes that for a change of the network, and ends its requests."""
+    run("ip", "link", "set", link, "addrgenmode", "none")
+
+
 class Switch:
     """The network 10.0.0.0/24. The process is 10.0.0.99 in it, and each box has a namespace of its own."""
 
     def __init__(self) -> None:
         assert not run(*"ip link show up".split()).replace(run(*"ip link show lo up".split()), ""), __doc__
-        for command in ("link set lo up", "link add switch type bridge", "address add 10.0.0.99/24 dev switch", "link set switch up"):
+        for command in ("link set lo up", "link add switch type bridge", "address add 10.0.0.99/24 dev switch"):
             run("ip", *command.split())
+        without_ipv6("switch")
+        run(*"ip link set switch up".split())
         # Otherwise it changes with the ports.
         run(*"ip link set switch address 02:00:00:00:00:99".split())
         self.here = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
@@ -76,6 +83,7 @@ class Switch:
         self.boxes[box] = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
         assert libc.setns(self.here, CLONE_NEWNET) == 0
         run(*f"ip link add {box} type veth peer name eth0 netns /proc/{os.getpid()}/fd/{self.boxes[box]}".split())
+        without_ipv6(box)
         self.connect(box)
         address = f"10.0.0.{len(self.boxes)}"
         with self.at(box):
