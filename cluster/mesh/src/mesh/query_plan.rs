@@ -144,11 +144,6 @@ impl<R: RngExt> MeshCore<R> {
         gaps
     }
 
-    /// Whether this node knows a journal whose disk is lost, or whose node is removed.
-    pub fn knows_an_ended_journal(&self) -> bool {
-        self.replication.infos().any(|(_, info)| info.ended_ms.is_some())
-    }
-
     /// Whether every event that a node has acknowledged was on another one too.
     pub fn has_always_waited(&self, node: Origin) -> bool {
         self.copies.get(&node).or(self.copies.get(&self.me.origin)).is_some_and(|copies| *copies > 0)

@@ -147,29 +147,6 @@ impl Survey {
         all.into_iter().map(|(journal_id, ranges)| (journal_id, ranges.iter().collect())).collect()
     }
 
-    /// The nodes whose lost journals have left results without the events that these count, with the time of the last loss.
-    ///
-    /// Such events were not acknowledged, so a device sends them again. No node can compare the two, and panes count both.
-    pub fn uncompared(&self) -> BTreeMap<Origin, i64> {
-        let mut all = BTreeMap::new();
-        for store in self.stores().into_iter().filter(|store| self.writer(*store).is_none()) {
-            let coverages = || self.coverages(store).map(|(_, coverage)| coverage);
-            let Some(ended_ms) = coverages().filter_map(|of| of.info.as_ref()?.ended_ms).max() else { continue };
-            let mut known = RangeSet::default();
-            for coverage in coverages() {
-                let retired = coverage.info.as_ref().map_or(0, |info| info.kept.deleted_events());
-                known.insert(1, coverage.deleted.max(retired));
-                known.merge(&set(&coverage.events));
-                known.merge(&set(&coverage.eventless));
-            }
-            if !known.gaps(1, coverages().map(last_result).max().unwrap_or(0)).is_empty() {
-                let last_ms = all.entry(store.origin).or_insert(ended_ms);
-                *last_ms = ended_ms.max(*last_ms);
-            }
-        }
-        all
-    }
-
     fn stores(&self) -> BTreeSet<StoreId> {
         let own = self.responses.values().map(|holdings| holdings.journal_id);
         let others = self.responses.values().flat_map(|holdings| &holdings.journals).map(|of| of.journal_id);
@@ -313,12 +290,6 @@ fn in_order(mut reads: Vec<Read>) -> Vec<Read> {
     });
     let split: Vec<Read> = split.collect();
     if split.len() <= READS_MAX { split } else { reads }
-}
-
-/// The highest number that a result of a replica can have. Its ranges of results may end after its last record.
-fn last_result(coverage: &Coverage) -> u64 {
-    let covered = coverage.results.last().map_or(0, |(_, last)| *last);
-    coverage.times.iter().map(|(seq, _)| *seq).max().map_or(covered, |stored| stored.min(covered))
 }
 
 fn set(ranges: &[(u64, u64)]) -> RangeSet {

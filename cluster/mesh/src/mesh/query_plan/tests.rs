@@ -134,25 +134,6 @@ fn info(deleted: u64) -> JournalInfo {
 }
 
 #[test]
-fn results_of_a_lost_journal_are_uncompared_if_no_replica_has_the_events_before_them() {
-    let uncompared = |first: Coverage, second: Vec<Coverage>| {
-        let found = survey(1, [(1, vec![first]), (2, second)]).uncompared();
-        Vec::from_iter(found.into_iter().map(|(origin, ended_ms)| (origin.0[0], ended_ms)))
-    };
-    let times = vec![(9, 900), (12, 950)];
-    let ahead = Coverage { results: vec![(1, 12)], times, info: Some(info(0)), ..replica(&[(1, 9)], 12) };
-    assert_eq!(after_removal([(1, vec![ahead.clone()]), (2, vec![])]).1, [], "no acknowledged event is missing");
-    assert_eq!(uncompared(ahead.clone(), vec![]), [(3, 999)]);
-
-    assert_eq!(uncompared(ahead.clone(), vec![replica(&[(10, 12)], 12)]), []);
-    assert_eq!(uncompared(Coverage { eventless: vec![(10, 12)], ..ahead.clone() }, vec![]), []);
-    assert_eq!(uncompared(Coverage { times: vec![(9, 900)], ..ahead.clone() }, vec![]), []);
-    assert_eq!(uncompared(Coverage { events: vec![(4, 12)], deleted: 3, ..ahead.clone() }, vec![]), []);
-    let may_return = JournalInfo { ended_ms: None, ..info(0) };
-    assert_eq!(uncompared(Coverage { info: Some(may_return), ..ahead }, vec![]), []);
-}
-
-#[test]
 fn what_a_replica_at_capacity_has_deleted_is_a_gap_until_retention_would_have_deleted_it() {
     let newest = |info| Coverage { deleted: 3, times: vec![(4, 400)], info: Some(info), ..replica(&[(4, 9)], 9) };
     let gap = Cause::Deleted { before_ms: Some(400) };
