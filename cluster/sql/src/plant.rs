@@ -102,12 +102,12 @@ impl TableProvider for PlantTable {
     async fn scan(
         &self,
         _: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let all = self.schema();
-        let columns = projection.cloned().unwrap_or_else(|| (0..all.fields().len()).collect());
+        let columns = projection.map_or_else(|| (0..all.fields().len()).collect(), <[usize]>::to_vec);
         let schema = Arc::new(all.project(&columns)?);
         let bounds = Bounds::of(filters, self.time());
         let scope = Scope { tenant: Some(self.tenant.clone()), site: None };

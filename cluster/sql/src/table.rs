@@ -73,11 +73,11 @@ impl TableProvider for Readings {
     async fn scan(
         &self,
         _: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let columns = projection.cloned().unwrap_or_else(|| (0..SCHEMA.fields().len()).collect());
+        let columns = projection.map_or_else(|| (0..SCHEMA.fields().len()).collect(), <[usize]>::to_vec);
         let schema = Arc::new(SCHEMA.project(&columns)?);
         let mut bounds = Bounds::of(filters, "time");
         bounds.devices.take_if(|devices| devices.iter().any(|device| self.corrections.has_former_name(device)));
