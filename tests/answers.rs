@@ -92,7 +92,7 @@ fn a_login_with_all_tenants_finds_the_device_of_one() {
     for place in [&mill, &forge] {
         connect(std::slice::from_ref(place), &above, &cloud_data);
     }
-    for (node, device, force) in [(&north, "saw", 1), (&anvil, "saw", 2), (&north, "door", 3), (&north, "press", 4)] {
+    for (node, device, force) in [(&north, "saw", 1), (&anvil, "saw", 2), (&north, "oven", 3), (&north, "press", 4)] {
         send(node, device, force);
     }
     above.wait_for("the press", |above| (forces(above, "device_id=press") == [4.0]).then_some(()));
@@ -103,6 +103,6 @@ fn a_login_with_all_tenants_finds_the_device_of_one() {
         let (status, body) = above.respond("/v1/query?device_id=saw&metric=force");
         (status == 400 && body.contains("add ?tenant=acme")).then_some(())
     });
-    send(&above, "door", 5);
-    assert_eq!(forces(&above, "device_id=door"), [5.0]);
+    send(&above, "oven", 5);
+    assert_eq!(forces(&above, "device_id=oven"), [5.0]);
 }

@@ -159,12 +159,12 @@ impl Devices {
 
 /// The types of the devices of a cloud's sites.
 async fn types_at_sites(asking: &Asking<'_>, directory: &Directory) -> Result<BTreeMap<DeviceId, String>, ApiError> {
-    let (queries, scope) = (&asking.server.node.queries, asking.scope(None));
+    let queries = &asking.server.node.queries;
     if !queries.has_descriptions_of_sites() {
         return Ok(BTreeMap::new());
     }
     let devices = Vec::from_iter(directory.sites.keys().flat_map(|name| directory.at_each_site(name)));
-    let descriptions = queries.descriptions(&scope, &devices).await?;
+    let descriptions = queries.descriptions(&asking.scope(None), &devices).await?;
     let typed = devices.into_iter().zip(descriptions);
     Ok(typed.filter_map(|(device, description)| Some((device, description.device_type.clone()?))).collect())
 }
