@@ -55,6 +55,15 @@ impl Saved {
         newest.filter(|newest| (at..at.saturating_add(SAVED_EVERY)).contains(newest)).or(Some(at))
     }
 
+    /// Whether it differs enough from an earlier state to be stored in its place.
+    pub fn replaces(&self, earlier: &Saved) -> bool {
+        let differs = |a: Span, b: Span| a.0.abs_diff(b.0) >= SMALL.0 as u64;
+        self.unproven != earlier.unproven
+            || self.at.zip(earlier.at).is_none_or(|(now, before)| now.since(before) >= SAVED_EVERY)
+            || differs(self.wall_ahead, earlier.wall_ahead)
+            || differs(self.calendar_ahead, earlier.calendar_ahead)
+    }
+
     pub fn wall_at(&self, stamp: Timestamp) -> Timestamp {
         stamp.saturating_add(self.wall_ahead)
     }
@@ -189,22 +198,20 @@ impl AgeClock {
         !matches!(self.verdict, Verdict::Wrong(..)) && self.jumped_at.is_none_or(|at| self.last.0.since(at) >= span)
     }
 
-    /// The state to store with the next records, if it has changed.
-    pub fn to_save(&self) -> Option<Saved> {
+    /// The state from which a restart would continue now.
+    pub fn state(&self) -> Saved {
         let stamp = self.stamp();
-        let now = Saved {
+        Saved {
             unproven: self.unproven,
             wall_ahead: self.last.1.since(stamp),
             calendar_ahead: self.believed().since(stamp),
             at: Some(stamp),
-        };
-        let differs = |a: Span, b: Span| a.0.abs_diff(b.0) >= SMALL.0 as u64;
-        let saved = &self.saved;
-        let changed = now.unproven != saved.unproven
-            || saved.at.is_none_or(|at| stamp.since(at) >= SAVED_EVERY)
-            || differs(now.wall_ahead, saved.wall_ahead)
-            || differs(now.calendar_ahead, saved.calendar_ahead);
-        changed.then_some(now)
+        }
+    }
+
+    /// The state to store with the next records, if it has changed.
+    pub fn to_save(&self) -> Option<Saved> {
+        Some(self.state()).filter(|state| state.replaces(&self.saved))
     }
 
     /// Reports that the state is on disk.

@@ -10,6 +10,7 @@ use millpond_env::Env;
 use millpond_store::{Put, ReadError, Reader, Retention, RowKind, Rows, Usage};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::spare;
 use crate::monitoring::metrics::ClockMetrics;
 
 /// The clock state that a restart needs. Without it, the downtime is measured by the wall clock alone.
@@ -35,7 +36,8 @@ impl Ages {
     /// When the store cannot be read.
     pub(crate) fn resume(env: Env, reader: &Reader, metrics: ClockMetrics) -> Result<Ages, ReadError> {
         let (now, wall) = (env.now(), env.wall());
-        let saved = CLOCK.get(reader, b"")?;
+        // Replicas outlast a lost journal, and their records have the stamps of its clock.
+        let saved = CLOCK.get(reader, b"")?.or_else(|| spare::age_clock(env.disk.as_ref()));
         let datings = DATINGS.get(reader, b"")?.unwrap_or_default();
         let clock = match saved.unwrap_or_default().last_stamp(newest(&reader.stats()?)) {
             Some(last) => {
@@ -90,6 +92,10 @@ impl Ages {
             rule.max_age_ms = rule.max_age_ms.saturating_add(unproven);
         }
         retention
+    }
+
+    pub(super) fn state(&self) -> Saved {
+        self.read().state()
     }
 
     /// The state to store with the next commit, if it has changed. Call [`saved`](Self::saved) when it is on disk.

@@ -6,10 +6,12 @@
 //! | the epochs | records would pass for others with the same numbers |
 //! | the format level | a node without peers would fall back to the lowest one |
 //! | the tombstones of the site | erased events that remain in freed parts of the file would return |
+//! | the age clock | with a wall clock that is ahead, the records of replicas would be deleted as old |
 
 use std::{io, sync::Arc};
 
 use millpond_core::{
+    age,
     correction::{Entry, Row},
     epoch::Timeline,
     forgotten::{Forgotten, Tombstone},
@@ -37,12 +39,22 @@ struct Content {
     timeline: Option<Timeline>,
     level: Option<level::Saved>,
     tombstones: Vec<Tombstone>,
+    #[serde(default)]
+    age_clock: Option<age::Saved>,
+}
+
+/// What the file was last written from.
+struct Written {
+    timeline: Option<Timeline>,
+    level: Level,
+    forgotten: Arc<Forgotten>,
+    age_clock: age::Saved,
 }
 
 /// Keeps the file up to date.
 pub struct SpareFile {
     plane: DataPlaneHandle,
-    written: tokio::sync::Mutex<Option<(Option<Timeline>, Level, Arc<Forgotten>)>>,
+    written: tokio::sync::Mutex<Option<Written>>,
 }
 
 /// `None` if the file is missing or damaged. Blocks.
@@ -51,7 +63,7 @@ pub struct SpareFile {
 /// When the file cannot be read.
 pub fn read(disk: &dyn Disk) -> io::Result<Option<Spare>> {
     let Some(bytes) = disk.read(FILE)? else { return Ok(None) };
-    let Some(Content { origin, incarnation, boots, timeline, level, tombstones }) = Content::decode(&bytes) else {
+    let Some(Content { origin, incarnation, boots, timeline, level, tombstones, .. }) = Content::decode(&bytes) else {
         tracing::warn!("{FILE} is damaged too; repairing without it");
         return Ok(None);
     };
@@ -63,6 +75,21 @@ pub fn read(disk: &dyn Disk) -> io::Result<Option<Spare>> {
         rows.push(CORRECTIONS.put(&row.key(), &row));
     }
     Ok(Some(Spare { origin, incarnation, boots, rows }))
+}
+
+/// The state of the age clock, for a journal that has none. `None` without a readable file, as at the first start. Blocks.
+pub(super) fn age_clock(disk: &dyn Disk) -> Option<age::Saved> {
+    let bytes = disk.read(FILE).inspect_err(|error| tracing::warn!(%error, "{FILE} cannot be read")).ok()??;
+    Content::decode(&bytes)?.age_clock
+}
+
+impl Written {
+    fn replaces(&self, earlier: &Written) -> bool {
+        self.timeline != earlier.timeline
+            || self.level != earlier.level
+            || self.forgotten != earlier.forgotten
+            || self.age_clock.replaces(&earlier.age_clock)
+    }
 }
 
 impl Content {
@@ -93,19 +120,20 @@ impl SpareFile {
     /// Writes the file if its rows have changed. A full disk must not stop the node, so the next call retries.
     pub async fn update(&self) {
         let mut written = self.written.lock().await;
-        let DataPlaneHandle { env, reader, site, opened, .. } = &self.plane;
+        let DataPlaneHandle { env, reader, site, opened, ages, .. } = &self.plane;
         let forgotten = site.rows.corrections().own().forgotten().clone();
-        let now = (reader.timeline(), site.level(), forgotten);
-        if written.as_ref() == Some(&now) {
+        let now = Written { timeline: reader.timeline(), level: site.level(), forgotten, age_clock: ages.state() };
+        if written.as_ref().is_some_and(|written| !now.replaces(written)) {
             return;
         }
         let mut content = Content {
             origin: opened.origin,
             incarnation: opened.incarnation,
             boots: opened.boots,
-            timeline: now.0.clone(),
+            timeline: now.timeline.clone(),
             level: None,
-            tombstones: now.2.iter().cloned().collect(),
+            tombstones: now.forgotten.iter().cloned().collect(),
+            age_clock: Some(now.age_clock),
         };
         let reader = reader.clone();
         let disk = env.disk.clone();

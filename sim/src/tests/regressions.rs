@@ -327,6 +327,12 @@ fn a_wrong_clock_changes_no_answer_in_silence() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn a_node_that_loses_its_journal_beside_a_wrong_clock_keeps_its_replicas() {
+    check(include_str!("../../regressions/repair_beside_a_wrong_clock.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn namesakes_stay_apart_at_other_sites_and_in_the_cloud() {
     for scenario in [
         include_str!("../../regressions/namesakes_are_one.toml"),
