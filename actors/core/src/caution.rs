@@ -18,16 +18,20 @@ pub struct Cautions {
     /// accepted before this time, in epoch milliseconds. Only other sites are told, because its own finds that in a survey.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread_before: Option<i64>,
+    /// A journal of the node was lost at this time, and its panes may count events that a device has resent to another node.
+    /// This too is found in a survey.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uncompared_before: Option<i64>,
 }
 
 impl Cautions {
     pub fn new(datings: &Datings, losses: &Losses) -> Cautions {
         let clones = losses.open().filter(|entry| entry.cause.what == LossKind::Clones);
         let cloned = clones.map(|entry| entry.cause.whose.clone()).collect();
-        Cautions { misdated: datings.doubted(), cloned, unread_before: None }
+        Cautions { misdated: datings.doubted(), cloned, ..Cautions::default() }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.misdated.is_empty() && self.cloned.is_empty() && self.unread_before.is_none()
+        *self == Cautions::default()
     }
 }

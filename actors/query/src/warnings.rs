@@ -93,15 +93,19 @@ impl Warning {
             Warning::new(cloned.clone(), missing, message)
         };
         let reaches = |before: &i64| times[0] <= Timestamp::from_millis(*before).saturating_add(AHEAD_MAX);
-        let of_unread = cautions.unread_before.filter(|_| missing == Missing::Panes).filter(reaches).map(|before| {
-            let when = Timestamp::from_millis(before);
-            let message =
-                format!("results of {node} from before {when} may be missing: its site cannot read all its records");
-            Warning { before: Some(before), ..Warning::new(node.to_owned(), missing, message) }
-        });
+        let of_panes = |before: Option<i64>, fault: &str| {
+            let before = before.filter(|before| missing == Missing::Panes && reaches(before))?;
+            let message = format!("results of {node} from before {} {fault}", Timestamp::from_millis(before));
+            Some(Warning { before: Some(before), ..Warning::new(node.to_owned(), missing, message) })
+        };
+        let unread = of_panes(cautions.unread_before, "may be missing: its site cannot read all its records");
+        let uncompared = of_panes(
+            cautions.uncompared_before,
+            "may count resent events twice: it was lost before they were compared",
+        );
         let misdated =
             cautions.misdated.iter().rev().filter(|period| period.first <= times[1] && times[0] <= period.last);
-        cautions.cloned.iter().map(of_clone).chain(of_unread).chain(misdated.map(of_clock)).collect()
+        cautions.cloned.iter().map(of_clone).chain(unread).chain(uncompared).chain(misdated.map(of_clock)).collect()
     }
 
     /// Whether its time overlaps that of a response.

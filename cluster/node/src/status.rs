@@ -89,7 +89,7 @@ impl Status {
     }
 
     async fn warnings_for_cloud(&self, name: &str) -> Result<Warnings, ApiError> {
-        let mut warnings = self.configuration.mesh.warnings_of_restores().await?;
+        let mut warnings = self.configuration.mesh.warnings_of_recoveries().await?;
         let cautions =
             Warning::of_cautions(name, &self.plane.env.cautions(), Missing::Events, [Timestamp::MIN, Timestamp::MAX]);
         warnings.add(cautions.into_iter().take(CAUTIONS_REPORTED));

@@ -72,15 +72,15 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
 }
 
 impl MeshApi {
-    /// What restores have done to the records that a cloud gets from this node.
+    /// What restores and lost disks have done to the records that a cloud gets from this node.
     ///
     /// # Errors
     /// When the mesh has stopped.
-    pub async fn warnings_of_restores(&self) -> Result<Warnings, ApiError> {
+    pub async fn warnings_of_recoveries(&self) -> Result<Warnings, ApiError> {
         let mut warnings = Warnings::default();
-        if self.read(|mesh| mesh.core.keeps_recalled()).await? {
+        if self.read(|mesh| mesh.core.keeps_recalled() || mesh.core.knows_an_ended_journal()).await? {
             let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
-            warnings.add(self.read(move |mesh| mesh.warnings_of_branches(&survey)).await?);
+            warnings.add(self.read(move |mesh| mesh.warnings_for_cloud(&survey)).await?);
         }
         Ok(warnings)
     }
@@ -233,6 +233,17 @@ impl Mesh {
         });
     }
 
+    fn warnings_for_cloud(&self, survey: &Survey) -> Warnings {
+        let mut warnings =
+            if self.core.keeps_recalled() { self.warnings_of_branches(survey) } else { Warnings::default() };
+        for (node, before) in self.core.uncompared(survey) {
+            let cautions = Cautions { uncompared_before: Some(before), ..Cautions::default() };
+            let times = [Timestamp::MIN, Timestamp::MAX];
+            warnings.add(Warning::of_cautions(&self.name_of(node), &cautions, Missing::Panes, times));
+        }
+        warnings
+    }
+
     /// A cloud may have the events of a branch that the site lacks. But only the site can add them to panes.
     fn warnings_of_branches(&self, survey: &Survey) -> Warnings {
         let of_gap = |gap: Gap| {
@@ -248,8 +259,7 @@ impl Mesh {
 
     fn cautions_for_other_sites(&self, survey: Survey) -> BTreeMap<String, Cautions> {
         let gaps = self.core.plan_query(&survey).gaps;
-        let cautious = survey.responses.into_iter().filter(|(_, of)| !of.cautions.is_empty());
-        let mut all = BTreeMap::from_iter(cautious.map(|(node, of)| (self.core.name_of(node), of.cautions)));
+        let mut all = self.cautions_by_node(&survey);
         let me = self.context.me.origin;
         // A repair leaves the older part of the journal as a replica.
         let has_own_replica = self.replicas.readers().any(|(journal_id, _)| journal_id.origin == me);
@@ -270,10 +280,26 @@ impl Mesh {
     }
 
     pub(super) fn cautions(&self, survey: &Survey, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
+        let all = self.cautions_by_node(survey);
+        all.iter().flat_map(|(node, cautions)| Warning::of_cautions(node, cautions, missing, times)).collect()
+    }
+
+    fn cautions_by_node(&self, survey: &Survey) -> BTreeMap<String, Cautions> {
         let cautious = survey.responses.iter().filter(|(_, of)| !of.cautions.is_empty());
-        cautious
-            .flat_map(|(node, of)| Warning::of_cautions(&self.core.name_of(*node), &of.cautions, missing, times))
-            .collect()
+        let mut all = BTreeMap::from_iter(cautious.map(|(node, of)| (self.core.name_of(*node), of.cautions.clone())));
+        for (node, before) in self.core.uncompared(survey) {
+            let cautions = all.entry(self.name_of(node)).or_default();
+            cautions.uncompared_before = cautions.uncompared_before.max(Some(before));
+        }
+        all
+    }
+
+    /// A node that has joined after another one was removed has its name only from the authority's list.
+    fn name_of(&self, origin: Origin) -> String {
+        match self.credentials.authority.known.members.get(&origin) {
+            Some(member) if self.core.name_of(origin) == origin.short() => member.node.clone(),
+            _ => self.core.name_of(origin),
+        }
     }
 
     /// Whether a gap may have events from `start` on. An event may be of any time before it was accepted.
@@ -288,12 +314,7 @@ impl Mesh {
     pub(super) fn warnings(&self, gaps: &[Gap], missing: Missing, start: Timestamp) -> Warnings {
         let is_wanted = |gap: &&Gap| missing == Missing::Events || !matches!(gap.cause, Cause::Deleted { .. });
         let gaps = gaps.iter().filter(is_wanted).filter(|gap| self.reaches(gap, start));
-        // A node that has joined after another one was removed has its name only from the authority's list.
-        let name_of = |origin: Origin| match self.credentials.authority.known.members.get(&origin) {
-            Some(member) if self.core.name_of(origin) == origin.short() => member.node.clone(),
-            _ => self.core.name_of(origin),
-        };
-        gaps.map(|gap| warning(name_of(gap.store.origin), missing, gap.cause)).collect()
+        gaps.map(|gap| warning(self.name_of(gap.store.origin), missing, gap.cause)).collect()
     }
 }
 

@@ -89,15 +89,12 @@ fn do_no_harm(folder: &str) {
     }
 }
 
-/// With seed 2, the reading is sent again, and the pane counts it twice. That is an open fault: no node has the first
-/// copy any more, and no answer warns that the end of its journal is unknown.
+/// A pane stays as it was published, although no node has the events that it counts. With seed 2, a reading is sent again and
+/// counts twice there, so the site and the cloud must warn.
 #[test]
 #[ignore = "slow: a long simulation"]
-fn a_pane_is_not_blamed_for_a_reading_that_was_lost_with_both_disks() {
-    for (path, trace) in traces_in("regressions/lost_disks") {
-        let report = replay(&trace, trace.seed);
-        assert!(report.kept(), "{}: {:#?}", path.display(), report.broken);
-    }
+fn a_pane_that_outlasts_both_disks_is_right_or_warns() {
+    do_no_harm("lost_disks");
 }
 
 #[test]

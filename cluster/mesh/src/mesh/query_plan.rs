@@ -22,6 +22,7 @@
 mod survey;
 #[cfg(test)]
 mod tests;
+mod uncompared;
 
 use std::collections::BTreeSet;
 

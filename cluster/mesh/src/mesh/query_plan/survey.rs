@@ -13,7 +13,7 @@ use millpond_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Holdings, StoreId};
+use super::{Holdings, StoreId, uncompared::EndedStore};
 use crate::replication::{Coverage, JournalId, history::JournalInfo};
 
 /// Maximum number of reads into which those of a store are split. Each takes the memory of a page.
@@ -145,6 +145,13 @@ impl Survey {
             }
         }
         all.into_iter().map(|(journal_id, ranges)| (journal_id, ranges.iter().collect())).collect()
+    }
+
+    /// What the responding nodes have of each store that has ended.
+    pub(super) fn ended(&self) -> Vec<EndedStore> {
+        let without_writer = self.stores().into_iter().filter(|store| self.writer(*store).is_none());
+        let coverages = |store| Vec::from_iter(self.coverages(store).map(|(_, coverage)| coverage));
+        without_writer.filter_map(|store| EndedStore::of(store.origin, &coverages(store))).collect()
     }
 
     fn stores(&self) -> BTreeSet<StoreId> {
@@ -292,6 +299,6 @@ fn in_order(mut reads: Vec<Read>) -> Vec<Read> {
     if split.len() <= READS_MAX { split } else { reads }
 }
 
-fn set(ranges: &[(u64, u64)]) -> RangeSet {
+pub(super) fn set(ranges: &[(u64, u64)]) -> RangeSet {
     ranges.iter().copied().collect()
 }

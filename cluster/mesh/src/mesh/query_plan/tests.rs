@@ -134,6 +134,48 @@ fn info(deleted: u64) -> JournalInfo {
 }
 
 #[test]
+fn results_of_a_lost_journal_are_uncompared_if_no_replica_has_the_events_before_them() {
+    let uncompared = |first: Coverage, second: Vec<Coverage>| {
+        let found = survey(1, [(1, vec![first]), (2, second)]).uncompared(|_| false);
+        Vec::from_iter(found.into_iter().map(|(origin, ended_ms)| (origin.0[0], ended_ms)))
+    };
+    let times = vec![(9, 900), (12, 950)];
+    let ahead = Coverage { results: vec![(1, 12)], times, info: Some(info(0)), ..replica(&[(1, 9)], 12) };
+    assert_eq!(after_removal([(1, vec![ahead.clone()]), (2, vec![])]).1, [], "no acknowledged event is missing");
+    assert_eq!(uncompared(ahead.clone(), vec![]), [(3, 999)]);
+
+    assert_eq!(uncompared(ahead.clone(), vec![replica(&[(10, 12)], 12)]), []);
+    assert_eq!(uncompared(Coverage { eventless: vec![(10, 12)], ..ahead.clone() }, vec![]), []);
+    assert_eq!(uncompared(Coverage { times: vec![(9, 900)], ..ahead.clone() }, vec![]), []);
+    assert_eq!(uncompared(Coverage { events: vec![(4, 12)], deleted: 3, ..ahead.clone() }, vec![]), []);
+    let may_return = JournalInfo { ended_ms: None, ..info(0) };
+    assert_eq!(uncompared(Coverage { info: Some(may_return), ..ahead }, vec![]), []);
+}
+
+#[test]
+fn results_of_a_lost_journal_are_uncompared_if_a_peer_was_lost_while_it_was_away() {
+    let uncompared = |peer_last_ms: i64| {
+        let info = Some(JournalInfo { ended_ms: Some(9000), ..info(0) });
+        let first = Coverage { times: vec![(9, 1000)], info, ..replica(&[(1, 9)], 9) };
+        let journal_id = JournalId { origin: Origin([4; 16]), ..first.journal_id };
+        let peer = Coverage { journal_id, times: vec![(9, peer_last_ms)], ..first.clone() };
+        let found = survey(1, [(1, vec![first, peer]), (2, vec![])]).uncompared(|_| false);
+        Vec::from_iter(found.into_keys().map(|origin| origin.0[0]))
+    };
+    assert_eq!(uncompared(5000), [3]);
+    assert_eq!(uncompared(1200), [0; 0], "both were lost at once, before any failover");
+    assert_eq!(uncompared(20_000), [0; 0], "the first node was back, and its events were copied again");
+}
+
+#[test]
+fn results_of_a_lost_journal_are_uncompared_if_its_events_were_excluded_afterwards() {
+    let whole = Coverage { info: Some(info(0)), ..replica(&[(1, 9)], 9) };
+    let survey = survey(1, [(1, vec![whole]), (2, vec![])]);
+    assert_eq!(survey.uncompared(|_| false).len(), 0);
+    assert_eq!(survey.uncompared(|origin| origin.0[0] == 3).len(), 1);
+}
+
+#[test]
 fn what_a_replica_at_capacity_has_deleted_is_a_gap_until_retention_would_have_deleted_it() {
     let newest = |info| Coverage { deleted: 3, times: vec![(4, 400)], info: Some(info), ..replica(&[(4, 9)], 9) };
     let gap = Cause::Deleted { before_ms: Some(400) };
