@@ -61,11 +61,23 @@ pub enum Response {
     },
     /// [`Find`] has found nothing, so the question was not asked.
     NothingFound,
+    /// The client could not connect, so the node has not got the request.
+    Unreached(String),
     /// The node may or may not have got the request.
     None(String),
 }
 
 impl Question {
+    pub fn new(method: &str, path: &str, body: Option<Value>) -> Question {
+        Question { send: format!("{method} {path}"), body, find: None }
+    }
+
+    /// The device that its path names.
+    pub fn device(&self) -> Option<&str> {
+        let (_, path) = self.method_and_path()?;
+        path.strip_prefix("/v1/devices/")?.split(['/', '?']).next()
+    }
+
     /// `None` unless it begins with a method and a `/`.
     pub fn method_and_path(&self) -> Option<(&'static str, &str)> {
         let (method, path) = self.send.split_once(' ')?;
@@ -182,6 +194,7 @@ impl From<Result<Value, HttpError>> for Response {
         match result {
             Ok(value) => Response::Given(value),
             Err(HttpError::Refused { status, problem }) => Response::Refused { status: status.as_u16(), problem },
+            Err(error @ HttpError::Connect { .. }) => Response::Unreached(error.to_string()),
             Err(error) => Response::None(error.to_string()),
         }
     }
@@ -193,7 +206,7 @@ impl std::fmt::Display for Response {
             Response::Given(value) => f.write_str(&shortened(value)),
             Response::Refused { status, problem } => write!(f, "{status} {}", shortened(problem)),
             Response::NothingFound => f.write_str("nothing to ask about"),
-            Response::None(why) => write!(f, "no answer ({why})"),
+            Response::Unreached(why) | Response::None(why) => write!(f, "no answer ({why})"),
         }
     }
 }

@@ -219,7 +219,9 @@ fn check_node(node: &NodeEvidence, evidence: &Evidence, found: &mut JournalCount
             (Promise::StatusIsTrue, _) => status_is_true::check(&node.name, evidence, &mut said),
             (Promise::ClocksAreJudged, _) => clocks_are_judged::check(node, evidence, &mut said),
             (_, Err(_)) => {}
-            (Promise::LossesAreTold, Ok((journal, _))) => losses_are_told::check(node, journal, &mut said),
+            (Promise::LossesAreTold, Ok((journal, _))) => {
+                losses_are_told::check(node, journal, &evidence.scenario, &mut said)
+            }
             (Promise::PollsContinue, Ok((journal, _))) => {
                 connectors::polls_continue(node, journal, evidence, &mut said)
             }

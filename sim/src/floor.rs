@@ -15,6 +15,7 @@ mod line;
 mod mqtt_client;
 mod office;
 mod operator;
+mod pane_reader;
 pub mod plant;
 mod presence;
 mod probe;
@@ -142,6 +143,7 @@ enum Item {
 impl Floor {
     /// Starts all tasks of the floor. `addresses` has an entry for each node.
     pub fn start(&self, env: &Env, scenario: &Scenario, addresses: &BTreeMap<String, NodeAddresses>, seed: u64) {
+        self.with_witness(|witness| witness.oracle.is_wanted = scenario.has_oracle());
         for fleet in &scenario.fleets {
             let to: Vec<NodeAddresses> = [&fleet.node]
                 .into_iter()
@@ -281,7 +283,7 @@ impl Floor {
         for (node, addresses) in addresses {
             env.spawn(probe::ask(env.clone(), self.clone(), node.clone(), addresses.clone(), scenario.watch));
         }
-        clerk::start(env, self, scenario, addresses);
+        clerk::start(env, self, scenario, addresses, seed);
     }
 
     fn start_fleet(&self, env: &Env, scenario: &Scenario, spec: &FleetSpec, addresses: &[NodeAddresses], seed: u64) {
@@ -295,7 +297,6 @@ impl Floor {
                 addresses: addresses.to_vec(),
                 number,
                 queue: queue.clone(),
-                tells_oracle: scenario.oracle,
             };
             env.spawn(line.run());
         }

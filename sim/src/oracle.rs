@@ -1,11 +1,13 @@
 //! The oracle: one node that never fails, and gets what a site has acknowledged, at the time of the acknowledgement.
 //!
-//! It needs no model of any feature. Every place is asked the [`questions`] about each site, and so is that node, in a
-//! run of its own. The answers are [compared](comparison). A difference that is [`known`] does not fail the run.
+//! The oracle needs no model of any feature. Every place is asked the [`questions`] about each site, and so is that node,
+//! in a run of its own. The answers are [compared](comparison). Where the [`input`] of an answer is not known, no node can
+//! get the same, and the places are compared with each other. A difference that is [`known`] does not fail the run.
 
 pub mod comparison;
 #[cfg(test)]
 mod coverage;
+pub mod input;
 pub mod known;
 pub mod questions;
 
@@ -19,11 +21,68 @@ use crate::{
 /// What clients have noted for the oracle.
 #[derive(Debug, Default)]
 pub struct Notes {
+    /// The scenario has the oracle. Otherwise no input is noted, because a long run has too much.
+    pub is_wanted: bool,
     /// In the order of time.
     pub taken: Vec<Taken>,
-    /// The nodes that may or may not have carried out a request, because their response did not arrive.
-    pub uncertain: Vec<String>,
+    pub uncertain: Vec<Uncertain>,
     pub answers: Vec<Answer>,
+}
+
+/// A request that a node may or may not have carried out, or that the unfailing node could not repeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Uncertain {
+    pub node: String,
+    /// The only device that it changes.
+    pub device: Option<String>,
+}
+
+/// What a response says about the effect of its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Taken,
+    Refused,
+    Unknown,
+}
+
+impl Effect {
+    pub fn of(response: &Response) -> Effect {
+        match response {
+            // Status 422 says that events are stored as dead letters.
+            Response::Given(_) | Response::Refused { status: 422, .. } => Effect::Taken,
+            Response::None(_) | Response::Refused { status: 500.., .. } => Effect::Unknown,
+            Response::Refused { .. } | Response::NothingFound | Response::Unreached(_) => Effect::Refused,
+        }
+    }
+}
+
+impl Notes {
+    pub fn note_taken(&mut self, at: Instant, node: &str, input: Input) {
+        if self.is_wanted {
+            self.taken.push(Taken { at, node: node.to_owned(), input });
+        }
+    }
+
+    pub fn note_request(
+        &mut self,
+        at: Instant,
+        node: &str,
+        request: Question,
+        keep: Option<Keep>,
+        response: &Response,
+    ) {
+        match Effect::of(response) {
+            Effect::Taken => self.note_taken(at, node, Input::Request(request, keep)),
+            Effect::Unknown => self.note_uncertain(node, &request),
+            Effect::Refused => {}
+        }
+    }
+
+    pub fn note_uncertain(&mut self, node: &str, request: &Question) {
+        // A rename also changes the device that has the new name.
+        let device = request.device().filter(|_| !request.route().ends_with("/rename"));
+        self.uncertain.push(Uncertain { node: node.to_owned(), device: device.map(str::to_owned) });
+    }
 }
 
 /// An input that a node has acknowledged.

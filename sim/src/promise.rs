@@ -224,7 +224,7 @@ impl Promise {
                  and then its end under one id each; a device that keeps sending raises no silence; each accepted \
                  command reaches its device, but not after its answer was acknowledged, and all nodes know that answer; \
                  a device that moves to a node which reaches fewer than half of the site may get a second alert, or a \
-                 command again. With `oracle`, every reading route answers at each node, other site and cloud as that \
+                 command again. With the oracle, every reading route answers at each node, other site and cloud as that \
                  one node does, or warns"
             }
             Promise::StatusIsTrue => {

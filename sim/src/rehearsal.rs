@@ -247,6 +247,9 @@ impl Rehearsal {
         }
         let (floor, scenario, seed) = (self.floor.clone(), self.plan.scenario.clone(), self.seed);
         self.world.enter(self.floor_host, || floor.start(&floor_env, &scenario, &addresses, seed));
+        if self.injections.iter().any(|injection| injection.fault.loses_disk()) {
+            self.world.enter(self.floor_host, || floor.read_panes(&floor_env, &scenario, &addresses));
+        }
         for at in 0..self.injections.len() {
             let at_ns = self.injections[at].at_ns;
             if let Fault::Wipe { before: Some(before), .. } = &self.injections[at].fault {

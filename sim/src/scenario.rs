@@ -111,7 +111,7 @@ pub struct Scenario {
     pub requests: Vec<RequestSpec>,
     #[serde(rename = "assert", default, skip_serializing_if = "Vec::is_empty")]
     pub assertions: Vec<AssertSpec>,
-    /// `like_one_node` also compares all answers with those of the [oracle](crate::oracle). Default: false.
+    /// `like_one_node` also compares all answers with those of the [oracle](crate::oracle). Default: only with plants.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oracle: bool,
     /// Set in the run of the oracle's unfailing node.
@@ -681,12 +681,6 @@ impl Scenario {
                 return wrong(format!("assert[{at}]"), message);
             }
         }
-        let commands = self.fleets.iter().any(|fleet| fleet.commands_every.or(fleet.instructions_every).is_some());
-        let clients = self.plants.len() + self.operators.len() + self.rollouts.len() + self.firmware.len();
-        if self.oracle && (commands || clients > 0 || self.update.is_some() || self.leap.is_some()) {
-            let message = "it knows only the input of fleets without commands, and of requests; and it cannot `leap`";
-            return wrong("oracle".to_owned(), message.to_owned());
-        }
         Ok(())
     }
 
@@ -723,6 +717,11 @@ impl Scenario {
             }
         }
         Ok(())
+    }
+
+    /// The readings of plants are compared between places by the oracle alone.
+    pub fn has_oracle(&self) -> bool {
+        self.script.is_none() && (self.oracle || !self.plants.is_empty())
     }
 
     pub fn checks(&self, promise: Promise) -> bool {

@@ -272,6 +272,7 @@ impl<'a> Plant<'a> {
             recovers_within = (RECOVERS_WITHIN.to_string())
             watch = "5s"
             yields = yields
+            oracle = (self.given.is_none())
             receivers = (self.receivers.clone())
         }
     }

@@ -99,6 +99,17 @@ pub struct Witness {
     /// The `[[request]]`s that a node has refused, each with its response.
     pub refused_requests: Vec<String>,
     pub oracle: oracle::Notes,
+    /// The lists of panes that had a warning in the end. They are read only after the loss of a disk.
+    pub warning_pane_lists: BTreeSet<PaneList>,
+}
+
+/// The panes of a window, as one node lists them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PaneList {
+    pub node: String,
+    /// `None`: the node's own site, or the totals of a cloud.
+    pub site: Option<String>,
+    pub window: String,
 }
 
 /// A node was asked for its format level, or to confirm the upgrade.

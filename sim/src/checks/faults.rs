@@ -98,9 +98,8 @@ pub fn last_of_site(evidence: &Evidence, node: &str, until: Instant) -> &'static
 
 /// The losses of disks in a node's site, in the order of time.
 pub fn disk_losses<'a>(evidence: &'a Evidence, node: &str) -> Vec<&'a Injection> {
-    let is_loss = |fault: &Fault| matches!(fault, Fault::Wipe { .. } | Fault::Destroy { .. });
     let all = evidence.injections.iter();
-    all.filter(|injection| is_loss(&injection.fault) && is_in_site(evidence, node, &injection.fault)).collect()
+    all.filter(|injection| injection.fault.loses_disk() && is_in_site(evidence, node, &injection.fault)).collect()
 }
 
 /// Whether the disk of a node is lost, or replaced by a backup, at a moment in the period.
@@ -116,9 +115,11 @@ pub fn replicas(evidence: &Evidence, node: &str) -> usize {
     mate.map_or(0, |mate| mate.config.site.replicas as usize).min(peers.count())
 }
 
+/// Without the key, a site has `auto`. One that was just upgraded has `local` until an operator confirms that.
 pub fn ack_of(evidence: &Evidence, node: &str) -> Ack {
     let mate = evidence.nodes.iter().find(|mate| evidence.are_mates(&mate.name, node));
-    mate.and_then(|mate| mate.config.site.ack).unwrap_or_default()
+    let is_upgraded = evidence.scenario.nodes.iter().any(|spec| spec.upgraded && evidence.are_mates(&spec.name, node));
+    mate.and_then(|mate| mate.config.site.ack).unwrap_or(if is_upgraded { Ack::Local } else { Ack::Auto })
 }
 
 /// Whether a node may have acknowledged something without its peers shortly before a `fault`.

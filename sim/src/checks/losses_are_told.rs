@@ -9,6 +9,7 @@ use millpond_core::{
 use super::{journal::Journal, tally::Findings};
 use crate::{
     evidence::{Evidence, NodeEvidence},
+    scenario::Scenario,
     world::clock::epoch,
 };
 
@@ -43,7 +44,8 @@ pub fn dropped(evidence: &Evidence, node: &str, client: &str) -> u64 {
 }
 
 /// The other checkers accept a drop range or the counter of a sink in place of a reading. Both must be in the record.
-pub fn check(node: &NodeEvidence, journal: &Journal, said: &mut Findings) {
+/// An operator who has a sink skip or discard items has asked for that loss, and the record does not have it.
+pub fn check(node: &NodeEvidence, journal: &Journal, scenario: &Scenario, said: &mut Findings) {
     let mut compare = |what: &str, lost: u64, recorded: u64| {
         said.compared(1 + lost);
         if recorded < lost {
@@ -52,7 +54,9 @@ pub fn check(node: &NodeEvidence, journal: &Journal, said: &mut Findings) {
     };
     let deleted = journal.receipts.iter().filter(|range| range.class == Class::Raw && range.reason != DropReason::Age);
     compare("events", deleted.map(|range| range.events).sum(), recorded(node, &|cause| cause.what == LossKind::Events));
-    for (sink, undelivered) in &node.undelivered {
+    let is_asked_for =
+        |sink: &str| ["skip", "discard"].iter().any(|verb| scenario.has_request(&format!("/v1/sinks/{sink}/{verb}")));
+    for (sink, undelivered) in node.undelivered.iter().filter(|(sink, _)| !is_asked_for(sink)) {
         let is_of_sink = |cause: &LossCause| cause.what == LossKind::SinkItems && cause.whose == *sink;
         compare("items of a sink", undelivered.lost, recorded(node, &is_of_sink));
     }

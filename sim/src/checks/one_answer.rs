@@ -1,7 +1,8 @@
 //! A quantity is the same at every place and by every way of asking, or the answer says what it lacks.
 //!
-//! The [`lists`] of readings at each place are compared with what the machines have published, and with each other. All
-//! other [`ways`] are compared with the list of their own place, so that one fault is one finding.
+//! The [`lists`] of readings at each place are compared with what the machines have published, and the
+//! [oracle](crate::oracle) compares the places with each other. All other [`ways`] are compared with the list of their own
+//! place, so that one fault is one finding.
 //!
 //! No place lists the readings of a [`forgotten`] device, and each has those that it has sent since.
 //!

@@ -1,6 +1,6 @@
-//! Every place answers as the unfailing node of the [oracle](crate::oracle) does, or says what it lacks.
+//! All places answer alike, and as the unfailing node of the [oracle](crate::oracle) does, or say what they lack.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     faults,
@@ -9,44 +9,90 @@ use super::{
 use crate::{
     asking::{Response, shortened},
     evidence::Evidence,
-    excuse::{Excuse, Excused},
+    excuse::Excuse,
     oracle::{
         Answer, Input, Place, Taken,
-        comparison::{differences, has_only_more},
+        comparison::{differences, has_only_more, without},
+        input::{has_deleted, polled_devices},
         known,
     },
     promise::Promise,
     verdict::Verdicts,
 };
 
+/// An answer with which another one is compared.
+struct Reference<'a> {
+    /// `None`: the unfailing node.
+    node: Option<&'a str>,
+    response: &'a Response,
+}
+
 pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
-    for (first, unfailing) in &evidence.unfailing {
-        let scenario = &evidence.scenario;
+    let scenario = &evidence.scenario;
+    for first in scenario.first_nodes().filter(|_| scenario.has_oracle()) {
         let run = known::Run {
             faults: evidence.injections.iter().map(|injection| injection.fault.name()).collect(),
-            is_only_box: scenario.nodes.iter().filter(|node| evidence.are_mates(&node.name, first)).count() == 1,
+            is_only_box: scenario.mates(first).count() == 1,
             scenario: toml::to_string(scenario).expect("a trace has it too"),
         };
-        let mut said = Findings::new(Promise::LikeOneNode, first);
+        let references = References::of(evidence, &first.name, verdicts);
+        let mut said = Findings::new(Promise::LikeOneNode, &first.name);
         let mut tallies = BTreeMap::<String, Tally>::new();
-        let excused = lost(evidence, first, verdicts);
-        for answer in evidence.witness.oracle.answers.iter().filter(|answer| answer.about == *first) {
-            let Some(right) = unfailing.iter().find(|right| right.asked == answer.asked) else { continue };
-            if evidence.node(&answer.node).is_none() || says_what_it_lacks(answer) {
-                continue;
-            }
+        for answer in references.complete.iter().copied() {
+            let Some(reference) = references.of_answer(answer) else { continue };
             said.compared(1);
-            for (field, example) in compare(answer, &right.response) {
+            for (field, example) in compare(answer, &reference, &references.polled) {
                 let route = answer.asked.entry.question();
                 let what = format!("{} {} differs in {field}", route.route(), place(answer.place));
-                match known::of(&what, &example, &run).filter(|_| excused.is_none()) {
+                match known::of(&what, &example, &run) {
                     Some(finding) => *verdicts.known.entry(finding.name.clone()).or_default() += 1,
-                    None => tallies.entry(what).or_default().add_unless(excused, || example),
+                    None => tallies.entry(what).or_default().add(|| example),
                 }
             }
         }
         tallies.iter().for_each(|(what, tally)| said.tell_first(tally, &format!("times {what}")));
         said.finish(verdicts);
+    }
+}
+
+/// The answers about one site.
+struct References<'a> {
+    evidence: &'a Evidence,
+    unfailing: &'a [Answer],
+    /// The answers of all places that do not say what they lack, those of the site first.
+    complete: Vec<&'a Answer>,
+    has_deleted: bool,
+    /// The devices that the site still polls, so that each answer about them is that of another moment.
+    polled: BTreeSet<String>,
+}
+
+impl<'a> References<'a> {
+    fn of(evidence: &'a Evidence, first: &str, verdicts: &Verdicts) -> References<'a> {
+        let unfailing = evidence.unfailing.get(first).filter(|_| !may_have_lost_input(evidence, first, verdicts));
+        let answers = evidence.witness.oracle.answers.iter();
+        let mut complete = Vec::from_iter(answers.filter(|answer| answer.about == first));
+        complete.retain(|answer| evidence.node(&answer.node).is_some() && !says_what_it_lacks(answer));
+        complete.sort_by_key(|answer| (answer.place != Place::Own, &answer.node));
+        let mut mates = evidence.nodes.iter().filter(|node| evidence.are_mates(&node.name, first));
+        References {
+            evidence,
+            unfailing: unfailing.map_or(&[], Vec::as_slice),
+            complete,
+            has_deleted: mates.any(has_deleted),
+            polled: polled_devices(evidence, first),
+        }
+    }
+
+    /// The first complete answer is compared with that of the unfailing node, and the others with the first. Other places
+    /// keep what a site has deleted, so then only the nodes of one place are compared.
+    fn of_answer(&self, answer: &Answer) -> Option<Reference<'a>> {
+        let is_comparable = |other: &Answer| !self.has_deleted || self.evidence.are_mates(&other.node, &answer.node);
+        let first = self.complete.iter().find(|other| other.asked == answer.asked && is_comparable(other))?;
+        if first.node != answer.node {
+            return Some(Reference { node: Some(&first.node), response: &first.response });
+        }
+        let right = self.unfailing.iter().find(|right| right.asked == answer.asked)?;
+        Some(Reference { node: None, response: &right.response })
     }
 }
 
@@ -58,8 +104,9 @@ fn place(place: Place) -> &'static str {
     }
 }
 
-/// The excuse for the loss of an input that a site has acknowledged. Events need none if `nothing_lost` has found them all.
-fn lost(evidence: &Evidence, first: &str, verdicts: &Verdicts) -> Option<Excused> {
+/// Whether a site may have lost an input with a disk, within the limits that the manual states. It has all events if
+/// `nothing_lost` has found them.
+fn may_have_lost_input(evidence: &Evidence, first: &str, verdicts: &Verdicts) -> bool {
     let has_all_events = verdicts.trials.get(&Promise::NothingLost).is_some_and(|trial| trial.excused_count() == 0);
     let of_site = evidence.witness.oracle.taken.iter().filter(|taken| evidence.are_mates(&taken.node, first));
     let has_cloud = evidence.scenario.trusts_of(first).iter().any(|trust| trust.uplink);
@@ -69,7 +116,7 @@ fn lost(evidence: &Evidence, first: &str, verdicts: &Verdicts) -> Option<Excused
         _ => faults::event_lost_with_disk(evidence, &taken.node, taken.at),
     };
     // A cloud refills a site that has lost all its disks.
-    of_site.filter_map(excuse_of).find(|excused| !has_cloud || excused.excuse != Excuse::TooManyDisksLost)
+    of_site.filter_map(excuse_of).any(|excused| !has_cloud || excused.excuse != Excuse::TooManyDisksLost)
 }
 
 /// By a warning, or by refusing a question that only the site itself can answer.
@@ -80,22 +127,29 @@ fn says_what_it_lacks(answer: &Answer) -> bool {
             let is_missing = *status == 404 && answer.asked.entry.needs_finished_shift;
             *status == 503 || answer.place != Place::Own && (is_missing || [400, 409].contains(status))
         }
-        Response::NothingFound | Response::None(_) => false,
+        Response::NothingFound | Response::Unreached(_) | Response::None(_) => false,
     }
 }
 
 /// The fields that differ, each with the question with both answers.
-fn compare(Answer { node, place, asked, response, .. }: &Answer, right: &Response) -> Vec<(String, String)> {
+fn compare(
+    Answer { node, place, asked, response, .. }: &Answer,
+    reference: &Reference<'_>,
+    polled: &BTreeSet<String>,
+) -> Vec<(String, String)> {
+    let other = reference.node.unwrap_or("one unfailing node");
+    let right = reference.response;
     let example = |given: &dyn std::fmt::Display, right: &dyn std::fmt::Display| {
         let body = asked.question.body.as_ref().map(|body| format!(" {}", shortened(body))).unwrap_or_default();
-        format!("{}{body}\n  {node} answers {given}\n  one unfailing node answers {right}", asked.question.send)
+        format!("{}{body}\n  {node} answers {given}\n  {other} answers {right}", asked.question.send)
     };
     match (response, right) {
         (Response::Given(given), Response::Given(right)) => {
             let elsewhere = asked.entry.only_at_site.iter().filter(|_| *place != Place::Own);
             let ignored = Vec::from_iter(asked.entry.ignore.iter().chain(elsewhere).cloned());
-            let mut found = differences(given, right, &ignored);
-            found.retain(|_, (given, right)| !(asked.entry.may_repeat && has_only_more(given, right)));
+            let mut found = differences(&without(given, polled), &without(right, polled), &ignored);
+            let may_repeat = asked.entry.may_repeat && reference.node.is_none();
+            found.retain(|_, (given, right)| !(may_repeat && has_only_more(given, right)));
             let found = found.into_iter();
             found.map(|(field, (given, right))| (field, example(&shortened(&given), &shortened(&right)))).collect()
         }

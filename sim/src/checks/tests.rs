@@ -4,6 +4,7 @@ mod alerts;
 mod bounds;
 mod cloud;
 mod journal;
+mod oracle;
 mod panes;
 mod site;
 mod stage;

@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use millpond_client::mqtt::{Connection, Options};
+use millpond_client::{
+    mqtt::{Connection, Options},
+    node::HttpClient,
+};
 use millpond_core::time::Span;
 use millpond_env::Env;
 
 use super::{Floor, NodeAddresses, plant::vantage, rollout::client, true_time};
 use crate::{
     asking::{Kept, Placeholders, Question, Response},
+    company::tag,
     oracle::{
-        Answer, Input, Place, Script, Taken,
+        Answer, Effect, Input, Place, Script, Taken,
         questions::{self, Asked},
     },
     scenario::{RequestSpec, Scenario},
+    witness::plant::Times,
     world::clock::epoch,
 };
 
@@ -22,19 +27,28 @@ use crate::{
 const READY_WITHIN: Span = Span::from_secs(1);
 /// Some answers depend on the present, so each place gets a question at the same moment.
 const QUESTION_EVERY_NS: u64 = 40_000_000;
+/// Sources are polled until the end, and a reading has reached all places within this time.
+const DELIVERED_WITHIN: Span = Span::from_secs(20);
 const AGAIN: Span = Span::from_millis(100);
 
 /// The placeholders for times: in epoch milliseconds, and with `_s` in seconds, as Prometheus has them.
 fn times(env: &Env, duration: Span) -> Placeholders {
     let mut all = Placeholders::new();
-    for (name, time) in [("start", epoch()), ("end", epoch().saturating_add(duration)), ("now", env.wall())] {
+    let times = [
+        ("past", epoch().saturating_sub(Span::from_secs(Times::ASKED_BEFORE))),
+        ("start", epoch()),
+        ("end", epoch().saturating_add(duration)),
+        ("healed", env.wall().saturating_sub(DELIVERED_WITHIN)),
+        ("now", env.wall()),
+    ];
+    for (name, time) in times {
         all.insert(name.to_owned(), time.as_millis().to_string());
         all.insert(format!("{name}_s"), (time.as_millis() / 1000).to_string());
     }
     all
 }
 
-pub(super) fn start(env: &Env, floor: &Floor, scenario: &Scenario, all: &BTreeMap<String, NodeAddresses>) {
+pub(super) fn start(env: &Env, floor: &Floor, scenario: &Scenario, all: &BTreeMap<String, NodeAddresses>, seed: u64) {
     let clerk = Clerk { env: env.clone(), floor: floor.clone(), duration: scenario.duration };
     let of = |names: &[String]| Vec::from_iter(scenario.asked(names).into_iter().map(|name| all[name].clone()));
     if !scenario.requests.is_empty() {
@@ -48,15 +62,38 @@ pub(super) fn start(env: &Env, floor: &Floor, scenario: &Scenario, all: &BTreeMa
     if let Some(script) = &scenario.script {
         all.values().for_each(|to| env.spawn(clerk.clone().play(Script::clone(script), to.clone())));
     }
-    for first in scenario.first_nodes().filter(|_| scenario.oracle) {
+    for first in scenario.first_nodes().filter(|_| scenario.has_oracle()) {
         let site = first.site.clone().unwrap_or_default();
         let mates = Vec::from_iter(scenario.mates(first).map(|node| node.name.clone()));
         for node in &scenario.nodes {
             let place = if mates.contains(&node.name) { Some(Place::Own) } else { vantage(scenario, node, &site) };
             let Some(place) = place else { continue };
-            let about = About { site: site.clone(), first: all[&first.name].clone(), nodes: mates.clone() };
+            let about = About {
+                site: site.clone(),
+                first: all[&first.name].clone(),
+                nodes: mates.clone(),
+                machines: machines_of(scenario, &site, seed),
+                has_cloud_alone: scenario.delivering_to(node).all(|(_, delivering)| delivering == site),
+            };
             env.spawn(clerk.clone().ask_about(about, place, all[&node.name].clone()));
         }
+    }
+}
+
+impl Floor {
+    /// Makes a request that changes something at a node, and notes its outcome for the oracle.
+    pub(super) async fn change(
+        &self,
+        env: &Env,
+        node: &str,
+        client: &HttpClient,
+        question: Question,
+        timeout: Span,
+    ) -> Response {
+        let response = env.timeout(timeout, question.ask(client)).await;
+        let response = response.unwrap_or_else(|_| Response::None(format!("no response within {timeout}")));
+        self.with_witness(|witness| witness.oracle.note_request(true_time(env), node, question, None, &response));
+        response
     }
 }
 
@@ -72,6 +109,16 @@ struct About {
     site: String,
     first: NodeAddresses,
     nodes: Vec<String>,
+    /// The machines of its plant, each with a metric that is a number.
+    machines: Vec<(String, String)>,
+    /// No other site delivers to the node that is asked, so a question need not name the site.
+    has_cloud_alone: bool,
+}
+
+fn machines_of(scenario: &Scenario, site: &str, seed: u64) -> Vec<(String, String)> {
+    let plants = scenario.plants.iter().filter(|plant| plant.site == site);
+    let machines = plants.flat_map(|plant| plant.plant(seed).machines());
+    machines.map(|machine| (machine.name, tag::ENERGY.to_owned())).collect()
 }
 
 impl Clerk {
@@ -101,16 +148,12 @@ impl Clerk {
         }
         let question = spec.question().filled(&times(&self.env, self.duration));
         let response = kept.ask(&client, &question, spec.keep.as_ref()).await;
-        let (node, at) = (to.host.clone(), true_time(&self.env));
-        self.floor.with_witness(|witness| match response {
-            // Status 422 says that events are stored as dead letters.
-            Response::Given(_) | Response::Refused { status: 422, .. } => {
-                witness.oracle.taken.push(Taken { at, node, input: Input::Request(question, spec.keep.clone()) })
+        let at = true_time(&self.env);
+        self.floor.with_witness(|witness| {
+            if Effect::of(&response) == Effect::Refused {
+                witness.refused_requests.push(format!("{} at {}: {response}", question.send, to.host));
             }
-            Response::None(_) | Response::Refused { status: 500.., .. } => witness.oracle.uncertain.push(node),
-            Response::Refused { .. } | Response::NothingFound => {
-                witness.refused_requests.push(format!("{} at {node}: {response}", question.send));
-            }
+            witness.oracle.note_request(at, &to.host, question, spec.keep.clone(), &response);
         });
         true
     }
@@ -124,33 +167,35 @@ impl Clerk {
 
     async fn ask_about(self, about: About, place: Place, to: NodeAddresses) {
         self.floor.until_last_look(&self.env).await;
-        let devices = self.floor.with_witness(|witness| {
+        let mut devices = self.floor.with_witness(|witness| {
             let of_site = witness.devices.iter().filter(|device| about.nodes.contains(&device.node));
             Vec::from_iter(of_site.filter_map(|device| Some((device.name.clone(), device.metric.clone()?))))
         });
+        devices.extend(about.machines.clone());
         if devices.is_empty() {
             return;
         }
         let questions = questions::about(&about.first.config, &devices, &times(&self.env, self.duration));
-        self.ask(questions, (&about.first.host, &about.site), place, &to).await;
+        self.ask(questions, &about, place, &to).await;
     }
 
-    async fn ask(&self, questions: Vec<Asked>, (first, site): (&str, &str), place: Place, to: &NodeAddresses) {
+    async fn ask(&self, questions: Vec<Asked>, about: &About, place: Place, to: &NodeAddresses) {
         let Some(client) = client(&self.env, to) else { return };
         let begun = true_time(&self.env);
         for (number, asked) in (0..).zip(questions) {
             self.until(begun.0 + number * QUESTION_EVERY_NS).await;
             let mut question = asked.question.clone();
-            if place != Place::Own && !(place == Place::Cloud && asked.entry.in_cloud) {
+            let needs_no_site = place == Place::Cloud && asked.entry.in_cloud && about.has_cloud_alone;
+            if place != Place::Own && !needs_no_site {
                 let Some(more) = &asked.entry.elsewhere else { continue };
                 let joint = if question.send.contains('?') { '&' } else { '?' };
-                question.send = format!("{}{joint}{}", question.send, more.replace("{site}", site));
+                question.send = format!("{}{joint}{}", question.send, more.replace("{site}", &about.site));
             }
             let response = question.ask(&client).await;
             if self.floor.is_closed() {
                 return;
             }
-            let answer = Answer { node: to.host.clone(), about: first.to_owned(), place, asked, response };
+            let answer = Answer { node: to.host.clone(), about: about.first.host.clone(), place, asked, response };
             self.floor.with_witness(|witness| witness.oracle.answers.push(answer));
         }
     }
@@ -165,11 +210,23 @@ impl Clerk {
             match input {
                 Input::Message { topic, payload } => self.publish(&mut connection, &to, &topic, &payload).await,
                 Input::Events(body) => drop(client.post_bytes("/v1/telemetry", "application/x-ndjson", body).await),
-                Input::Request(question, keep) => drop(kept.ask(&client, &question, keep.as_ref()).await),
+                Input::Request(question, keep) => {
+                    let response = kept.ask(&client, &question, keep.as_ref()).await;
+                    if Effect::of(&response) != Effect::Taken {
+                        self.floor.with_witness(|witness| witness.oracle.note_uncertain(&to.host, &question));
+                    }
+                }
             }
         }
         self.floor.until_last_look(&self.env).await;
-        self.ask(questions, (&to.host, ""), Place::Own, &to).await;
+        let about = About {
+            site: String::new(),
+            first: to.clone(),
+            nodes: Vec::new(),
+            machines: Vec::new(),
+            has_cloud_alone: true,
+        };
+        self.ask(questions, &about, Place::Own, &to).await;
     }
 
     async fn connect(&self, to: &NodeAddresses) -> Connection {

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::{Floor, census::METRICS, operator::Clients, true_time};
 use crate::{
+    asking::{Question, Response},
     scenario::OperatorSpec,
     witness::{Corrected, CorrectedSeries, CorrectionLook, Point},
 };
@@ -98,7 +99,8 @@ impl Corrector {
                 is_undoing = true;
             }
         }
-        if let Ok(Ok(response)) = self.env.timeout(TIMEOUT, client.post(&path, &body)).await {
+        let question = Question::new("POST", &path, Some(body));
+        if let Response::Given(response) = self.floor.change(&self.env, node, client, question, TIMEOUT).await {
             let corrected = Corrected {
                 operator: self.spec.name.clone(),
                 id: response["id"].as_str().unwrap_or_default().to_owned(),

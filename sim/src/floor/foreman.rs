@@ -8,7 +8,7 @@ use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::{Floor, operator::Clients};
-use crate::{scenario::OperatorSpec, witness::ShiftLook, world::clock::epoch};
+use crate::{asking::Question, scenario::OperatorSpec, witness::ShiftLook, world::clock::epoch};
 
 const TIMEOUT: Span = Span::from_secs(5);
 /// The clock of its press is so far behind, so that all events are late and their shifts are over.
@@ -32,10 +32,10 @@ async fn run(env: Env, floor: Floor, machine: String, spec: OperatorSpec, Client
         if floor.is_quiet() || nodes.is_empty() {
             break;
         }
-        let (_, client) = &nodes[rng.random_range(0..nodes.len())];
+        let (node, client) = &nodes[rng.random_range(0..nodes.len())];
         let (method, path, body) = change(&mut rng, &machine, env.wall().saturating_sub(BEHIND));
         // The checks compare what the nodes have, so it does not matter whether a request arrives.
-        let _ = env.timeout(TIMEOUT, client.ask(method, &path, Some(body.to_string().into()))).await;
+        floor.change(&env, node, client, Question::new(method, &path, Some(body)), TIMEOUT).await;
     }
     for (all, site) in [(nodes, ""), (clouds, "&site=*")] {
         for (node, client) in all {

@@ -17,7 +17,7 @@ use rand::RngExt;
 
 use super::{Floor, Item, NodeAddresses, Queue, true_time};
 use crate::{
-    oracle::{Input, Taken},
+    oracle::Input,
     scenario::{FleetSpec, Via},
 };
 
@@ -37,7 +37,6 @@ pub(super) struct DeviceConnection {
     pub addresses: Vec<NodeAddresses>,
     pub number: usize,
     pub queue: Arc<Queue>,
-    pub tells_oracle: bool,
 }
 
 /// Readings of one publish: numbers of devices, and their sequence numbers.
@@ -310,9 +309,7 @@ impl DeviceConnection {
         self.floor.with_witness(|witness| {
             witness.malformed_acked += u64::from(content.is_empty());
             content.iter().for_each(|(device, seq)| witness.acked(*device, *seq, at));
-            if self.tells_oracle {
-                witness.oracle.taken.push(Taken { at, node: node.to_owned(), input });
-            }
+            witness.oracle.note_taken(at, node, input);
         });
     }
 

@@ -1,6 +1,5 @@
 //! An operator: makes one change after another, each to a unique value, and records the responses.
 
-use bytes::Bytes;
 use millpond_client::node::HttpClient;
 use millpond_core::time::Span;
 use millpond_env::{Env, StdRng};
@@ -9,6 +8,7 @@ use serde_json::json;
 
 use super::{Floor, NodeAddresses, rollout, true_time};
 use crate::{
+    asking::{Question, Response},
     scenario::{OperatorSpec, What},
     witness::{Change, Sent},
 };
@@ -36,8 +36,8 @@ pub(super) async fn operate(env: Env, floor: Floor, spec: OperatorSpec, addresse
         let (what, name, key) = (change.what, change.name.clone(), change.key.clone());
         let value = floor.with_witness(|witness| witness.asked(change));
         let (method, path, body) = question(what, &name, &key, value);
-        let said = env.timeout(TIMEOUT, client.ask(method, &path, Some(Bytes::from(body)))).await;
-        if matches!(said, Ok(Ok(_))) {
+        let question = Question::new(method, &path, Some(body.into()));
+        if let Response::Given(_) = floor.change(&env, node, client, question, TIMEOUT).await {
             floor.with_witness(|witness| witness.changes[value].acked = true_time(&env));
         }
     }

@@ -18,6 +18,7 @@ pub(super) use self::polled::URL as POLLED_URL;
 use self::{asking::Asker, sending::Sender};
 use super::{Floor, NodeAddresses, rollout};
 use crate::{
+    asking::{Question, Response},
     company::{Machine, Second, Sending, second_of, tag},
     scenario::{NodeSpec, Scenario},
     witness::plant::{Times, Vantage},
@@ -80,7 +81,8 @@ pub(super) fn start(env: &Env, floor: &Floor, scenario: &Scenario, all: &BTreeMa
     if !scenario.plants.is_empty() {
         env.spawn(polled::serve(env.clone(), scenario.plants.clone(), seed));
     }
-    for spec in &scenario.plants {
+    // The unfailing node gets the messages of machines from its script.
+    for spec in scenario.plants.iter().filter(|_| scenario.script.is_none()) {
         let own = Vec::from_iter(scenario.nodes_of(&spec.site).filter_map(|node| all.get(&node.name).cloned()));
         badges::start(env, floor, scenario, spec, all);
         for (number, machine) in spec.plant(seed).machines().into_iter().enumerate() {
@@ -127,11 +129,15 @@ async fn correct(env: Env, floor: Floor, machine: String, times: Times, nodes: V
     let path = format!("/v1/devices/{machine}/corrections");
     let start = 1000 * times.start;
     let end = 1000 * (times.start + WINDOW_S);
-    let body = json!({ "action": "scale", "metric": tag::OIL, "factor": 2, "start": start, "end": end, "reason": "wrong sensor" });
+    let body = json!({ "id": "oil", "action": "scale", "metric": tag::OIL, "factor": 2, "start": start, "end": end, "reason": "wrong sensor" });
     for node in nodes.iter().cycle() {
         env.sleep(AGAIN).await;
         let Some(client) = rollout::client(&env, node).filter(|_| !floor.is_closed()) else { return };
-        if floor.is_quiet() && matches!(env.timeout(Span::from_secs(5), client.post(&path, &body)).await, Ok(Ok(_))) {
+        if !floor.is_quiet() {
+            continue;
+        }
+        let question = Question::new("POST", &path, Some(body.clone()));
+        if let Response::Given(_) = floor.change(&env, &node.host, &client, question, Span::from_secs(5)).await {
             return;
         }
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Floor, true_time};
 use crate::{
+    asking::{Question, Response},
     scenario::OperatorSpec,
     witness::{Handled, Handling},
 };
@@ -50,8 +51,8 @@ pub(super) async fn run(env: Env, floor: Floor, spec: OperatorSpec, nodes: Vec<(
         let text = |key: &str| alert[key].as_str().unwrap_or_default().to_owned();
         let id = text("id");
         let (action, body) = request(handling);
-        let response = env.timeout(TIMEOUT, client.post(&format!("/v1/alerts/{id}/{action}"), &body)).await;
-        let is_done = matches!(response, Ok(Ok(_)));
+        let question = Question::new("POST", &format!("/v1/alerts/{id}/{action}"), Some(body));
+        let is_done = matches!(floor.change(&env, node, client, question, TIMEOUT).await, Response::Given(_));
         let at = true_time(&env);
         let handled =
             Handled { handling, id, rule: text("rule"), device: text("key"), node: node.clone(), at, is_done };

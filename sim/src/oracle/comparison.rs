@@ -1,6 +1,6 @@
 //! Compares two answers to one question.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::{Value, json};
 
@@ -26,6 +26,21 @@ pub fn has_only_more(given: &Value, right: &Value) -> bool {
     given["items"].as_u64() > right["items"].as_u64() && right["such as"].is_null()
 }
 
+/// An answer without the items of lists that name one of these devices.
+pub fn without(answer: &Value, devices: &BTreeSet<String>) -> Value {
+    let names_one = |item: &Value| {
+        let mut texts = item.as_object().into_iter().flat_map(|members| members.values()).filter_map(Value::as_str);
+        texts.any(|text| devices.contains(text))
+    };
+    match answer {
+        Value::Array(items) => {
+            items.iter().filter(|item| !names_one(item)).map(|item| without(item, devices)).collect()
+        }
+        Value::Object(members) => members.iter().map(|(key, value)| (key.clone(), without(value, devices))).collect(),
+        other => other.clone(),
+    }
+}
+
 struct Comparison {
     /// The ends of fields.
     ignored: Vec<String>,
@@ -38,9 +53,9 @@ impl Comparison {
             (Value::Object(given), Value::Object(right)) => {
                 let of =
                     |(key, right)| self.at(&format!("{field}/{key}"), given.get(key).unwrap_or(&Value::Null), right);
-                let is_raised =
-                    right.get("rule").and_then(Value::as_str).is_some_and(|rule| rule.starts_with("raised-"));
-                let is_volatile = |key: &String| is_raised && TABLE.volatile_if_raised.contains(key);
+                let rule = right.get("rule").and_then(Value::as_str).unwrap_or_default();
+                let is_dated_by_node = rule.starts_with("raised-") || rule == "silent";
+                let is_volatile = |key: &String| is_dated_by_node && TABLE.volatile_if_dated_by_node.contains(key);
                 right.iter().filter(|(key, _)| !is_volatile(key)).flat_map(of).collect()
             }
             // A point is a time and a value.
@@ -108,6 +123,13 @@ mod tests {
         let right = json!({ "rows": [{ "sum": 0.3, "own": 1 }, { "sum": 2, "node": "north" }] });
         let given = json!({ "site": "mill", "rows": [{ "sum": 2.0, "node": "south" }, { "sum": 0.1 + 0.2 }] });
         assert_eq!(field(given, right), None);
+    }
+
+    #[test]
+    fn only_the_items_that_name_a_device_are_left_out() {
+        let answer = json!({ "device": "gauge", "panes": [{ "key": "gauge" }, { "key": "press" }] });
+        let rest = json!({ "device": "gauge", "panes": [{ "key": "press" }] });
+        assert_eq!(without(&answer, &["gauge".to_owned()].into()), rest);
     }
 
     #[test]

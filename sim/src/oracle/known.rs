@@ -29,9 +29,15 @@ pub struct Finding {
     /// It needs a scenario with all these words, as a trace has it. Default: any.
     #[serde(default)]
     pub needs: Vec<String>,
+    /// It needs a scenario with one of these words. Default: any.
+    #[serde(default)]
+    pub needs_one: Vec<String>,
     /// It needs a site of one node. Default: false.
     #[serde(default)]
     pub only_box: bool,
+    /// It needs a site of several nodes. Default: false.
+    #[serde(default)]
+    pub with_peers: bool,
     /// It needs one of these kinds of faults. Default: it needs none.
     #[serde(default)]
     pub after: Vec<String>,
@@ -53,11 +59,14 @@ pub fn all() -> &'static [Finding] {
 
 /// The finding that accounts for a difference.
 pub fn of(difference: &str, example: &str, run: &Run) -> Option<&'static Finding> {
+    let is_in_scenario = |words: &String| run.scenario.contains(words);
     all().iter().find(|finding| {
         finding.differences.iter().any(|pattern| Pattern::new(pattern).matches(difference))
             && finding.example.iter().all(|pattern| Pattern::new(pattern).matches(example))
             && (finding.after.is_empty() || finding.after.iter().any(|kind| run.faults.contains(&kind.as_str())))
             && (run.is_only_box || !finding.only_box)
-            && finding.needs.iter().all(|words| run.scenario.contains(words))
+            && !(run.is_only_box && finding.with_peers)
+            && finding.needs.iter().all(is_in_scenario)
+            && (finding.needs_one.is_empty() || finding.needs_one.iter().any(is_in_scenario))
     })
 }

@@ -20,8 +20,8 @@ pub static TABLE: LazyLock<Table> =
 pub struct Table {
     /// The keys whose values depend on the node that answers, or on the moment at which something reached it.
     pub volatile: Vec<String>,
-    /// The same in an alert that a request has raised.
-    pub volatile_if_raised: Vec<String>,
+    /// The same in an alert whose times are those of a node's clock.
+    pub volatile_if_dated_by_node: Vec<String>,
     #[serde(rename = "ask")]
     pub entries: Vec<Entry>,
 }
@@ -46,6 +46,9 @@ pub struct Entry {
     /// A site may list more items than one node, as when they have no identity and one is sent again.
     #[serde(default)]
     pub may_repeat: bool,
+    /// It is asked about each device, and not only about the first ones.
+    #[serde(default)]
+    of_all_devices: bool,
     /// Further volatile keys.
     #[serde(default)]
     pub ignore: Vec<String>,
@@ -59,6 +62,8 @@ pub struct Entry {
 pub struct Asked {
     pub entry: &'static Entry,
     pub question: Question,
+    /// The only device that it is about.
+    pub device: Option<String>,
 }
 
 impl Entry {
@@ -79,8 +84,7 @@ pub fn about(config: &Config, devices: &[(String, String)], times: &Placeholders
         one("rule", &serde_json::to_string(&previewed).expect("a rule is JSON"))
     };
     let lists = [
-        ("device", Vec::from_iter(devices.iter().take(DEVICES_MAX).map(of_device))),
-        ("window", config.windows.iter().map(|window| one("window", &window.name)).collect()),
+        ("window", Vec::from_iter(config.windows.iter().map(|window| one("window", &window.name)))),
         ("type", config.device_types.iter().map(|of| one("type", &of.name)).collect()),
         ("rule", config.rules.iter().map(of_rule).collect()),
     ];
@@ -92,7 +96,20 @@ pub fn about(config: &Config, devices: &[(String, String)], times: &Placeholders
         for (_, choices) in own.chain(lists.clone()).filter(|(name, _)| entry.question().mentions(name)) {
             questions = questions.iter().flat_map(|open| choices.iter().map(|values| open.filled(values))).collect();
         }
-        all.extend(questions.iter().map(|open| Asked { entry, question: open.filled(&first_metric).filled(times) }));
+        for open in questions {
+            let open = open.filled(times);
+            if open.mentions("device") {
+                for device in devices.iter().take(if entry.of_all_devices { usize::MAX } else { DEVICES_MAX }) {
+                    all.push(Asked {
+                        entry,
+                        question: open.filled(&of_device(device)),
+                        device: Some(device.0.clone()),
+                    });
+                }
+            } else {
+                all.push(Asked { entry, question: open.filled(&first_metric), device: None });
+            }
+        }
     }
     all
 }

@@ -10,7 +10,7 @@ use super::{Options, Plan, Rehearsal};
 use crate::{
     asking::Response,
     evidence::Evidence,
-    oracle::{Answer, Place, Script},
+    oracle::{Answer, Notes, Place, Script, input::UnknownInput},
     scenario::{Expect, NodeSpec, Scenario},
     witness::Witness,
 };
@@ -36,23 +36,29 @@ pub(super) fn without_faults(plan: &Plan, evidence: &Evidence) -> Option<BTreeMa
     Some(observe(Plan { scenario, configs: plan.configs.clone() }, evidence.seed).asserted)
 }
 
-/// The answers of the unfailing node, by the first node of each site whose input is known.
+/// The answers of the unfailing node, by the first node of each site. Only those are returned whose input is known.
 pub(super) fn unfailing(plan: &Plan, evidence: &Evidence) -> BTreeMap<String, Vec<Answer>> {
     let scenario = &plan.scenario;
     let notes = &evidence.witness.oracle;
     let mut all = BTreeMap::new();
-    for first in scenario.first_nodes().filter(|_| scenario.oracle) {
-        let is_of_site = |node: &String| evidence.are_mates(node, &first.name);
+    for first in scenario.first_nodes().filter(|_| scenario.has_oracle()) {
         let own = notes.answers.iter().filter(|answer| answer.about == first.name && answer.place == Place::Own);
         let own = own.filter(|answer| evidence.node(&answer.node).is_some());
-        let Some(asked) = own.clone().next().filter(|_| !notes.uncertain.iter().any(is_of_site)) else { continue };
-        let script = Script {
-            taken: notes.taken.iter().filter(|taken| is_of_site(&taken.node)).cloned().collect(),
-            questions: own.filter(|answer| answer.node == asked.node).map(|answer| answer.asked.clone()).collect(),
-        };
+        let Some(asked) = own.clone().next() else { continue };
+        let questions = own.filter(|answer| answer.node == asked.node).map(|answer| answer.asked.clone());
+        let questions = Vec::from_iter(questions);
+        let mut unknown = UnknownInput::of(evidence, first);
+        if questions.iter().all(|asked| unknown.concerns(asked)) {
+            continue;
+        }
+        let taken = notes.taken.iter().filter(|taken| evidence.are_mates(&taken.node, &first.name));
+        let script = Script { taken: taken.cloned().collect(), questions };
         let at = scenario.nodes.iter().position(|node| node.name == first.name).expect("it is one of them");
         let plan = alone(scenario, first, plan.configs[at].clone(), script);
-        all.insert(first.name.clone(), observe(plan, evidence.seed).oracle.answers);
+        let Notes { mut answers, uncertain, .. } = observe(plan, evidence.seed).oracle;
+        uncertain.iter().for_each(|request| unknown.add(request));
+        answers.retain(|answer| !unknown.concerns(&answer.asked));
+        all.insert(first.name.clone(), answers);
     }
     all
 }
@@ -73,6 +79,10 @@ fn alone(scenario: &Scenario, first: &NodeSpec, mut config: Config, script: Scri
         recovers_within: None,
         nodes: vec![node],
         fleets: Vec::new(),
+        operators: Vec::new(),
+        rollouts: Vec::new(),
+        firmware: Vec::new(),
+        update: None,
         readers: Vec::new(),
         subscribers: Vec::new(),
         presences: Vec::new(),

@@ -227,6 +227,11 @@ pub enum Way {
 }
 
 impl Fault {
+    /// Whether it takes the disk of a node, or replaces it by a backup.
+    pub fn loses_disk(&self) -> bool {
+        matches!(self, Fault::Wipe { .. } | Fault::Destroy { .. })
+    }
+
     pub fn node(&self) -> Option<&str> {
         match self {
             Fault::PowerLoss { node, .. }

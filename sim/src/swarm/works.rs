@@ -1,5 +1,5 @@
 //! Draws a works: a site with some of the [`features`], and perhaps a cloud and a site that fetches. The
-//! [oracle](crate::oracle) judges it, so a feature needs no checker of its own.
+//! [oracle](crate::oracle) knows all its input, so a feature needs no checker of its own.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ impl Plant<'_> {
         } else if self.nodes.len() == 1 && !self.clouds.is_empty() && self.chance(0.7) {
             self.draw_new_box();
         }
-        toml! { oracle = true }
+        Table::new()
     }
 
     fn has(&self, need: Option<Need>) -> bool {

@@ -1,5 +1,7 @@
 //! A plant of the company in a real node.
 
+use std::collections::BTreeSet;
+
 use super::run;
 use crate::promise::Promise;
 
@@ -24,6 +26,8 @@ fn each_way_of_sending_and_asking_is_compared() {
     let looks = &outcome.evidence.witness.plants.looks;
     assert_eq!(looks.len(), 4);
     assert!(looks.iter().flat_map(|look| look.responses.values()).all(Result::is_ok));
+    let known = outcome.evidence.unfailing["north"].iter().filter_map(|answer| answer.asked.device.as_deref());
+    assert_eq!(BTreeSet::from_iter(known).len(), 3, "the unfailing node gets the machines that are not polled");
 }
 
 /// What can befall a journal: each with the keys of its fault.

@@ -59,7 +59,7 @@ fn each_request_that_needs_a_peer_takes_effect() {
     let outcome = run(&with_all_features(true), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
     assert_eq!(outcome.evidence.witness.refused_requests, Vec::<String>::new());
-    assert_eq!(outcome.evidence.witness.oracle.uncertain, Vec::<String>::new());
+    assert_eq!(outcome.evidence.witness.oracle.uncertain, []);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn each_request_takes_effect_and_each_question_has_an_answer() {
     let outcome = run(&with_all_features(false), 1);
     assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
     assert_eq!(outcome.evidence.witness.refused_requests, Vec::<String>::new());
-    assert_eq!(outcome.evidence.witness.oracle.uncertain, Vec::<String>::new());
+    assert_eq!(outcome.evidence.witness.oracle.uncertain, []);
     let answers = &outcome.evidence.unfailing["north"];
     let mut unanswered = Vec::new();
     for entry in &TABLE.entries {
@@ -77,6 +77,27 @@ fn each_request_takes_effect_and_each_question_has_an_answer() {
         }
     }
     assert!(unanswered.is_empty(), "{unanswered:#?}");
+}
+
+#[test]
+fn the_unfailing_node_gets_the_changes_of_operators() {
+    let scenario = r#"
+        name = "operated"
+        about = "An operator edits the registry and rules."
+        duration = "10s"
+        settle = "30s"
+        oracle = true
+        promises = []
+        node = [{ name = "north", site = "mill", founder = true }]
+        fleet = [{ devices = 1, every = "2s" }]
+        operator = [{ nodes = ["north"], changes = ["registry", "rules"], every = "1s" }]
+    "#;
+    let outcome = run(scenario, 1);
+    assert!(outcome.report.kept(), "{:#?}", outcome.report.broken);
+    let answers = &outcome.evidence.unfailing["north"];
+    let list = answers.iter().find(|answer| answer.asked.question.send == "GET /v1/devices").unwrap();
+    let Response::Given(list) = &list.response else { panic!("{}", list.response) };
+    assert!(list.to_string().contains("operator-"), "{list}");
 }
 
 #[test]

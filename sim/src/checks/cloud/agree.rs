@@ -32,13 +32,17 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
         };
         let in_cloud: std::collections::BTreeMap<Name, _> =
             in_cloud.into_iter().map(|pane| ((pane.key.clone(), pane.start.0, pane.end.0), pane)).collect();
+        let about_figures = |name: &Name| doubts.about_figures(&delivered.cloud.name, Some(delivered.name), spec, name);
         // Sources are polled until the end, so their last panes may be in flight.
         let is_due = |name: &Name| {
             name.2 / 1_000_000 < delivered.until - spec.idle_after.as_millis()
                 || !site.evidence.witness.feeds_by_polls(spec, &name.0)
         };
         for (name, pane) in at_edge.iter().filter(|(name, pane)| is_due(name) && !is_of_the_stop(site, pane)) {
-            let excused = doubts.about_revisions(spec, name);
+            let excused = match in_cloud.get(name) {
+                Some(known) if known.metrics == pane.metrics => doubts.about_revision(spec, name),
+                _ => about_figures(name),
+            };
             compared += 1;
             match in_cloud.get(name) {
                 Some(known) if known == pane => {}
@@ -50,7 +54,7 @@ pub fn check(delivered: &Delivered<'_>, said: &mut Findings) -> u64 {
             }
         }
         for name in in_cloud.keys().filter(|name| is_due(name) && !at_edge.contains_key(*name)) {
-            unknown.add_unless(doubts.about_revisions(spec, name), || {
+            unknown.add_unless(about_figures(name), || {
                 format!("{} is not known to {}", describe(spec, name), member.node.name)
             });
         }

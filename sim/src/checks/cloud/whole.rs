@@ -85,7 +85,7 @@ fn expected(spec: &WindowSpec, sites: &[Delivered<'_>]) -> Option<Expected> {
         let Some(own) = member.node.config.windows.iter().find(|own| own.name == spec.name) else { continue };
         let doubts = Doubts::of(&delivered.site);
         for (name, pane) in with_totals(member, own) {
-            if let Some(excused) = doubts.about_revisions(own, &name) {
+            if let Some(excused) = doubts.about_figures(&delivered.cloud.name, None, own, &name) {
                 all.excused.insert(name.clone(), excused);
             }
             let is_late = name.2 / 1_000_000 >= delivered.until;

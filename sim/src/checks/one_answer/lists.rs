@@ -26,9 +26,6 @@ struct List<'a> {
 pub(super) fn check(looks: &[&Look], published: Option<&[Published]>, lost: Lost<'_>, found: &mut Found) {
     for tag in LISTED {
         let lists = Vec::from_iter(looks.iter().filter_map(|look| read(look, tag, found)));
-        for list in &lists {
-            agrees(list, &lists, tag, found);
-        }
         if let Some(published) = published {
             let sent = published.iter().filter(|message| message.tags.contains_key(tag));
             let sent = BTreeMap::from_iter(sent.map(|message| (1000 * message.second, message)));
@@ -64,29 +61,6 @@ fn read<'a>(look: &'a Look, tag: &'static str, found: &mut Found) -> Option<List
     }
     let is_corrected = items(&response["corrections"]).next().is_some();
     Some(List { look, readings, warns: warns(response), is_corrected })
-}
-
-fn agrees(list: &List<'_>, all: &[List<'_>], tag: &str, found: &mut Found) {
-    let anywhere = all.iter().rev().flat_map(|other| other.readings.keys().map(move |ms| (*ms, other)));
-    for (ms, other) in BTreeMap::from_iter(anywhere).into_iter().filter(|_| !list.warns) {
-        let theirs = other.readings[&ms];
-        let example = || format!("{}, which is {theirs} at {}", name(tag, ms), other.look.node);
-        match list.readings.get(&ms) {
-            None => found.add(list.look, "readings that another place has are missing", &example()),
-            // `is_as_sent` reports that.
-            Some(own) if own.is_string() != theirs.is_string() => {}
-            Some(own) if list.is_corrected == other.is_corrected && !is_same(own, theirs) => {
-                found.add(list.look, "readings have another value", &example());
-            }
-            Some(_) => {}
-        }
-    }
-    let differs = |other: &List<'_>| {
-        other.readings.iter().any(|(ms, theirs)| list.readings.get(ms).is_some_and(|own| !is_same(own, theirs)))
-    };
-    if !list.is_corrected && !list.warns && all.iter().any(|other| other.is_corrected && differs(other)) {
-        found.add(list.look, "lists lack a correction", tag);
-    }
 }
 
 fn is_as_sent(list: &List<'_>, sent: &BTreeMap<i64, &Published>, tag: &str, found: &mut Found) {

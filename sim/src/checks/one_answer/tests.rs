@@ -48,12 +48,10 @@ fn a_warning_accounts_for_too_little_and_not_for_too_much() {
 }
 
 #[test]
-fn a_lost_disk_excuses_only_what_no_place_has() {
+fn a_reading_that_no_place_has_needs_a_lost_disk() {
     let site = look(Vantage::Own, &[1], 5, &Value::Null);
-    let cloud = look(Vantage::Cloud, &[1, 2], 10, &Value::Null);
     assert_eq!(violations(&[&site], false), ["acknowledged readings are in no list"]);
     assert_eq!(violations(&[&site], true), [""; 0]);
-    assert_eq!(violations(&[&site, &cloud], true), ["readings that another place has are missing at their site"]);
 }
 
 #[test]

@@ -2,7 +2,9 @@
 //!
 //! Such a pane can have reached the peers or the cloud without the reading. If the device resends the reading, it then
 //! counts twice, and no node can compare the two. The panes of a lost journal also keep a reading that a peer has excluded
-//! for it. Only the panes that contain such a reading are excused.
+//! for it. Only the panes that contain such a reading are excused, and only at a node whose list of panes warns.
+
+use std::collections::BTreeSet;
 
 use millpond_core::{
     time::{Span, Timestamp},
@@ -14,13 +16,17 @@ use crate::{
     checks::{faults, tally::true_time},
     excuse::{Excuse, Excused},
     scenario::Injection,
+    witness::PaneList,
     world::core::Instant,
 };
 
 /// Between a poll and the time of its reading.
 const POLL_OFFSET: Span = Span::from_secs(1);
 
-pub struct Doubts(Vec<Doubt>);
+pub struct Doubts<'a> {
+    all: Vec<Doubt>,
+    warning_lists: &'a BTreeSet<PaneList>,
+}
 
 struct Doubt {
     device: String,
@@ -31,30 +37,40 @@ struct Doubt {
     fault: &'static str,
 }
 
-impl Doubts {
-    pub fn of(site: &Site<'_>) -> Doubts {
+impl<'a> Doubts<'a> {
+    pub fn of(site: &Site<'a>) -> Doubts<'a> {
         let mut all = Vec::new();
         for loss in faults::disk_losses(site.evidence, site.any_node()) {
             add(site, loss, &mut all);
         }
-        Doubts(all)
+        Doubts { all, warning_lists: &site.evidence.witness.warning_pane_lists }
     }
 
-    /// The excuse for a pane that differs from the stored readings.
-    pub fn about_readings(&self, spec: &WindowSpec, pane: &Name) -> Option<Excused> {
-        self.find(spec, pane, |doubt| !doubt.is_copied)
+    /// The excuse for a pane of a node of the site that differs from the stored readings.
+    pub fn about_readings(&self, node: &str, spec: &WindowSpec, pane: &Name) -> Option<Excused> {
+        self.find(spec, pane, |doubt| !doubt.is_copied).filter(|_| self.warns(node, None, spec))
     }
 
-    /// The excuse for a pane of which the cloud has another revision than the site.
-    pub fn about_revisions(&self, spec: &WindowSpec, pane: &Name) -> Option<Excused> {
+    /// The excuse for a pane of which a cloud's node has other figures than the site. Without `site`, the pane is a total.
+    pub fn about_figures(&self, cloud: &str, site: Option<&str>, spec: &WindowSpec, pane: &Name) -> Option<Excused> {
+        self.about_revision(spec, pane).filter(|_| self.warns(cloud, site, spec))
+    }
+
+    /// The excuse for a pane of which a cloud has the site's figures in another revision.
+    pub fn about_revision(&self, spec: &WindowSpec, pane: &Name) -> Option<Excused> {
         self.find(spec, pane, |_| true)
+    }
+
+    fn warns(&self, node: &str, site: Option<&str>, spec: &WindowSpec) -> bool {
+        let list = PaneList { node: node.to_owned(), site: site.map(str::to_owned), window: spec.name.clone() };
+        self.warning_lists.contains(&list)
     }
 
     fn find(&self, spec: &WindowSpec, (key, start, end): &Name, counts: impl Fn(&Doubt) -> bool) -> Option<Excused> {
         let is_in_pane = |doubt: &Doubt| {
             *start <= doubt.to.0 && doubt.from.0 < *end && (spec.by != GroupBy::Device || doubt.device == *key)
         };
-        let doubt = self.0.iter().find(|doubt| counts(doubt) && is_in_pane(doubt))?;
+        let doubt = self.all.iter().find(|doubt| counts(doubt) && is_in_pane(doubt))?;
         Some(Excuse::LostBeforeComparison.by(doubt.fault))
     }
 }

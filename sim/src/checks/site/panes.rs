@@ -101,7 +101,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             }
             let Some(pane) = told.get(&name).filter(|pane| !pane.metrics.is_empty()) else {
                 if window.metrics.iter().any(|(_, acc)| acc.count + acc.skipped > window.less) {
-                    missing.add_unless(doubts.about_readings(spec, &name), || describe(spec, &name));
+                    missing.add_unless(doubts.about_readings(&first.node.name, spec, &name), || describe(spec, &name));
                 }
                 continue;
             };
@@ -110,7 +110,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
                 pane.metrics.iter().map(|metric| self::told(names.enter(&metric.name), metric)).collect();
             if let Some((metric, what)) = differs(window, &metrics, false) {
                 let open = if pane.open { ", open" } else { "" };
-                different.add_unless(doubts.about_readings(spec, &name), || {
+                different.add_unless(doubts.about_readings(&first.node.name, spec, &name), || {
                     format!(
                         "{}, revision {}{open}: of {}, {what}",
                         describe(spec, &name),
@@ -124,7 +124,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
             let key = names.enter(&name.0);
             let is_explained = modelled.windows.get(&(key, name.1)).is_some_and(|window| window.end == name.2);
             if !is_explained {
-                unexplained.add_unless(doubts.about_readings(spec, name), || describe(spec, name));
+                unexplained.add_unless(doubts.about_readings(&first.node.name, spec, name), || describe(spec, name));
             }
         }
     }

@@ -1,6 +1,6 @@
 //! A machine that publishes by MQTT. It keeps each message until a node has acknowledged it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use millpond_core::time::Span;
 use millpond_env::{Env, Mono};
@@ -13,6 +13,7 @@ use crate::{
         mqtt_client::{Client, Content, Heard},
         true_time,
     },
+    oracle::Input,
     scenario::PlantSpec,
     witness::plant::{Published, Times},
 };
@@ -39,6 +40,8 @@ pub(super) struct Sender {
     client: Client,
     /// Each with its position in the witness.
     waiting: VecDeque<(usize, Content)>,
+    /// The messages as the oracle notes them, by their positions in the witness.
+    unacknowledged: BTreeMap<usize, Input>,
 }
 
 impl Sender {
@@ -67,6 +70,7 @@ impl Sender {
             past: past.filter(|_| times.has_past()).collect(),
             nodes: nodes.into(),
             waiting: VecDeque::new(),
+            unacknowledged: BTreeMap::new(),
         }
     }
 
@@ -107,6 +111,9 @@ impl Sender {
                 Ok(Some(Heard::Acknowledged(number))) => {
                     let acked = Some((node.to_owned(), true_time(&self.env)));
                     self.with_published(|all| all[number].acked = acked);
+                    if let Some(input) = self.unacknowledged.remove(&number) {
+                        self.floor.with_witness(|witness| witness.oracle.note_taken(true_time(&self.env), node, input));
+                    }
                 }
                 Err(_) if self.client.is_waiting() => continue,
                 Ok(Some(_)) | Err(_) => {}
@@ -133,6 +140,7 @@ impl Sender {
             all.push(Published { second, tags, acked: None });
             all.len() - 1
         });
+        self.unacknowledged.insert(number, Input::Message { topic: topic.clone(), payload: payload.clone().into() });
         self.waiting.push_back((number, Content { topic, payload, is_retained }));
     }
 
