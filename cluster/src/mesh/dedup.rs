@@ -286,7 +286,7 @@ impl Task {
         mut round: Round,
         journal: &Reader,
         records: (Seq, Seq),
-        ended: Option<JournalId>,
+        ended: Option<overdue::Keeping>,
     ) -> Result<Vec<LeftOut>, Outcome> {
         loop {
             let reader = journal.clone();
@@ -302,7 +302,7 @@ impl Task {
                 }
                 Step::Ask { peer: REPLICAS, request } => {
                     let reply = match ended {
-                        Some(journal_id) => self.ask_ended(journal_id, request).await.ok_or(Outcome::Failed)?,
+                        Some(keeping) => self.ask_ended(keeping, request).await.ok_or(Outcome::Failed)?,
                         None => self.ask_replicas(request).await?,
                     };
                     round.answered(reply).ok_or(Outcome::Failed)?;

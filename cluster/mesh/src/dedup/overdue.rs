@@ -41,7 +41,9 @@ pub struct EndedJournal {
     pub journal_id: JournalId,
     /// Its records of events that this node or a linked peer has.
     pub available: RangeSet,
-    /// Those of them in this node's replica. Empty if that of a peer speaks for the journal.
+    /// Those of them in this node's replica.
+    pub stored_here: RangeSet,
+    /// The same, but empty if the replica of a peer speaks for the journal.
     pub read_here: RangeSet,
     /// More of its records are about to arrive at this node.
     pub is_filling: bool,
@@ -280,6 +282,7 @@ mod tests {
         EndedJournal {
             journal_id: LOST,
             available,
+            stored_here: RangeSet::default(),
             read_here: RangeSet::default(),
             is_filling: false,
             was_a_peer: true,

@@ -7,8 +7,8 @@
 //!
 //! Invariants
 //! 1. The names of two journals decide which one yields. So all nodes exclude the same copy, and one copy remains.
-//! 2. A journal is not compared with its own branches. A holder that has not heard of a branch has its records under the name
-//!    of the journal, so the only copy of an event could be excluded.
+//! 2. A journal is compared with its own branch only by a node that holds both, and in its own replicas. A holder that has not
+//!    heard of the branch has its records under the name of the journal, so the only copy of an event could be excluded.
 
 use std::collections::BTreeMap;
 
@@ -40,11 +40,21 @@ pub(super) struct Pairs {
     open: BTreeMap<Pair, RangeSet>,
 }
 
+impl Pair {
+    /// Whether the two are paths of one store, so that no peer's replica may speak for `keeping`.
+    pub fn is_of_one_store(self) -> bool {
+        let Pair { yielding, keeping } = self;
+        yielding.origin == keeping.origin && yielding.incarnation.founding() == keeping.incarnation.founding()
+    }
+}
+
 /// The clone that writes a branch may still exclude its events, so no event is excluded in favor of those.
 fn yields_to(one: JournalId, other: JournalId) -> bool {
-    let is_same_store = one.origin == other.origin && one.incarnation.founding() == other.incarnation.founding();
+    if (Pair { yielding: one, keeping: other }).is_of_one_store() {
+        return one.incarnation.is_branch() && !other.incarnation.is_branch();
+    }
     let rank = |journal_id: JournalId| (journal_id.incarnation.is_branch(), journal_id);
-    !is_same_store && rank(one) > rank(other)
+    rank(one) > rank(other)
 }
 
 impl Pairs {
@@ -59,17 +69,24 @@ impl Pairs {
     pub fn review(&mut self, journals: &[EndedJournal]) {
         self.open.clear();
         let whole = || journals.iter().filter(|journal| !journal.is_filling && !journal.available.is_empty());
-        for yielding in whole().filter(|journal| !journal.read_here.is_empty()) {
+        for yielding in whole() {
             for keeping in whole().filter(|other| yields_to(yielding.journal_id, other.journal_id)) {
                 let pair = Pair { yielding: yielding.journal_id, keeping: keeping.journal_id };
-                let compared = self.compared.entry(pair).or_default();
-                if !compared.keeping.includes(&keeping.available) {
-                    *compared = Compared { yielding: RangeSet::default(), keeping: keeping.available.clone() };
+                let (records, with) = match pair.is_of_one_store() {
+                    true => (&yielding.stored_here, &keeping.read_here),
+                    false => (&yielding.read_here, &keeping.available),
+                };
+                if records.is_empty() || with.is_empty() {
+                    continue;
                 }
-                let open = yielding.read_here.without(&compared.yielding);
+                let compared = self.compared.entry(pair).or_default();
+                if !compared.keeping.includes(with) {
+                    *compared = Compared { yielding: RangeSet::default(), keeping: with.clone() };
+                }
+                let open = records.without(&compared.yielding);
                 if !open.is_empty() {
                     // When a holder that has left returns, its records are new again.
-                    compared.keeping = keeping.available.clone();
+                    compared.keeping = with.clone();
                     self.open.insert(pair, open);
                 }
             }
@@ -102,7 +119,14 @@ mod tests {
 
     fn held(journal_id: JournalId, last: u64) -> EndedJournal {
         let available = RangeSet::from_iter([(1, last)]);
-        EndedJournal { journal_id, read_here: available.clone(), available, is_filling: false, was_a_peer: true }
+        EndedJournal {
+            journal_id,
+            read_here: available.clone(),
+            stored_here: available.clone(),
+            available,
+            is_filling: false,
+            was_a_peer: true,
+        }
     }
 
     fn due(pairs: &mut Pairs, journals: &[EndedJournal]) -> Vec<(Pair, Seq)> {
@@ -140,9 +164,19 @@ mod tests {
     }
 
     #[test]
-    fn a_branch_yields_to_any_other_store_and_not_to_its_own() {
+    fn a_branch_yields_to_any_journal_that_is_no_branch() {
         let branch = JournalId { incarnation: LOW.incarnation.branch(7), ..LOW };
         assert!(yields_to(branch, HIGH) && !yields_to(HIGH, branch));
-        assert!(!yields_to(branch, LOW) && !yields_to(LOW, branch));
+        assert!(yields_to(branch, LOW) && !yields_to(LOW, branch));
+    }
+
+    #[test]
+    fn a_branch_is_compared_with_its_own_journal_only_where_both_are() {
+        let branch = JournalId { incarnation: LOW.incarnation.branch(7), ..LOW };
+        let kept_by_peer = EndedJournal { read_here: RangeSet::default(), ..held(branch, 20) };
+        let pair = Pair { yielding: branch, keeping: LOW };
+        assert_eq!(due(&mut Pairs::default(), &[held(LOW, 30), kept_by_peer]), [(pair, Seq(1))]);
+        let elsewhere = EndedJournal { read_here: RangeSet::default(), ..held(LOW, 30) };
+        assert_eq!(due(&mut Pairs::default(), &[elsewhere, held(branch, 20)]), []);
     }
 }

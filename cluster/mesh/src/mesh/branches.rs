@@ -197,11 +197,12 @@ impl<R: RngExt> MeshCore<R> {
             let all = RangeSet::from_iter([(1, u64::MAX - 1)]);
             let lacking = self.replication.lacking(journal_id, Track::Raw, &all);
             let mut available = lacking.without(&self.replication.unoffered(journal_id, Track::Raw, lacking.clone()));
-            available.merge(&RangeSet::from_iter(self.records_of(journal_id, Track::Raw)));
+            let stored_here = RangeSet::from_iter(self.records_of(journal_id, Track::Raw));
+            available.merge(&stored_here);
             let was_a_peer = of.origin != self.me.origin && !of.is_refilled;
             let read_here = RangeSet::from_iter(self.records_read_here(journal_id));
             let is_filling = self.awaits_results(time, journal_id);
-            EndedJournal { journal_id, available, read_here, is_filling, was_a_peer }
+            EndedJournal { journal_id, available, stored_here, read_here, is_filling, was_a_peer }
         };
         let ended = self.epochs.timelines.iter().filter(|of| self.has_ended(JournalId::of(of)));
         self.dedup.review_ended(time.now, self.me.origin, ended.map(describe).collect(), compared);

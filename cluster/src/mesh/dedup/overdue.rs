@@ -35,6 +35,14 @@ const POSITIONS: Rows<(Incarnation, Positions)> = Rows::new(RowKind::Overdue);
 const PAGES_MAX: usize = 10;
 const BUSY: Reply = Reply::Busy { retry_ms: 1000 };
 
+/// A journal that has ended, and keeps the events that it has too.
+#[derive(Clone, Copy)]
+pub(super) struct Keeping {
+    journal_id: JournalId,
+    /// Otherwise only this node's replica speaks for it.
+    asks_peers: bool,
+}
+
 impl Mesh {
     pub(super) fn resume_overdue(&mut self) -> Result<(), ReadError> {
         let node = &self.context.node;
@@ -122,7 +130,9 @@ impl Task {
         // However final an event is, it yields to a journal that has ended.
         let (peer, finality, ended) = match with {
             With::Peer(peer) => (peer, *self.finality.get(&peer)?, None),
-            With::Ended(keeping) | With::EachOther(Pair { keeping, .. }) => {
+            With::Ended(journal_id) => (REPLICAS, Finality::default(), Some(Keeping { journal_id, asks_peers: true })),
+            With::EachOther(pair) => {
+                let keeping = Keeping { journal_id: pair.keeping, asks_peers: !pair.is_of_one_store() };
                 (REPLICAS, Finality::default(), Some(keeping))
             }
         };
@@ -143,13 +153,14 @@ impl Task {
     }
 
     /// Joins the replies of the nodes that speak for a journal. `None` unless there is one, and all could say theirs.
-    pub(super) async fn ask_ended(&self, journal_id: JournalId, request: Request) -> Option<Reply> {
+    pub(super) async fn ask_ended(&self, keeping: Keeping, request: Request) -> Option<Reply> {
+        let Keeping { journal_id, asks_peers } = keeping;
         let own_request = request.clone();
         let here =
             call(&self.actor, move |mesh, reply| drop(reply.send(mesh.compare_in_ended(journal_id, own_request))));
         let mut replies = vec![here.await?.await];
         let request = Request::InEnded { journal_id, request: Box::new(request) };
-        for (link, _) in &self.peers {
+        for (link, _) in self.peers.iter().filter(|_| asks_peers) {
             replies.push(ask(&self.env, link, ANSWER, &request).await?);
         }
         if replies.iter().any(|reply| matches!(reply, Reply::Busy { .. })) {
