@@ -50,6 +50,7 @@ pub enum Excuse {
     RecordOnLostDisk,
     AheadOnAbsentNode,
     ForgottenByWrongClock,
+    ErasedAfterUpgrade,
 }
 
 /// Where the manual states a limit.
@@ -89,6 +90,9 @@ impl Excuse {
             Excuse::AheadOnAbsentNode => forget("an event with a later time stays if only an absent node has it"),
             Excuse::ForgottenByWrongClock => {
                 forget("If nothing contradicts a clock that is ahead, new readings are erased")
+            }
+            Excuse::ErasedAfterUpgrade => {
+                forget("erases readings in the future only when its own upgrade to 0.6 is confirmed")
             }
             Excuse::RestoredUnawares => restores("cannot know what it lacks until it has reached its cloud"),
             Excuse::CloneUnseen => restores("no one notices a copy of the only box"),

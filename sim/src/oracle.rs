@@ -29,7 +29,7 @@ pub struct Notes {
     pub answers: Vec<Answer>,
 }
 
-/// A request that a node may or may not have carried out, or that the unfailing node could not repeat.
+/// A request that a node may or may not have carried out, or that the unfailing node cannot repeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Uncertain {
     pub node: String,
@@ -72,6 +72,7 @@ impl Notes {
         response: &Response,
     ) {
         match Effect::of(response) {
+            Effect::Taken if is_dated_on_arrival(&request) => self.note_uncertain(node, &request),
             Effect::Taken => self.note_taken(at, node, Input::Request(request, keep)),
             Effect::Unknown => self.note_uncertain(node, &request),
             Effect::Refused => {}
@@ -83,6 +84,12 @@ impl Notes {
         let device = request.device().filter(|_| !request.route().ends_with("/rename"));
         self.uncertain.push(Uncertain { node: node.to_owned(), device: device.map(str::to_owned) });
     }
+}
+
+/// A rename and the end of an alert by hand take effect at the millisecond in which a node gets them.
+fn is_dated_on_arrival(request: &Question) -> bool {
+    let route = request.route();
+    route.ends_with("/rename") || route.starts_with("POST /v1/alerts/") && route.ends_with("/resolve")
 }
 
 /// An input that a node has acknowledged.

@@ -18,6 +18,7 @@ use crate::{
     },
     promise::Promise,
     verdict::Verdicts,
+    world::{clock::epoch, core::Instant},
 };
 
 /// An answer with which another one is compared.
@@ -29,10 +30,12 @@ struct Reference<'a> {
 
 pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
     let scenario = &evidence.scenario;
+    let whole_run = (Instant(0), evidence.ended.1);
     for first in scenario.first_nodes().filter(|_| scenario.has_oracle()) {
         let run = known::Run {
             faults: evidence.injections.iter().map(|injection| injection.fault.name()).collect(),
             is_only_box: scenario.mates(first).count() == 1,
+            has_lost_all_disks: scenario.mates(first).all(|node| faults::loses_disk(evidence, &node.name, whole_run)),
             scenario: toml::to_string(scenario).expect("a trace has it too"),
         };
         let references = References::of(evidence, &first.name, verdicts);
@@ -73,12 +76,16 @@ impl<'a> References<'a> {
         let mut complete = Vec::from_iter(answers.filter(|answer| answer.about == first));
         complete.retain(|answer| evidence.node(&answer.node).is_some() && !says_what_it_lacks(answer));
         complete.sort_by_key(|answer| (answer.place != Place::Own, &answer.node));
-        let mut mates = evidence.nodes.iter().filter(|node| evidence.are_mates(&node.name, first));
+        let mates = || evidence.nodes.iter().filter(|node| evidence.are_mates(&node.name, first));
+        // While retention deletes the events of the run one after the other, each answer of the site is that of another moment.
+        if evidence.scenario.leap.is_none() && mates().any(|node| evidence.aged_until(node) >= epoch()) {
+            complete.retain(|answer| answer.place != Place::Own);
+        }
         References {
             evidence,
             unfailing: unfailing.map_or(&[], Vec::as_slice),
             complete,
-            has_deleted: mates.any(has_deleted),
+            has_deleted: mates().any(has_deleted),
             polled: polled_devices(evidence, first),
         }
     }

@@ -32,9 +32,9 @@ pub struct Finding {
     /// It needs a scenario with one of these words. Default: any.
     #[serde(default)]
     pub needs_one: Vec<String>,
-    /// It needs a site of one node. Default: false.
+    /// It needs a site of which each node has lost its disk. Default: false.
     #[serde(default)]
-    pub only_box: bool,
+    pub all_disks_lost: bool,
     /// It needs a site of several nodes. Default: false.
     #[serde(default)]
     pub with_peers: bool,
@@ -49,6 +49,7 @@ pub struct Run {
     pub faults: Vec<&'static str>,
     /// The site in question has one node.
     pub is_only_box: bool,
+    pub has_lost_all_disks: bool,
     /// As TOML.
     pub scenario: String,
 }
@@ -64,7 +65,7 @@ pub fn of(difference: &str, example: &str, run: &Run) -> Option<&'static Finding
         finding.differences.iter().any(|pattern| Pattern::new(pattern).matches(difference))
             && finding.example.iter().all(|pattern| Pattern::new(pattern).matches(example))
             && (finding.after.is_empty() || finding.after.iter().any(|kind| run.faults.contains(&kind.as_str())))
-            && (run.is_only_box || !finding.only_box)
+            && (run.has_lost_all_disks || !finding.all_disks_lost)
             && !(run.is_only_box && finding.with_peers)
             && finding.needs.iter().all(is_in_scenario)
             && (finding.needs_one.is_empty() || finding.needs_one.iter().any(is_in_scenario))

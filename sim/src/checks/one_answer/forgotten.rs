@@ -1,5 +1,7 @@
 //! Forgetting a badge reader erases its earlier readings at every place, and none of its later ones.
 
+use millpond_core::level::Level;
+
 use super::Found;
 use crate::{
     checks::faults::{self, LINKS_NS},
@@ -25,7 +27,8 @@ pub(super) fn check(badges: &Badges, evidence: &Evidence, found: &mut Found) {
             if let Some(done) = done.filter(|done| *acked < done.began) {
                 found.compared += 1;
                 if is_listed {
-                    let excuse = not_erased(evidence, done, badge);
+                    let excuse = not_erased(evidence, done, badge)
+                        .or_else(|| awaits_upgrade(evidence, done, list).filter(|_| badge.is_ahead));
                     found.tally("forgotten readings are listed".to_owned()).add_unless(excuse, example);
                 }
             } else if last_end.is_none_or(|end| end.after(SKEW_NS) < badge.sent) {
@@ -53,6 +56,13 @@ fn not_erased(evidence: &Evidence, done: &Forgetting, badge: &Badge) -> Option<E
         faults::during(evidence, faults::widened((done.began, ended), LINKS_NS), hinders).filter(|_| is_ahead);
     faults::edit_lost_with_disk(evidence, &done.node, ended)
         .or(absence.map(|injection| Excuse::AheadOnAbsentNode.by(injection.fault.name())))
+}
+
+/// The excuse for a receiver of the site's records whose upgrade was never confirmed, and which so erases by time alone.
+fn awaits_upgrade(evidence: &Evidence, done: &Forgetting, list: &BadgeList) -> Option<Excused> {
+    let mut looks = evidence.witness.levels.iter().filter(|look| look.is_last && look.node == list.node);
+    let is_unconfirmed = looks.any(|look| look.level.is_some_and(|level| level < Level::TOP.0.into()));
+    (is_unconfirmed && !evidence.are_mates(&list.node, &done.node)).then(|| Excuse::ErasedAfterUpgrade.by("forget"))
 }
 
 fn lost(

@@ -34,6 +34,8 @@ struct Doubt {
     to: Timestamp,
     /// A replica has the record in which the lost disk had it, and no peer has had to exclude it.
     is_copied: bool,
+    /// A replica at capacity has deleted it after its acknowledgement. So no device resends it, and a pane is right to count it.
+    is_deleted: bool,
     fault: &'static str,
 }
 
@@ -48,6 +50,9 @@ impl<'a> Doubts<'a> {
 
     /// The excuse for a pane of a node of the site that differs from the stored readings.
     pub fn about_readings(&self, node: &str, spec: &WindowSpec, pane: &Name) -> Option<Excused> {
+        if let Some(deleted) = self.find(spec, pane, |doubt| !doubt.is_copied && doubt.is_deleted) {
+            return Some(Excuse::ReplicaAtCapacity.by(deleted.fault));
+        }
         self.find(spec, pane, |doubt| !doubt.is_copied).filter(|_| self.warns(node, None, spec))
     }
 
@@ -94,14 +99,17 @@ fn add(site: &Site<'_>, loss: &Injection, all: &mut Vec<Doubt>) {
             if (is_stranded || witness.node_at(device, written) == node) && may_be_uncopied(written) {
                 let is_left_out = site.lost.values().any(|book| book.left_out_by_peers.contains(&(number, seq)));
                 let is_copied = !is_left_out && is_copied(site, node, (number, seq), lost_at);
-                all.push(Doubt { device: device.name.clone(), from: sent.stamp, to: sent.stamp, is_copied, fault });
+                let is_deleted = sent.acked < lost_at && faults::without_room(evidence, node, written).is_some();
+                let device = device.name.clone();
+                all.push(Doubt { device, from: sent.stamp, to: sent.stamp, is_copied, is_deleted, fault });
             }
         }
         // Any node may have polled a shared source.
         for poll in witness.polls.get(&number).into_iter().flatten().filter(|poll| may_be_uncopied(**poll)) {
             let from = true_time(*poll).saturating_sub(POLL_OFFSET);
             let to = true_time(*poll).saturating_add(POLL_OFFSET);
-            all.push(Doubt { device: device.name.clone(), from, to, is_copied: false, fault });
+            let is_deleted = faults::without_room(evidence, node, *poll).is_some();
+            all.push(Doubt { device: device.name.clone(), from, to, is_copied: false, is_deleted, fault });
         }
     }
 }
