@@ -1,7 +1,7 @@
 //! A reading that counts once at its site counts once in the cloud.
 //!
-//! The site excludes a reading from all but one of its records, and delivers the exclusions with its results. Those of
-//! lost journals are unknown: their readings must count in the cloud, and may count more than once.
+//! The site excludes a reading from all but one of its records, and delivers the exclusions with its results. A peer
+//! does that for a journal that is lost.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::{
 #[derive(Default)]
 struct Counts {
     counts: u64,
-    /// A record that holds it belongs to a lost journal, or may be in flight.
+    /// A record that holds it may be in flight.
     uncertain: bool,
     /// It is in such a record that must be in the cloud.
     wanted: bool,
@@ -49,14 +49,13 @@ fn at_site(delivered: &Delivered<'_>) -> BTreeMap<Reading, Counts> {
     let mut all: BTreeMap<Reading, Counts> = BTreeMap::new();
     for (journal_id, book) in delivered.site.books() {
         let offer = delivered.on_offer(journal_id);
-        let is_gone = delivered.site.lost.contains_key(&journal_id);
         let late_words = says_late(delivered, journal_id, book);
         for (reading, record) in &book.readings {
             let counts = all.entry(*reading).or_default();
             counts.counts += u64::from(!book.left_out.contains(&(*record, *reading)));
             let on_its_way =
                 book.records.get(record).is_some_and(|row| delivered.is_on_its_way(journal_id, row.said_ms));
-            counts.uncertain |= is_gone || on_its_way || late_words;
+            counts.uncertain |= on_its_way || late_words;
             counts.wanted |= !on_its_way && offer[1].contains(*record);
         }
     }
