@@ -63,18 +63,12 @@ impl Notes {
         }
     }
 
-    pub fn note_request(
-        &mut self,
-        at: Instant,
-        node: &str,
-        request: Question,
-        keep: Option<Keep>,
-        response: &Response,
-    ) {
+    /// `input` is the same request in the form in which it is repeated.
+    pub fn note_request(&mut self, at: Instant, node: &str, request: &Question, response: &Response, input: Input) {
         match Effect::of(response) {
-            Effect::Taken if is_dated_on_arrival(&request) => self.note_uncertain(node, &request),
-            Effect::Taken => self.note_taken(at, node, Input::Request(request, keep)),
-            Effect::Unknown => self.note_uncertain(node, &request),
+            Effect::Taken if is_dated_on_arrival(request) => self.note_uncertain(node, request),
+            Effect::Taken => self.note_taken(at, node, input),
+            Effect::Unknown => self.note_uncertain(node, request),
             Effect::Refused => {}
         }
     }
@@ -108,7 +102,10 @@ pub enum Input {
     },
     /// JSON lines, by HTTP.
     Events(Bytes),
+    /// A request of the scenario. A lone node may refuse it, because it is about peers or other sites.
     Request(Question, Option<Keep>),
+    /// A request of an operator. If the unfailing node refuses it, it names something that only the site has, such as an id.
+    Change(Question),
 }
 
 /// What the unfailing node gets, and what it is asked.

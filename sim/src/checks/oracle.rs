@@ -118,7 +118,7 @@ fn may_have_lost_input(evidence: &Evidence, first: &str, verdicts: &Verdicts) ->
     let of_site = evidence.witness.oracle.taken.iter().filter(|taken| evidence.are_mates(&taken.node, first));
     let has_cloud = evidence.scenario.trusts_of(first).iter().any(|trust| trust.uplink);
     let excuse_of = |taken: &Taken| match taken.input {
-        Input::Request(..) => faults::edit_lost_with_disk(evidence, &taken.node, taken.at),
+        Input::Request(..) | Input::Change(_) => faults::edit_lost_with_disk(evidence, &taken.node, taken.at),
         _ if has_all_events => None,
         _ => faults::event_lost_with_disk(evidence, &taken.node, taken.at),
     };

@@ -92,7 +92,8 @@ impl Floor {
     ) -> Response {
         let response = env.timeout(timeout, question.ask(client)).await;
         let response = response.unwrap_or_else(|_| Response::None(format!("no response within {timeout}")));
-        self.with_witness(|witness| witness.oracle.note_request(true_time(env), node, question, None, &response));
+        let input = Input::Change(question.clone());
+        self.with_witness(|witness| witness.oracle.note_request(true_time(env), node, &question, &response, input));
         response
     }
 }
@@ -153,7 +154,8 @@ impl Clerk {
             if Effect::of(&response) == Effect::Refused {
                 witness.refused_requests.push(format!("{} at {}: {response}", question.send, to.host));
             }
-            witness.oracle.note_request(at, &to.host, question, spec.keep.clone(), &response);
+            let input = Input::Request(question.clone(), spec.keep.clone());
+            witness.oracle.note_request(at, &to.host, &question, &response, input);
         });
         true
     }
@@ -210,9 +212,9 @@ impl Clerk {
             match input {
                 Input::Message { topic, payload } => self.publish(&mut connection, &to, &topic, &payload).await,
                 Input::Events(body) => drop(client.post_bytes("/v1/telemetry", "application/x-ndjson", body).await),
-                Input::Request(question, keep) => {
-                    let response = kept.ask(&client, &question, keep.as_ref()).await;
-                    if Effect::of(&response) != Effect::Taken {
+                Input::Request(question, keep) => drop(kept.ask(&client, &question, keep.as_ref()).await),
+                Input::Change(question) => {
+                    if Effect::of(&question.ask(&client).await) != Effect::Taken {
                         self.floor.with_witness(|witness| witness.oracle.note_uncertain(&to.host, &question));
                     }
                 }

@@ -34,7 +34,7 @@ async fn run(env: Env, floor: Floor, machine: String, spec: OperatorSpec, Client
         }
         let (node, client) = &nodes[rng.random_range(0..nodes.len())];
         let (method, path, body) = change(&mut rng, &machine, env.wall().saturating_sub(BEHIND));
-        // The checks compare what the nodes have, so it does not matter whether a request arrives.
+        // The checks of shifts compare what the nodes have, so the response does not matter to them.
         floor.change(&env, node, client, Question::new(method, &path, Some(body)), TIMEOUT).await;
     }
     for (all, site) in [(nodes, ""), (clouds, "&site=*")] {
