@@ -33,7 +33,7 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
     let whole_run = (Instant(0), evidence.ended.1);
     for first in scenario.first_nodes().filter(|_| scenario.has_oracle()) {
         let run = known::Run {
-            faults: evidence.injections.iter().map(|injection| injection.fault.name()).collect(),
+            faults: kinds_of_faults(evidence),
             is_only_box: scenario.mates(first).count() == 1,
             has_lost_all_disks: scenario.mates(first).all(|node| faults::loses_disk(evidence, &node.name, whole_run)),
             scenario: toml::to_string(scenario).expect("a trace has it too"),
@@ -56,6 +56,15 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
         tallies.iter().for_each(|(what, tally)| said.tell_first(tally, &format!("times {what}")));
         said.finish(verdicts);
     }
+}
+
+/// A request that disconnects clients counts as the fault that does the same.
+fn kinds_of_faults(evidence: &Evidence) -> Vec<&'static str> {
+    let mut kinds = Vec::from_iter(evidence.injections.iter().map(|injection| injection.fault.name()));
+    if evidence.scenario.has_request("POST /v1/clients/disconnect") {
+        kinds.push("reconnect_storm");
+    }
+    kinds
 }
 
 /// The answers about one site.
