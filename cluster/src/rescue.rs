@@ -36,12 +36,12 @@ pub fn begin(disk: &dyn Disk, bytes: u64) -> io::Result<()> {
     disk.write(FILE, b"damaged")
 }
 
-/// The node could not start. If it has had peers, requests that the next start checks the journal. Blocks.
+/// Requests that the next start checks the journal, because the node could not start. Blocks.
 ///
 /// # Errors
 /// When the request cannot be written.
 pub fn suspect(disk: &dyn Disk) -> io::Result<()> {
-    if disk.list(mesh::FOLDER)?.is_empty() { Ok(()) } else { disk.write(FILE, IF_DAMAGED) }
+    disk.write(FILE, IF_DAMAGED)
 }
 
 /// Whether there is a request. Blocks.

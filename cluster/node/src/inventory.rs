@@ -44,6 +44,7 @@ const FETCHED_AGAIN: [&str; 3] = ["replicas", "sites", "firmware"];
 #[derive(Debug)]
 pub struct Inventory {
     disk: Arc<dyn Disk>,
+    had_replicas: bool,
     state: Mutex<State>,
     /// What its file has. It is locked while names change on the disk.
     saved: Mutex<Saved>,
@@ -100,6 +101,8 @@ impl Inventory {
             .ok()
             .flatten()
             .unwrap_or_default();
+        let had_replicas =
+            saved.files.iter().any(|path| folder_of(path) == "replicas") || !disk.list("replicas")?.is_empty();
         let mut state = State { known: saved.files.clone(), losses: saved.losses.clone(), ..State::default() };
         for path in absent(disk.as_ref(), &saved.files)?.0 {
             tracing::error!(path, "a file of the data directory is missing ({CODE})");
@@ -110,7 +113,12 @@ impl Inventory {
                 state.missing.insert(path);
             }
         }
-        Ok(Arc::new(Inventory { disk, state: state.into(), saved: saved.into() }))
+        Ok(Arc::new(Inventory { disk, had_replicas, state: state.into(), saved: saved.into() }))
+    }
+
+    /// Whether the node had replicas of peers when it last ran. They may have been deleted since.
+    pub fn had_replicas(&self) -> bool {
+        self.had_replicas
     }
 
     /// Call it when the journal is open.

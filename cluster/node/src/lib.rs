@@ -224,7 +224,7 @@ impl Node {
             });
             let (found, was_checked) =
                 found.await.ok_or_else(|| StartError::Tree("the start was interrupted".into()))??;
-            let has_replicas = found.enrolled.is_some() && config.site.replicas > 0;
+            let has_replicas = found.enrolled.is_some() && config.site.replicas > 0 && inventory.had_replicas();
             let started = Node::start(&env, &config, options, found, inventory).await;
             if has_replicas && !was_checked && started.as_ref().is_err_and(OpenError::may_be_damage) {
                 let disk = env.disk.clone();

@@ -333,6 +333,12 @@ fn a_node_that_loses_its_journal_beside_a_wrong_clock_keeps_its_replicas() {
 
 #[test]
 #[ignore = "slow: a long simulation"]
+fn a_node_whose_replicas_were_deleted_repairs_its_journal_from_its_peers() {
+    check(include_str!("../../regressions/damage_without_replicas.toml"), &[]);
+}
+
+#[test]
+#[ignore = "slow: a long simulation"]
 fn namesakes_stay_apart_at_other_sites_and_in_the_cloud() {
     for scenario in [
         include_str!("../../regressions/namesakes_are_one.toml"),
