@@ -202,6 +202,31 @@ fn the_cloud_shows_the_nodes_of_a_site_and_their_diagnostics() {
     node.terminate();
 }
 
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn the_cloud_tells_its_sites_apart() {
+    let folder = folder();
+    let empty = write(folder.path(), "empty.toml", "");
+    let rule = "[[rules]]\nname = 'hot'\nwhen = { type = 'threshold', metric = 'oil', op = '>', value = 70.0 }";
+    let config = write(folder.path(), "edge.toml", rule);
+    let cloud_data = folder.path().join("cloud");
+    let above = cloud(&cloud_data, &empty, &["site.listen=127.0.0.1:0", LOGINS[0]]);
+    let (mill, north) = Place::found("mill", "north", &config, &LOGINS);
+    let (forge, south) = Place::found("forge", "south", &config, &LOGINS);
+    connect(std::slice::from_ref(&mill), &above, &cloud_data);
+    connect(std::slice::from_ref(&forge), &above, &cloud_data);
+    let of_cloud = [format!("http://{}", above.http), admin(&cloud_data)];
+    run(Command::new("node")
+        .arg(script("console/namesakes.mjs"))
+        .args(&of_cloud)
+        .args([format!("http://{}", north.http), admin(&mill.data())])
+        .args([format!("http://{}", south.http), admin(&forge.data())])
+        .arg(folder.path()));
+    south.terminate();
+    run(Command::new("node").arg(script("console/disconnected.mjs")).args(&of_cloud).arg(folder.path()));
+    north.terminate();
+}
+
 /// A node with the configuration of `plant.mjs`, and the login of its administrator.
 fn node_of_the_plant() -> (Place, Node, String) {
     let (place, node) = Place::found("plant-7", "line-1", Path::new(&script("console/plant.toml")), &LOGINS);

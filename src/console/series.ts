@@ -1,7 +1,9 @@
 // The values that charts draw.
 import { get, path } from './api';
 import { decimalMark, HOUR } from './format';
+import { sitesSharing } from './parts/other-sites';
 import { numbers, stepOf, withGaps } from './points';
+import { t } from './texts';
 import type { Points, Series } from './types';
 import { zone } from './zone';
 
@@ -24,9 +26,11 @@ export async function deviceLines(
   metric: string,
   from: number,
   to: number,
-  signal?: AbortSignal,
+  signal: AbortSignal,
   wantsBand = true,
 ): Promise<Lines> {
+  const sites = site ? [] : await sitesSharing(device, signal);
+  if (sites.length > 0) throw new Error(t.sites.shared(device, sites.join(', ')));
   const range = { site, device_id: device, metric, start: Math.round(from), end: Math.round(to) };
   const load = async (how: Record<string, string | number>) =>
     get<Points>(path(['query'], { ...range, ...how }), signal);

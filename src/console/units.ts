@@ -2,6 +2,7 @@
 
 import { path } from './api';
 import { useLoaded } from './loaded';
+import { unitFor } from './plant/model';
 import { isLimited } from './session';
 import type { Reading } from './types';
 
@@ -15,10 +16,11 @@ export function useUnits(): Map<string, string> | undefined {
   return data && new Map(Object.entries(data.data).map(([metric, all]) => [metric, unitOf(all)]));
 }
 
-/** The unit in which a device sends a metric. `device` may also be the key of a pane, which has no values of its own. */
-export function useUnitOf(device: string, metric: string): string | undefined {
-  const { data, isCurrent } = useLoaded<{ values: Reading[] }>(metric ? path(['devices', device, 'values']) : null);
+/** The unit of a metric of a device. `device` may also be the key of a pane, which has no values of its own. */
+export function useUnitOf(device: string, metric: string, site = ''): string | undefined {
+  const url = metric ? path(['devices', device, 'values'], { site }) : null;
+  const { data, isCurrent } = useLoaded<{ values: Reading[] }>(url);
   const common = useUnits()?.get(metric);
   const own = isCurrent ? data?.values.find((reading) => reading.metric === metric) : undefined;
-  return own ? (own.unit ?? undefined) : common;
+  return unitFor(device, own ?? { metric, unit: common ?? null }, site) || undefined;
 }

@@ -8,6 +8,7 @@ const { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, w
   `${units}/definitions/text.mjs`
 );
 const { numbers, rounded, stepOf, ticksOf, withGaps } = await import(`${units}/points.mjs`);
+const { atEachSite, inCloud } = await import(`${units}/sited.mjs`);
 const { chosenOf, pinOf, recent } = await import(`${units}/operate/choice.mjs`);
 
 test('a patch has only what differs, and null for removed keys', () => {
@@ -123,4 +124,16 @@ test('an explained stop stays chosen for a minute, or until a new stop begins', 
 test('a new stop does not replace one that the operator is about to explain', () => {
   const touched = stop(0, 1000);
   assert.equal(chosenOf([stop(5000, 6000), touched], pinOf(touched, 4000), 6000), touched);
+});
+
+test('a name that two sites have is two devices', () => {
+  const sitesOf = (sites, chosen) => atEachSite({ device_id: 'press', sites }, chosen).map(({ site }) => site);
+  assert.deepEqual(sitesOf(['forge', 'mill']), ['forge', 'mill']);
+  assert.deepEqual(sitesOf(undefined, 'mill'), ['mill']);
+  assert.deepEqual(sitesOf(undefined), ['']);
+});
+
+test('the alarm of a site has the id and the site that its cloud gives it', () => {
+  assert.deepEqual(inCloud({ id: 'a1' }, 'mill'), { id: 'mill~a1', site: 'mill' });
+  assert.deepEqual(inCloud({ id: 'mill~a1', site: 'mill' }, 'cell'), { id: 'cell~mill~a1', site: 'cell/mill' });
 });

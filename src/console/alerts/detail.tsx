@@ -34,7 +34,7 @@ interface Props {
 
 export function AlertDetail({ alert, back, onChange }: Props) {
   const status = statusOf(alert);
-  const unit = useUnitOf(alert.key, alert.metric);
+  const unit = useUnitOf(alert.key, alert.metric, alert.site);
   const element = useRef<HTMLDivElement>(null);
   // On a phone the alert takes the place of the list.
   useEffect(() => element.current?.scrollIntoView({ block: 'nearest' }), []);
@@ -61,6 +61,12 @@ export function AlertDetail({ alert, back, onChange }: Props) {
         </blockquote>
       )}
       <dl>
+        {alert.site && (
+          <>
+            <dt>{t.plant.ofSite}</dt>
+            <dd>{alert.site}</dd>
+          </>
+        )}
         <dt>{t.alerts.device}</dt>
         <dd>
           <a href={href(['devices', alert.key], { site: alert.site ?? '', metric: alert.metric })}>

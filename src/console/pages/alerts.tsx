@@ -32,11 +32,15 @@ export function Alerts() {
             onChange={(chosen) => go(['alerts'], { view: chosen, site, search })}
           />
         )}
-        <SiteChoice site={site} onChange={(chosen) => setParams({ site: chosen })} />
+        <SiteChoice
+          site={site}
+          onChange={(chosen) => go(['alerts'], { ...Object.fromEntries(params), site: chosen })}
+        />
         {(view || !site) && <Search words={search} />}
       </div>
       {view && <Journal site={site} search={search} id={path[1]} />}
-      {!view && (site ? <AlertsOfSite key={site} site={site} /> : <Present search={search} id={path[1]} />)}
+      {!view &&
+        (site ? <AlertsOfSite key={site} site={site} id={path[1]} /> : <Present search={search} id={path[1]} />)}
     </>
   );
 }

@@ -13,16 +13,18 @@ import { useLimits } from '../limits';
 import { useLoaded } from '../loaded';
 import { Dialog } from '../parts/action';
 import { AlertList, byOpen } from '../parts/alert-list';
-import { Ago, Badge, Card, Empty, Loading, Problem, Time } from '../parts/basics';
-import { DeviceState, isRejected } from '../parts/device-state';
+import { Badge, Card, Empty, Loading, Problem, Time } from '../parts/basics';
+import { DeviceState, isRejected, LastEvent } from '../parts/device-state';
 import { Icon } from '../parts/icon';
 import { DeadLetters } from '../parts/not-understood';
+import { isCloud, sitesSharing } from '../parts/other-sites';
 import { around, labelOf, machineOf } from '../plant/model';
 import { go, href, route } from '../router';
 import type { DeviceDescription } from '../schemas';
 import { can } from '../session';
 import { t } from '../texts';
 import { trendOf } from '../trend/link';
+import { useResult } from '../trend/result';
 import type { Device, FoundAlerts } from '../types';
 
 const ALERTS_SHOWN = 5;
@@ -30,7 +32,29 @@ const ALERTS_SHOWN = 5;
 const ALERTS_LOADED = 500;
 const SKEW_MS = 60_000;
 
+/** A cloud asks for the site if several have a device of this name. */
 export function DevicePage({ device }: { device: string }) {
+  const { data: sites, error } = useResult((signal) => sitesSharing(device, signal), []);
+  if (!isCloud() || sites?.length === 0) return <OneDevice device={device} />;
+  if (!sites) return error ? <Problem error={error} /> : <Loading />;
+  const params = Object.fromEntries(route.value.params);
+  return (
+    <>
+      <h1 class="name">{device}</h1>
+      <Card title={t.sites.shared(device, sites.join(', '))}>
+        <div class="buttons">
+          {sites.map((site) => (
+            <a key={site} class="button" href={href(['devices', device], { ...params, site })}>
+              {device} {t.sites.at(site)}
+            </a>
+          ))}
+        </div>
+      </Card>
+    </>
+  );
+}
+
+function OneDevice({ device }: { device: string }) {
   const { data, error, reload } = useLoaded<Device>(path(['devices', device]), 5000);
   const found = useLoaded<FoundAlerts>(path(['alerts'], { device, sort: 'urgent', limit: ALERTS_LOADED }), 10_000).data;
   const described = useDescription(device);
@@ -63,6 +87,7 @@ export function DevicePage({ device }: { device: string }) {
           {labelOf(device)}
         </h1>
         {data && <DeviceState device={data} isStale={live.isStale.value} />}
+        {data?.sites && <span class="type">{t.sites.at(data.sites.join(', '))}</span>}
         {data?.type && <span class="type">{data.type}</span>}
         {machineOf(device) && <a href={href(['plant', device])}>{t.plant.dashboard}</a>}
         <a href={trendOf(device)}>{t.device.trend}</a>
@@ -140,7 +165,7 @@ function Facts({ device, description }: { device: Device; description: DeviceDes
       )}
       <dt>{t.device.lastEvent}</dt>
       <dd>
-        <Ago at={device.accepted === 0 ? null : device.last_seen} />
+        <LastEvent device={device} />
       </dd>
       {since && (
         <>

@@ -1,23 +1,26 @@
 // All devices: search by a part of the name, filter by type, open with the keyboard.
 
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { path } from '../api';
+import { type Params, path } from '../api';
 import { count } from '../format';
 import { useLoaded } from '../loaded';
 import { overview } from '../node';
-import { Ago, Empty, Loading, Name, Problem } from '../parts/basics';
-import { DeviceState } from '../parts/device-state';
+import { Empty, Loading, Name, Problem } from '../parts/basics';
+import { DeviceState, LastEvent } from '../parts/device-state';
 import { Icon } from '../parts/icon';
 import { SiteChoice } from '../parts/site-choice';
 import { useDeviceTypes } from '../parts/types';
+import { useShared } from '../plant/live';
 import { around, labelOf, plant } from '../plant/model';
 import { go, href, route, setParams } from '../router';
+import { atEachSite } from '../sited';
 import { t } from '../texts';
 import type { Devices as Answer, Device } from '../types';
 
 const FIRST = 100;
 const MOST = 10_000;
 const TYPING_MS = 150;
+const SLOW_MS = 30_000;
 
 export function Devices() {
   const { params } = route.value;
@@ -29,7 +32,7 @@ export function Devices() {
   const [isOpening, setOpening] = useState(false);
   const { data, error, isCurrent } = useLoaded<Answer>(
     path(['devices'], { site, search, type, place, limit, sources: 'true' }),
-    limit > FIRST ? 30_000 : 5000,
+    limit > FIRST ? SLOW_MS : 5000,
   );
   const devices = data?.devices ?? [];
   const rows = rowsOf(devices, site);
@@ -75,7 +78,7 @@ export function Devices() {
             change('site', chosen);
           }}
         />
-        {!site && types.length > 0 && (
+        {types.length > 0 && (
           <select
             aria-label={t.devices.type}
             value={type}
@@ -110,13 +113,15 @@ export function Devices() {
       )}
       {devices.length > 0 && (
         <ul class="card rows devices" ref={list}>
-          {rows.map(({ device, site }, at) =>
-            site ? (
-              <RowOfSite key={`${site}/${device.device_id}`} device={device} site={site} isChosen={at === chosen} />
-            ) : (
-              <Row key={device.device_id} device={device} isChosen={at === chosen} />
-            ),
-          )}
+          {rows.map(({ device, site }, at) => (
+            <li key={`${site}/${device.device_id}`} class={at === chosen ? 'chosen' : ''}>
+              {(device.sites?.length ?? 0) > 1 ? (
+                <Namesake name={device.device_id} site={site} filter={{ search, type, limit }} />
+              ) : (
+                <Row device={device} site={site} />
+              )}
+            </li>
+          ))}
         </ul>
       )}
       {devices.length === limit && limit < MOST && (
@@ -130,43 +135,38 @@ export function Devices() {
 /** Devices of several sites that have one name get a row each. `site` is empty where the name is enough. */
 function rowsOf(devices: Device[], chosen: string): { device: Device; site: string }[] {
   return devices.flatMap((device, at) => {
-    const sites = device.sites ?? [];
+    const sites = atEachSite(device, chosen).map(({ site }) => site);
     const hasNamesake = [devices[at - 1], devices[at + 1]].some((other) => other?.device_id === device.device_id);
-    const needsSite = sites.length > 1 || (sites.length === 1 && hasNamesake);
+    const needsSite = sites.length > 1 || hasNamesake;
     return (needsSite ? sites : [chosen]).map((site) => ({ device, site }));
   });
 }
 
-const RowOfSite = ({ device, site, isChosen }: { device: Device; site: string; isChosen: boolean }) => (
-  <li class={isChosen ? 'chosen' : ''}>
-    <a href={href(['devices', device.device_id], { site })}>
-      <Name text={device.device_id} />
-      <small class="end">{t.sites.at(site)}</small>
-    </a>
-  </li>
-);
+/** The row of a name that several sites have combines their devices, so each takes its facts from the list of its site. */
+function Namesake({ name, site, filter }: { name: string; site: string; filter: Params }) {
+  const { data } = useShared<Answer>(path(['devices'], { ...filter, site }), SLOW_MS);
+  const own = data?.devices.find(({ device_id }) => device_id === name);
+  return <Row device={{ ...own, device_id: name, sites: [site] }} site={site} />;
+}
 
-const Row = ({ device, isChosen }: { device: Device; isChosen: boolean }) => (
-  <li class={isChosen ? 'chosen' : ''}>
-    <a href={href(['devices', device.device_id])}>
+/** The model of the plant does not describe a device with a `site`. */
+function Row({ device, site }: { device: Device; site: string }) {
+  const name = device.device_id;
+  const label = site ? name : labelOf(name);
+  const shownSite = site || device.sites?.[0];
+  const places = site ? [] : around(name).map(labelOf);
+  const facts = [shownSite && t.sites.at(shownSite), label !== name && name, device.type, ...places];
+  return (
+    <a href={href(['devices', name], { site })}>
       <DeviceState device={device} />
-      <Name text={labelOf(device.device_id)} />
-      <small class="type">
-        {[
-          labelOf(device.device_id) !== device.device_id && device.device_id,
-          device.type,
-          ...around(device.device_id).map(labelOf),
-          device.registry?.place,
-        ]
-          .filter(Boolean)
-          .join(' · ')}
-      </small>
+      <Name text={label} />
+      <small class="type">{[...facts, device.registry?.place].filter(Boolean).join(' · ')}</small>
       <small class="end">
-        <Ago at={device.accepted === 0 ? null : device.last_seen} />
+        <LastEvent device={device} />
       </small>
     </a>
-  </li>
-);
+  );
+}
 
 interface SearchProps {
   text: string;

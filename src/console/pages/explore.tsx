@@ -7,6 +7,7 @@ import { HelpLink } from '../help/link';
 import { OF_PAGES } from '../help/topics';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
+import { isCloud } from '../parts/other-sites';
 import { RangeBar } from '../parts/range-bar';
 import { labelOf, plant, plantError } from '../plant/model';
 import { useRange } from '../range';
@@ -52,7 +53,7 @@ function Opening({ units }: { units: Units }) {
   const { data, error } = useResult(async () => (machine ? rowsOfMachine(machine, params.get('tag') ?? '') : []), []);
   const metrics = [...(units?.keys() ?? [])];
   const metric = metrics.find((metric) => units?.get(metric)) ?? metrics[0];
-  const rows = data?.length === 0 && !named && metric ? [{ metric, of: '*', by: 'type' }] : data;
+  const rows = data?.length === 0 && !named && metric ? [{ metric, of: '*', by: isCloud() ? 'site' : 'type' }] : data;
   useEffect(() => {
     if (!rows?.length) return;
     const mark = markIn(params);
@@ -84,7 +85,9 @@ function Trend({ rows, units }: { rows: Row[]; units: Units }) {
     resolved && ((signal) => loadDrawing({ resolved, range, aggregate, units, comparison, anchor }, signal)),
     [JSON.stringify(resolved), from, to, aggregate, comparison, anchor, units?.size, revision.value],
   );
-  const devices = [...new Set(resolved?.flatMap(({ senders }) => senders.map(({ device }) => device)))];
+  // Alarms and orders are selected by the name alone, which is not enough in a cloud.
+  const senders = isCloud() ? [] : (resolved?.flatMap(({ senders }) => senders) ?? []);
+  const devices = [...new Set(senders.map(({ device }) => device))];
   const events = useResult((signal) => loadEvents(devices, range, signal), [devices.join(), from, to]);
 
   const drawing = found.error ? undefined : drawn.data;

@@ -13,14 +13,15 @@ import { FirstEvent } from '../parts/first-event';
 import { Icon } from '../parts/icon';
 import { Losses } from '../parts/losses';
 import { NotUnderstood } from '../parts/not-understood';
+import { isCloud, useCloudSites } from '../parts/other-sites';
 import { Pinned } from '../parts/pinned';
 import { Refused, refusedDevices, useRefusals } from '../parts/refused';
 import { RemoveNode } from '../parts/remove-node';
-import { Sites } from '../parts/sites';
+import { isAway, Sites } from '../parts/sites';
 import { Upgrade } from '../parts/upgrade';
 import { href } from '../router';
 import type * as Api from '../schemas';
-import { isAdministrator, session } from '../session';
+import { isAdministrator } from '../session';
 import { t } from '../texts';
 import type { Budget, Duty, FoundAlerts, Member, Overview as State } from '../types';
 
@@ -30,6 +31,8 @@ export function Overview() {
   const state = overview.value;
   const { data: site, reload } = useLoaded<Api.Members>(state ? '/v1/site/members' : null, 5000);
   const refusals = useRefusals();
+  const cloud = useCloudSites(3000);
+  const sites = cloud.data?.sites ?? [];
   if (isOverviewRefused.value) {
     return (
       <>
@@ -39,15 +42,19 @@ export function Overview() {
       </>
     );
   }
-  if (!state) return isReachable.value ? <Loading /> : null;
+  const awaitsSites = isCloud() && !cloud.data && !cloud.error;
+  if (!state || awaitsSites) return isReachable.value ? <Loading /> : null;
   const hasPeers = (site?.members.length ?? 0) > 1;
   const hasDevices = state.devices.known > 0 || site?.members.some(({ devices }) => devices > 0);
-  if (!hasDevices && state.dead_letters + state.unread_topics === 0) {
+  // A site may deliver only alarms or results.
+  const hasDeliveries = sites.some(({ delivered }) => delivered > 0);
+  if (!hasDevices && !hasDeliveries && state.dead_letters + state.unread_topics === 0) {
     return (
       <>
         <Losses />
         <Refused refusals={refusals} />
         <FirstEvent />
+        {sites.length > 0 && <Sites />}
         {state.upgrade && <Upgrade />}
         <Nodes data={site} onChange={reload} />
       </>
@@ -62,7 +69,7 @@ export function Overview() {
   );
   return (
     <>
-      <Summary state={state} refused={refusedDevices(refusals)} />
+      <Summary state={state} refused={refusedDevices(refusals)} away={sites.filter(isAway).length} />
       <Losses />
       <Refused refusals={refusals} />
       <Figures state={state} hasPeers={hasPeers} />
@@ -82,7 +89,7 @@ export function Overview() {
           {ofSite}
         </details>
       )}
-      {session.value?.node.is_cloud && <Sites />}
+      {isCloud() && <Sites />}
       {state.dead_letters + state.unread_topics > 0 && (
         <NotUnderstood letters={state.dead_letters} topics={state.unread_topics} />
       )}
@@ -101,12 +108,13 @@ const Reasons = ({ state }: { state: State }) => (
 );
 
 /** One color and one sentence, with the page that helps. Only administrators read here how the node is. */
-function Summary({ state, refused }: { state: State; refused: number }) {
+function Summary({ state, refused, away }: { state: State; refused: number; away: number }) {
   const firing = state.alerts.listed;
   const status = isAdministrator() ? state.status : 'ok';
   const ofNode = status === 'ok' && isReachable.value ? 'ok' : health();
-  const tone = ofNode === 'ok' && firing + refused > 0 ? 'warning' : ofNode;
-  const calm = state.status === 'ok' ? t.allWell : t.alerts.none;
+  const tone = ofNode === 'ok' && firing + refused + away > 0 ? 'warning' : ofNode;
+  const well = state.status === 'ok' ? t.allWell : t.alerts.none;
+  const calm = away > 0 ? t.cloud.someAway(away) : well;
   const withoutAlerts = refused > 0 ? t.refusals.some(refused) : calm;
   const sentence =
     tone === 'off'
@@ -122,6 +130,7 @@ function Summary({ state, refused }: { state: State; refused: number }) {
       <div>
         <h1>{sentence}</h1>
         {isAdministrator() && <Reasons state={state} />}
+        {away > 0 && sentence !== calm && <p>{calm}</p>}
         {firing > 0 && tone === 'warning' && state.status === 'ok' && <p>{t.alertsHelp}</p>}
       </div>
       {firing > 0 && (
@@ -152,7 +161,8 @@ function Figures({ state, hasPeers }: { state: State; hasPeers: boolean }) {
           {hasPeers && t.nodes.here}
         </h2>
         <strong>{count(known)}</strong>
-        <small>{t.connectedNow(count(connected))}</small>
+        {/* The devices of sites are connected there. */}
+        {(!isCloud() || connected > 0) && <small>{t.connectedNow(count(connected))}</small>}
       </a>
       <a class="card figure" href={href(['alerts'])}>
         <h2>{t.pages.alerts}</h2>

@@ -12,6 +12,7 @@ import { Icon } from '../parts/icon';
 import { isCloud } from '../parts/other-sites';
 import { QualityMark } from '../parts/quality';
 import { RangeBar } from '../parts/range-bar';
+import { unitFor } from '../plant/model';
 import { showRange, useRange } from '../range';
 import { href, route, setParams } from '../router';
 import { asCsv, deviceLines, type Lines } from '../series';
@@ -47,7 +48,12 @@ export function SiteDevicePage({ site, device }: Props) {
             {data.values.length === 0 && <Empty title={t.device.noValues} />}
             <ul class="rows values">
               {data.values.map((reading) => (
-                <Value key={reading.metric} reading={reading} isChosen={reading === chosen} />
+                <Value
+                  key={reading.metric}
+                  reading={reading}
+                  unit={unitFor(device, reading, site)}
+                  isChosen={reading === chosen}
+                />
               ))}
             </ul>
           </Card>
@@ -62,8 +68,8 @@ export function SiteDevicePage({ site, device }: Props) {
   );
 }
 
-function Value({ reading, isChosen }: { reading: Reading; isChosen: boolean }) {
-  const { metric, value, unit, quality, time } = reading;
+function Value({ reading, unit, isChosen }: { reading: Reading; unit: string; isChosen: boolean }) {
+  const { metric, value, quality, time } = reading;
   const isNumber = typeof value === 'number';
   return (
     <li>
@@ -84,7 +90,9 @@ function Value({ reading, isChosen }: { reading: Reading; isChosen: boolean }) {
   );
 }
 
-function Trend({ site, device, reading: { metric, unit } }: Props & { reading: Reading }) {
+function Trend({ site, device, reading }: Props & { reading: Reading }) {
+  const { metric } = reading;
+  const unit = unitFor(device, reading, site);
   const range = useRange('15m');
   const { from, to } = range;
   const [answer, setAnswer] = useState<Lines>();

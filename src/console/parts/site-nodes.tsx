@@ -21,7 +21,7 @@ interface Request {
 
 type Answer = AnyOf<Api.Diagnostics>;
 
-export function SiteNodes({ site, report }: { site: string; report: SiteReport }) {
+export function SiteNodes({ site, report, isAway }: { site: string; report: SiteReport; isAway: boolean }) {
   const [request, setRequest] = useState<Request>();
   const { run, isBusy, error } = useAction();
   const mayDiagnose = can('diagnose') && report.permits.includes('diagnostics');
@@ -45,11 +45,12 @@ export function SiteNodes({ site, report }: { site: string; report: SiteReport }
         <tbody>
           {Object.entries(report.members).map(([name, state]) => {
             const node = report.nodes?.[name];
+            const health = state === 'up' ? (node?.health ?? state) : state;
             return (
               <tr key={name}>
                 <th scope="row">{name}</th>
                 <td>{node?.version ?? (report.nodes ? '–' : report.version)}</td>
-                <td>{state === 'up' ? (node?.health ?? state) : state}</td>
+                <td>{isAway ? t.cloud.healthUnknown : health}</td>
                 <td>
                   {Object.entries(node?.reasons ?? {}).map(([rule, text]) => (
                     <p key={rule}>{text || rule}</p>

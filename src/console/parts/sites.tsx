@@ -2,7 +2,7 @@
 
 import { useState } from 'preact/hooks';
 import { path } from '../api';
-import { count } from '../format';
+import { count, time } from '../format';
 import { useLoaded } from '../loaded';
 import type * as Api from '../schemas';
 import { t } from '../texts';
@@ -39,9 +39,12 @@ export function Sites() {
   );
 }
 
+/** The last report of such a site says nothing about its present health. */
+export const isAway = (site: CloudSite): boolean => site.connected === 0;
+
 function stateOf(site: CloudSite): [Tone, string] {
   if (site.missing > 0) return ['critical', t.cloud.incomplete];
-  if (site.connected === 0) return ['off', t.cloud.away];
+  if (isAway(site)) return ['off', t.cloud.away];
   if (site.report?.health === 'failing') return ['critical', t.cloud.failing];
   if (site.report?.health === 'degraded') return ['warning', t.cloud.unwell];
   return ['ok', t.cloud.connected];
@@ -64,7 +67,8 @@ function Site({ site }: { site: CloudSite }) {
         <Records label={t.cloud.waiting} value={site.at_site} />
         <Records label={t.cloud.missing} value={site.missing} />
       </summary>
-      {isOpen && site.report && <SiteNodes site={site.site} report={site.report} />}
+      {isOpen && isAway(site) && site.heard_at && <p>{t.cloud.lastHeard(time(site.heard_at))}</p>}
+      {isOpen && site.report && <SiteNodes site={site.site} report={site.report} isAway={isAway(site)} />}
       {isOpen && <Ledger site={site.site} />}
     </details>
   );

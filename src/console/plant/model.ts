@@ -89,8 +89,13 @@ export const hasProducts = (machine: Machine): boolean =>
 export const metricLabel = (device: string, metric: string): string =>
   machineOf(device)?.metrics?.[metric]?.label ?? metric;
 
-export const unitFor = (device: string, reading: Reading | undefined): string =>
-  unitOf(reading && (machineOf(device)?.metrics?.[reading.metric]?.unit ?? reading.unit));
+/** The unit of a tag on every page and in exports. The model does not describe a device with a `site`. */
+export function unitFor(device: string, tag: Pick<Reading, 'metric' | 'unit'> | undefined, site = ''): string {
+  if (!tag) return '';
+  const machine = site ? undefined : machineOf(device);
+  const ofMeter = machine?.energy === tag.metric ? machine.energy_unit : undefined;
+  return unitOf(machine?.metrics?.[tag.metric]?.unit ?? ofMeter ?? tag.unit);
+}
 
 export function written(device: string, metric: string, value: Scalar): string {
   const machine = machineOf(device);

@@ -54,7 +54,7 @@ function Fitted({ alerts, total }: FoundAlerts) {
           <Severe severity={alert.severity} isPast={alert.status === 'shelved'} />
           <a href={href(['alerts', alert.id])} title={messageOf(alert)}>
             {alert.status === 'shelved' && `${t.alerts.statuses.shelved} · `}
-            {withLabel(messageOf(alert), alert.key)}
+            {alert.site ? `${alert.site} · ${messageOf(alert)}` : withLabel(messageOf(alert), alert.key)}
           </a>
           {at === shown.length - 1 && total > shown.length && <b>{t.plant.more(total - shown.length)}</b>}
         </li>

@@ -2,6 +2,7 @@
 import { get, path, request } from '../api';
 import { DAY, parseDuration, SECOND, unitOf } from '../format';
 import type { Line } from '../parts/chart';
+import { isCloud } from '../parts/other-sites';
 import { labelOf, machineOf, metricLabel } from '../plant/model';
 import type { Report, Source, Timeline } from '../plant/types';
 import { numbers, stepOf, withGaps } from '../points';
@@ -23,7 +24,7 @@ const WITHOUT_TYPE = '(no type)';
 const SHIFT_SEARCH_DAYS = [2, 21];
 
 export interface Curve extends Line {
-  /** A curve of several devices has none. */
+  /** A curve of several devices has none, nor has that of a name that several sites share. */
   source: Source | undefined;
   earlier: Line['points'] | undefined;
 }
@@ -168,10 +169,16 @@ async function loadCurves(resolved: Resolved, context: Context): Promise<Part> {
   const notes = present.truncated || earlier?.truncated ? [t.trend.truncated(groupName(row, ''))] : [];
   if (names.length === 0) notes.push(t.trend.noValues(groupName(row, '')));
   const curves = names.map((series): Curve => {
-    const source = only || row.by === 'device' ? { device: series, metric: row.metric } : undefined;
+    const isOfDevice = only !== undefined || row.by === 'device';
+    const tag = isOfDevice ? { device: series, metric: row.metric } : undefined;
+    // A cloud names a device `site/name` if several sites have the name. Dashboards and pins have no sites.
+    const isNamesake = isCloud() && series.includes('/') && !measured.some(({ device }) => device === series);
+    const source = isNamesake ? undefined : tag;
     const namesSeries = names.length > 1 || (row.of === '*' && series !== WITHOUT_TYPE);
-    const name = source ? tagName(source) : groupName(row, namesSeries ? series : '');
-    const senders = source ? measured.filter(({ device }) => device === series) : measured;
+    const name = tag ? tagName(tag) : groupName(row, namesSeries ? series : '');
+    const senders = measured.filter(({ site, device }) =>
+      isOfDevice ? [device, `${site}/${device}`].includes(series) : row.by !== 'site' || site === series,
+    );
     const units = [...new Set(senders.map(({ unit }) => unit))];
     const hasUnit = units.length <= 1 && aggregate !== 'count';
     const unit = hasUnit ? (units[0] ?? unitOf(context.units?.get(row.metric))) : '';
@@ -188,9 +195,9 @@ async function loadCurves(resolved: Resolved, context: Context): Promise<Part> {
 /** The series that have numbers, by name. */
 function linesOf(response: Api.QueryAnswer | undefined, only: string | undefined): Map<string, Line['points']> {
   const lines = new Map<string, Line['points']>();
-  for (const { name = '', points = [] } of response?.series ?? [{ points: response?.points ?? [] }]) {
+  for (const { name = only ?? '', points = [] } of response?.series ?? [{ points: response?.points ?? [] }]) {
     const drawn = withGaps(numbers({ points } as Points));
-    if (drawn.length > 0) lines.set(only ?? name, drawn);
+    if (drawn.length > 0) lines.set(name, drawn);
   }
   return lines;
 }

@@ -40,7 +40,8 @@ export const trend: typeof english.trend = {
   replaces: 'Das ersetzt den gespeicherten Trend dieses Namens samt seinem Dashboard.',
   saveHelp: (length) =>
     `Alle Benutzer des Standorts finden ihn hier und als Dashboard. Er behält die Messgrößen und Zustände und zeigt die letzten ${length}. Datum, Markierung, Vergleich und den Wert je Schritt behält nur der Link.`,
-  notSaved: (names) => `Kurven, die Geräte zusammenfassen, werden nicht gespeichert: ${names}`,
+  notSaved: (names) =>
+    `Kurven mehrerer Geräte oder eines Namens, den mehrere Standorte haben, werden nicht gespeichert: ${names}`,
   cannotSave: (most) => `Ein gespeicherter Trend braucht 1 bis ${most} Kurven oder Zustände einzelner Geräte.`,
   pin: 'Messgrößen anheften',
   pinHelp:

@@ -40,7 +40,8 @@ export const trend: typeof english.trend = {
   replaces: 'Esto reemplaza la tendencia guardada con ese nombre y su tablero.',
   saveHelp: (length) =>
     `Todos los usuarios del sitio la encuentran aquí y como tablero. Conserva las variables y los estados, y muestra un periodo de ${length} hasta ahora. Solo el enlace conserva las fechas, la marca, la comparación y el valor de cada intervalo.`,
-  notSaved: (names) => `Las curvas que combinan dispositivos no se guardan: ${names}`,
+  notSaved: (names) =>
+    `No se guardan las curvas que combinan dispositivos ni las de un nombre que tienen varios sitios: ${names}`,
   cannotSave: (most) => `Una tendencia guardada necesita de 1 a ${most} curvas o estados de dispositivos individuales.`,
   pin: 'Fijar las variables',
   pinHelp:

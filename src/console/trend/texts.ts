@@ -38,7 +38,8 @@ export const trend = {
   replaces: 'This replaces the saved trend of that name, with its dashboard.',
   saveHelp: (length: string) =>
     `All users of the site find it here and as a dashboard. It keeps the tags and the states, and shows the last ${length}. Only the link keeps the dates, the mark, the comparison and the value of each step.`,
-  notSaved: (names: string) => `Curves that combine devices are not saved: ${names}`,
+  notSaved: (names: string) =>
+    `Curves that combine devices, or of a name that several sites have, are not saved: ${names}`,
   cannotSave: (most: number) => `A saved trend needs 1 to ${most} curves or states of single devices.`,
   pin: 'Pin the tags',
   pinHelp:
