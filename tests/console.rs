@@ -312,6 +312,12 @@ fn a_month_is_exported_whatever_its_size() {
 
 #[test]
 #[ignore = "needs Chromium, and Node.js with tests/package.json"]
+fn trends_exports_and_paper_lose_no_meaning() {
+    at_the_line("console/outputs.mjs");
+}
+
+#[test]
+#[ignore = "needs Chromium, and Node.js with tests/package.json"]
 fn a_newcomer_finds_help_and_removes_a_dead_box() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", "");

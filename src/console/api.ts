@@ -78,9 +78,14 @@ export async function request(
 }
 
 export async function get<T>(url: string, signal?: AbortSignal): Promise<T> {
-  const answer: unknown = await (await request('GET', url, undefined, signal)).json();
+  const answer = await getUnnoted<T>(url, signal);
   noteWarnings(url, answer);
-  return answer as T;
+  return answer;
+}
+
+/** The caller deals with the warnings of the response. */
+export async function getUnnoted<T>(url: string, signal?: AbortSignal): Promise<T> {
+  return (await request('GET', url, undefined, signal)).json();
 }
 
 export async function send<T>(method: string, url: string, body?: object | string): Promise<T> {

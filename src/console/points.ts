@@ -4,15 +4,21 @@ import type { Points } from './types';
 /** The pauses before and after one that decide whether it is unusual. */
 const NEIGHBORS = 5;
 const TIMES_LONGER = 8;
+const DAY_MS = 86_400_000;
 
 /** In seconds. Nodes store aggregates for multiples of the first two. */
 const ROUND_STEPS = [3600, 300, 60];
 
-/** A round length of a step so that at most `steps` of them cover the range, as the server reads it. */
-export function stepOf(from: number, to: number, steps: number): string {
-  const least = Math.max(1, (to - from) / steps / 1000);
+/**
+ * The parameters of a query for round steps, of which about `count` cover the range. Steps of more than half a day become days of
+ * `zone`. Shorter ones have no zone, so that the node can take them from its aggregates.
+ */
+export function stepsOf(from: number, to: number, count: number, zone: string) {
+  const leastMs = Math.max(1000, (to - from) / count);
+  if (leastMs > DAY_MS / 2) return { step: `${Math.round(leastMs / DAY_MS)}d`, tz: zone, origin: '00:00' };
+  const least = leastMs / 1000;
   const unit = ROUND_STEPS.find((unit) => least > unit / 2) ?? 1;
-  return `${Math.ceil(least / unit) * unit}s`;
+  return { step: `${Math.ceil(least / unit) * unit}s` };
 }
 
 /** The points of a line. Text is not drawn, and a bad reading interrupts the line. */
@@ -21,6 +27,14 @@ export function numbers({ points, quality }: Points): [number, number | null][] 
   return points.flatMap(([time, value], at): [number, number | null][] =>
     typeof value === 'number' || typeof value === 'boolean' ? [[time, bad.has(at) ? null : Number(value)]] : [],
   );
+}
+
+/** Removes the last steps of a mean over time if they only repeat an old reading, as for a device that has stopped sending. */
+export function untilLastReading(answer: Points): Points {
+  const { points, known } = answer;
+  if (!known) return answer;
+  const length = known.reduce((length, share, at) => (share > 0 ? at + 1 : length), 0);
+  return { ...answer, points: points.slice(0, length) };
 }
 
 /** The pause that only a part of the others exceeds. */
@@ -52,7 +66,6 @@ export const rounded = (value: number, span: number): number =>
 
 /** In seconds. */
 const TICK_STEPS = [1, 5, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200];
-const DAY_MS = 86_400_000;
 
 /** At most about `count` times that are round on the local clock, which is `offsetAt` milliseconds ahead of UTC. */
 export function ticksOf(from: number, to: number, count: number, offsetAt: (ms: number) => number) {

@@ -7,7 +7,7 @@ const { deltaOf, parsedObject, patchOf } = await import(`${units}/device/patch.m
 const { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, written } = await import(
   `${units}/definitions/text.mjs`
 );
-const { numbers, rounded, stepOf, ticksOf, withGaps } = await import(`${units}/points.mjs`);
+const { numbers, rounded, stepsOf, ticksOf, untilLastReading, withGaps } = await import(`${units}/points.mjs`);
 const { atEachSite, inCloud } = await import(`${units}/sited.mjs`);
 const { chosenOf, pinOf, recent } = await import(`${units}/operate/choice.mjs`);
 
@@ -85,8 +85,27 @@ test('a chart shows the digits that its range lets see', () => {
 });
 
 test('steps of long ranges are multiples of five minutes or an hour', () => {
-  const steps = [0.01, 1, 24, 168, 8760].map((hours) => stepOf(0, hours * 3_600_000, 400));
-  assert.deepEqual(steps, ['1s', '9s', '300s', '1800s', '79200s']);
+  const steps = [0.01, 1, 24, 168, 2160].map((hours) => stepsOf(0, hours * 3_600_000, 400, 'Asia/Tokyo'));
+  assert.deepEqual(
+    steps,
+    ['1s', '9s', '300s', '1800s', '21600s'].map((step) => ({ step })),
+  );
+});
+
+test('the steps of a year are days of the plant', () => {
+  for (const count of [300, 400]) {
+    assert.deepEqual(stepsOf(0, 365 * 86_400_000, count, 'Asia/Tokyo'), {
+      step: '1d',
+      tz: 'Asia/Tokyo',
+      origin: '00:00',
+    });
+  }
+});
+
+test('a mean over time ends with the last step that has a reading', () => {
+  const points = [0, 1, 2, 3].map((time) => [time, 4]);
+  assert.deepEqual(untilLastReading({ points, known: [1, 0, 0.1, 0] }).points, points.slice(0, 3));
+  assert.deepEqual(untilLastReading({ points }).points, points);
 });
 
 test('a bad reading interrupts a line', () => {

@@ -1,7 +1,8 @@
 // The alarms of some days, and those of them that a review should look at.
 import { useState } from 'preact/hooks';
 import { path } from '../api';
-import { count, DAY, decimalMark, duration, MINUTE } from '../format';
+import { count, decimalMark, duration, MINUTE } from '../format';
+import { addDays } from '../languages/days';
 import { useLoaded } from '../loaded';
 import { Choice, Field } from '../parts/action';
 import { AlertList } from '../parts/alert-list';
@@ -22,7 +23,7 @@ const FIRST_RANKED = 10;
 
 export function Journal({ site, search, id }: { site: string; search: string; id: string | undefined }) {
   const params = Object.fromEntries(route.value.params);
-  const { first = dayField(Date.now() - 29 * DAY), last = dayField(Date.now()) } = params;
+  const { first = addDays(dayField(Date.now()), -29), last = dayField(Date.now()) } = params;
   const { place = '', rule = '', device = '', about = 'plant' } = params;
   const [limit, setLimit] = useState(FIRST_LISTED);
   const asked = { start: fieldTime(first), end: dayEnd(last), place, rule, device, about, search, site };

@@ -1,7 +1,7 @@
 // Leads from a doubted figure of a report to the correction that decides the doubt.
 
 import { useState } from 'preact/hooks';
-import { path, request } from '../api';
+import { getUnnoted, path } from '../api';
 import { decimal, time } from '../format';
 import { OF_STEPS } from '../help/topics';
 import { useAction } from '../parts/action';
@@ -10,6 +10,7 @@ import { machineOf } from '../plant/model';
 import type { Figures } from '../plant/types';
 import { can } from '../session';
 import { t } from '../texts';
+import { zone } from '../zone';
 import { CorrectionDialog, type Subject } from './dialog';
 import type { Doubt } from './types';
 
@@ -32,9 +33,10 @@ async function subjectOf(device: string, doubts: Doubt[]): Promise<Subject | und
       aggregate: 'increase',
       step: '3650d',
       origin: 'start',
+      tz: zone.value,
     };
     // Its warning is the doubt itself, which the page shows already.
-    const { points, doubts = [] }: Increase = await (await request('GET', path(['query'], asked))).json();
+    const { points, doubts = [] } = await getUnnoted<Increase>(path(['query'], asked));
     if (!doubts.some((doubt) => doubt.reason === reason)) continue;
     const counted = points.reduce((sum, [, amount]) => sum + amount, 0);
     const note = t.corrections.counted(decimal(counted), time(start), time(end));

@@ -18,6 +18,7 @@ import { asCsv, deviceLines, type Lines } from '../series';
 import { can } from '../session';
 import { t } from '../texts';
 import type { Alert } from '../types';
+import { zone } from '../zone';
 import { KindSuggestion } from './kind';
 import type { LiveDevice } from './live';
 import { States } from './states';
@@ -135,7 +136,7 @@ function Numbers({
       (error: Error) => loading.signal.aborted || setError(error),
     );
     return () => loading.abort();
-  }, [device, metric, from, to, revision.value]);
+  }, [device, metric, from, to, revision.value, zone.value]);
 
   useEffect(() => {
     setTail([]);

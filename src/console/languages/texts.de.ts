@@ -514,8 +514,8 @@ export const texts: typeof english.texts = {
     groups: { type: 'Eine je Gerätetyp', device: 'Eine je Gerät', none: 'Eine für alle' },
     aggregate: 'Wert je Schritt',
     aggregates: {
-      mean: 'Mittelwert',
       time_mean: 'Zeitliches Mittel',
+      mean: 'Mittel der Messwerte',
       min: 'Minimum',
       max: 'Maximum',
       last: 'Letzter Wert',

@@ -511,8 +511,8 @@ export const texts: typeof english.texts = {
     groups: { type: 'Una por tipo de dispositivo', device: 'Una por dispositivo', none: 'Una para todos' },
     aggregate: 'Valor de cada intervalo',
     aggregates: {
-      mean: 'Promedio',
       time_mean: 'Promedio en el tiempo',
+      mean: 'Promedio de las lecturas',
       min: 'Mínimo',
       max: 'Máximo',
       last: 'Último',

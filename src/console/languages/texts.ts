@@ -13,8 +13,8 @@ import { locale } from './choice';
 import { plural } from './plural';
 
 const aggregates: Record<string, string> = {
-  mean: 'Mean',
   time_mean: 'Mean over time',
+  mean: 'Mean of readings',
   min: 'Lowest',
   max: 'Highest',
   last: 'Last',

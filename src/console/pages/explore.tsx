@@ -69,7 +69,7 @@ function Opening({ units }: { units: Units }) {
 
 function Trend({ rows, units }: { rows: Row[]; units: Units }) {
   const { params } = route.value;
-  const aggregate = params.get('aggregate') ?? 'mean';
+  const aggregate = params.get('aggregate') ?? undefined;
   const comparison = comparisonIn(params);
   const mark = markIn(params);
   const range = useRange('1h');
@@ -144,7 +144,7 @@ function Trend({ rows, units }: { rows: Row[]; units: Units }) {
         resolved={resolved ?? []}
         metrics={[...(units?.keys() ?? [])]}
         range={range}
-        aggregate={aggregate}
+        aggregate={aggregate ?? (drawing?.isUnweighted ? 'mean' : 'time_mean')}
       />
       {isSaving && drawing && <SaveDialog drawing={drawing} lengthMs={to - from} onClose={() => setSaving(false)} />}
     </>

@@ -18,6 +18,7 @@ import { href, route, setParams } from '../router';
 import { asCsv, deviceLines, type Lines } from '../series';
 import { t } from '../texts';
 import type { Reading } from '../types';
+import { zone } from '../zone';
 
 const CSV_MAX = 500_000;
 
@@ -107,7 +108,7 @@ function Trend({ site, device, reading }: Props & { reading: Reading }) {
       (error: Error) => loading.signal.aborted || setError(error),
     );
     return () => loading.abort();
-  }, [from, to]);
+  }, [from, to, zone.value]);
   const all = { site, device_id: device, metric, start: Math.round(from), end: Math.round(to), limit: CSV_MAX };
   const isEmpty = answer?.lines.every(({ points }) => points.length === 0);
   return (

@@ -25,7 +25,8 @@ export function Curve(tile: Tile) {
   const [found, setFound] = useState<Lines[] | Error>();
   useEffect(() => {
     const loading = new AbortController();
-    const all = sources.map((of) => deviceLines({ device: of.device }, of.metric, from, to, loading.signal, isAlone));
+    const options = { wantsBand: isAlone, chart: range };
+    const all = sources.map((of) => deviceLines({ device: of.device }, of.metric, from, to, loading.signal, options));
     Promise.all(all).then(setFound, (error) => loading.signal.aborted || setFound(error));
     return () => loading.abort();
   }, [from, to]);

@@ -42,10 +42,13 @@ async function eventsOf(device: string, range: Span, signal: AbortSignal): Promi
     get<Api.Alerts>(path(['alerts'], filter), signal),
     machineOf(device) && get<Orders>(path(['plant', 'orders'], { place: device, ...limits }), signal),
   ]);
+  // The list has the newest first. If it ends within the range, the alarms from before are missing.
+  const lacksOlder = (list.total ?? 0) > list.alerts.length && (list.alerts.at(-1)?.since ?? 0) >= limits.start;
+  const isCut = lacksOlder || journal.total > journal.alerts.length;
   const older = list.alerts.filter(({ since, state }) => since < limits.start && state !== 'pending');
   return {
     alarms: [...older, ...journal.alerts].filter((alarm) => overlaps(spanOfAlarm(alarm), range)),
     orders: produced?.orders.filter((order) => overlaps(spanOfOrder(order), range)) ?? [],
-    notes: journal.total > journal.alerts.length ? [t.trend.tooManyAlarms(ALARMS_MAX)] : [],
+    notes: isCut ? [t.trend.tooManyAlarms(ALARMS_MAX)] : [],
   };
 }

@@ -1,11 +1,12 @@
 // Loads the curves and the bands of a trend. A row that fails or is empty leaves a note, and the others are drawn.
-import { get, path, request } from '../api';
+import { get, getUnnoted, path } from '../api';
 import { DAY, parseDuration, SECOND, unitOf } from '../format';
+import { loadMean } from '../mean';
 import type { Line } from '../parts/chart';
 import { isCloud } from '../parts/other-sites';
 import { labelOf, machineOf, metricLabel } from '../plant/model';
 import type { Report, Source, Timeline } from '../plant/types';
-import { numbers, stepOf, withGaps } from '../points';
+import { numbers, stepsOf, withGaps } from '../points';
 import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { Points } from '../types';
@@ -41,6 +42,8 @@ interface Part {
   notes: string[];
   errors: Error[];
   isCorrected: boolean;
+  /** A curve has the mean of readings, because that over time would have taken too long. */
+  isUnweighted: boolean;
 }
 
 export interface Drawing extends Part {
@@ -51,7 +54,8 @@ export interface Drawing extends Part {
 export interface Wanted {
   resolved: Resolved[];
   range: Span;
-  aggregate: string;
+  /** Unset for the mean over time wherever that is fast. */
+  aggregate: string | undefined;
   /** For the tags whose devices are not known. */
   units: Map<string, string> | undefined;
   comparison: Comparison | undefined;
@@ -61,7 +65,7 @@ export interface Wanted {
 
 type Context = Wanted & { backMs: number; signal: AbortSignal };
 
-const NOTHING: Part = { curves: [], bands: [], notes: [], errors: [], isCorrected: false };
+const NOTHING: Part = { curves: [], bands: [], notes: [], errors: [], isCorrected: false, isUnweighted: false };
 const failed = (error: Error): Part => ({ ...NOTHING, errors: [error] });
 
 export async function loadDrawing(wanted: Wanted, signal: AbortSignal): Promise<Drawing> {
@@ -91,6 +95,7 @@ export async function loadDrawing(wanted: Wanted, signal: AbortSignal): Promise<
     notes: [...new Set(notes)],
     errors: parts.flatMap((part) => part.errors),
     isCorrected: parts.some((part) => part.isCorrected),
+    isUnweighted: parts.some((part) => part.isUnweighted),
     backMs: context.backMs,
   };
 }
@@ -116,18 +121,19 @@ const limitsOf = ({ from, to }: Span, backMs = 0) => ({
   end: Math.round(to - backMs),
 });
 
+const stepsIn = ({ from, to }: Span) => stepsOf(from, to, STEPS, zone.value);
+
 export function queryOf(row: Row, range: Span, aggregate: string, backMs = 0): string {
   const { kind, name } = scopeOf(row.of);
   const by = onlyDeviceOf(row) || row.by === AS_STATES ? 'device' : row.by;
-  const step = stepOf(range.from, range.to, STEPS);
-  return path(['query'], { [kind]: name, metric: row.metric, by, aggregate, step, ...limitsOf(range, backMs) });
+  const steps = stepsIn(range);
+  return path(['query'], { [kind]: name, metric: row.metric, by, aggregate, ...steps, ...limitsOf(range, backMs) });
 }
 
 /** The warnings about the earlier time must not replace those of the same request about the present one. */
 async function getEarlier<T>(url: string, { backMs, signal }: Context): Promise<T | undefined> {
   if (backMs === 0) return undefined;
-  const response = await request('GET', url, undefined, signal);
-  const body: T = await response.json();
+  const body = await getUnnoted<T>(url, signal);
   noteWarnings(`earlier:${url}`, body);
   return body;
 }
@@ -150,24 +156,24 @@ async function loadBand(source: Source, context: Context): Promise<Part> {
 }
 
 async function loadCurves(resolved: Resolved, context: Context): Promise<Part> {
-  const { range, aggregate, backMs } = context;
+  const { range, backMs } = context;
   const measured = resolved.senders.filter(({ isState }) => !isState);
   const hasStates = measured.length < resolved.senders.length;
   if (hasStates && measured.length === 0) return NOTHING;
   // The codes of a state must not enter the mean of the other devices.
   const row = hasStates ? { ...resolved.row, of: measured.map(({ device }) => device).join() } : resolved.row;
   if (row.by === AS_STATES) return { ...NOTHING, notes: [t.trend.noValues(groupName(row, ''))] };
-  const [present, earlier] = await Promise.all([
-    get<Api.QueryAnswer>(queryOf(row, range, aggregate), context.signal),
-    getEarlier<Api.QueryAnswer>(queryOf(row, range, aggregate, backMs), context),
-  ]);
+  const { aggregate, answer: present } = await loadPresent(row, resolved.isCut, context);
+  const earlier = await getEarlier<Api.QueryAnswer>(queryOf(row, range, aggregate, backMs), context);
   const only = onlyDeviceOf(row);
   const presentLines = linesOf(present, only);
   const earlierLines = linesOf(earlier, only);
   const names = [...new Set([...presentLines.keys(), ...earlierLines.keys()])];
-  const stepMs = parseDuration(stepOf(range.from, range.to, STEPS)) ?? SECOND;
+  const stepMs = parseDuration(stepsIn(range).step) ?? SECOND;
   const notes = present.truncated || earlier?.truncated ? [t.trend.truncated(groupName(row, ''))] : [];
   if (names.length === 0) notes.push(t.trend.noValues(groupName(row, '')));
+  const isUnweighted = names.length > 0 && aggregate === 'mean' && !context.aggregate;
+  if (isUnweighted) notes.push(t.trend.unweighted(groupName(row, '')));
   const curves = names.map((series): Curve => {
     const isOfDevice = only !== undefined || row.by === 'device';
     const tag = isOfDevice ? { device: series, metric: row.metric } : undefined;
@@ -186,10 +192,19 @@ async function loadCurves(resolved: Resolved, context: Context): Promise<Part> {
     if (units.length > 1) notes.push(t.trend.mixedUnits(name));
     if (!presentLines.has(series)) notes.push(t.trend.noValues(name));
     if (earlier && !before) notes.push(t.trend.noEarlier(name));
+    const { known } = present.series?.find((one) => one.name === series) ?? present;
+    if (aggregate === 'time_mean' && known?.includes(0)) notes.push(t.trend.held(name));
     const points = presentLines.get(series) ?? [];
     return { name, unit, source, points, earlier: before && moved(before, backMs, stepMs) };
   });
-  return { ...NOTHING, curves, notes, isCorrected: Boolean(present.corrections?.length) };
+  return { ...NOTHING, curves, notes, isUnweighted, isCorrected: Boolean(present.corrections?.length) };
+}
+
+/** A mean over time takes the node a millisecond for each selected device, also for those without the tag. */
+async function loadPresent(row: Row, hasManyDevices: boolean, context: Context) {
+  const load = (aggregate: string) => get<Api.QueryAnswer>(queryOf(row, context.range, aggregate), context.signal);
+  const aggregate = context.aggregate ?? (hasManyDevices ? 'mean' : undefined);
+  return aggregate ? { aggregate, answer: await load(aggregate) } : loadMean(load);
 }
 
 /** The series that have numbers, by name. */

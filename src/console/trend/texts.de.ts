@@ -26,6 +26,9 @@ export const trend: typeof english.trend = {
   noValues: (name) => `${name}: keine Zahlen in dieser Zeit.`,
   noEarlier: (name) => `${name}: keine Zahlen in der früheren Zeit.`,
   mixedUnits: (name) => `${name}: Die Geräte haben verschiedene Einheiten. Wählen Sie eine Kurve je Gerät.`,
+  unweighted: (name: string) =>
+    `${name}: Wegen vieler Messwerte oder Geräte zeigt die Kurve das Mittel der Messwerte. Ein zeitliches Mittel ist wählbar, dauert aber länger.`,
+  held: (name: string) => `${name}: Wo kein Messwert kam, setzt die Kurve den letzten fort.`,
   truncated: (name) => `${name}: Einige Werte fehlen möglicherweise. Wählen Sie weniger Geräte.`,
   tooManyBands: (shown, all) => `Der Trend zeigt ${shown} von ${all} Zuständen. Wählen Sie weniger Geräte.`,
   tooManyMachines: (shown, all) => `Alarme und Aufträge sind für ${shown} von ${all} Geräten markiert.`,

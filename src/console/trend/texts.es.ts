@@ -26,6 +26,9 @@ export const trend: typeof english.trend = {
   noValues: (name) => `${name}: sin números en este periodo.`,
   noEarlier: (name) => `${name}: sin números en el periodo anterior.`,
   mixedUnits: (name) => `${name}: los dispositivos tienen unidades distintas. Elija una curva por dispositivo.`,
+  unweighted: (name: string) =>
+    `${name}: hay muchas lecturas o dispositivos, así que la curva es el promedio de las lecturas. El promedio en el tiempo se puede elegir, pero tarda más.`,
+  held: (name: string) => `${name}: donde no llegó ninguna lectura, la curva continúa la última.`,
   truncated: (name) => `${name}: pueden faltar algunos valores. Elija menos dispositivos.`,
   tooManyBands: (shown, all) => `La tendencia muestra ${shown} de ${all} estados. Elija menos dispositivos.`,
   tooManyMachines: (shown, all) => `Se marcan las alarmas y órdenes de ${shown} de ${all} dispositivos.`,

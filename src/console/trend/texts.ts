@@ -25,6 +25,9 @@ export const trend = {
   noValues: (name: string) => `${name}: no numbers in this time.`,
   noEarlier: (name: string) => `${name}: no numbers in the earlier time.`,
   mixedUnits: (name: string) => `${name}: the devices have different units. Choose one curve per device.`,
+  unweighted: (name: string) =>
+    `${name}: there are many readings or devices, so the curve is the mean of readings. Choose Mean over time to wait for that.`,
+  held: (name: string) => `${name}: where no reading arrived, the curve continues the last one.`,
   truncated: (name: string) => `${name}: some values may be missing. Choose fewer devices.`,
   tooManyBands: (shown: number, all: number) => `The trend shows ${shown} of ${all} states. Choose fewer devices.`,
   tooManyMachines: (shown: number, all: number) => `Alarms and orders are marked for ${shown} of ${all} devices.`,

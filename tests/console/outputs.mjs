@@ -1,0 +1,67 @@
+// Trends, exports and paper have the plant's days, and a mean over time.
+//
+//   node outputs.mjs ADDRESS ADMIN:PASSWORD FOLDER
+import assert from 'node:assert/strict';
+import { check, client, MINUTE } from './line.mjs';
+
+const [address, login, folder] = process.argv.slice(2);
+const { call } = client(address, login);
+const HOUR = 60 * MINUTE;
+const DAY = 24 * HOUR;
+const ZONE = 'Asia/Tokyo';
+const OFFSET = 9 * HOUR;
+const now = Date.now();
+/** The start of the plant's yesterday. */
+const midnight = Math.floor((now + OFFSET) / DAY) * DAY - DAY - OFFSET;
+const times = (count, make) => Array.from({ length: count }, (_, at) => make(at));
+
+await call('site/config', { changes: [{ kind: 'settings', name: 'ingest.time_zone', value: { value: ZONE } }] });
+await call('telemetry', [
+  { device: 'freezer', ts: midnight, temperature: -20 },
+  ...times(60, (at) => ({ device: 'freezer', ts: midnight + 4 * HOUR + at * 10_000, temperature: 4 })),
+  { device: 'freezer', ts: midnight + 4 * HOUR + 10 * MINUTE, temperature: -20 },
+  ...times(200, (at) => ({ device: `sensor-${at}`, ts: now - MINUTE, level: at })),
+]);
+
+await check({ address, login, folder }, ({ page, open, button, picture }) => {
+  const responseTo = async (aggregate, action) => {
+    const wanted = page.waitForResponse(new RegExp(`/v1/query.*aggregate=${aggregate}&`));
+    await action();
+    const { points, series } = await (await wanted).json();
+    return points ?? series[0].points;
+  };
+  return {
+    'a trend of a year has the mean over time of the days of the plant': async () => {
+      await page.getByText(ZONE).waitFor();
+      const [[start, mean]] = await responseTo('time_mean', () =>
+        open('explore?metric0=temperature&of0=freezer&range=365d'),
+      );
+      assert.deepEqual([start, mean.toFixed(1)], [midnight, '-19.8']);
+      await page.locator('.u-series', { hasText: 'freezer' }).waitFor();
+      await picture('freezer');
+    },
+    'the file of a trend has the same days': async () => {
+      const file = await page.request.get(
+        address + (await page.getByRole('link', { name: 'CSV' }).getAttribute('href')),
+      );
+      assert.match(await file.text(), /T00:00:00[.0]*\+09:00,-19\.8/);
+    },
+    'the mean of readings can be chosen': async () => {
+      const [[, mean]] = await responseTo('mean', () => button('Mean of readings').click());
+      assert.equal(mean.toFixed(1), '3.2');
+    },
+    'a trend says where it continues an old reading': async () => {
+      await open('explore?metric0=temperature&of0=freezer&range=24h');
+      await page.getByText('the curve continues the last one').waitFor();
+    },
+    'the chart of a device has the mean over time': async () => {
+      await open('devices/freezer?range=7d');
+      await page.getByRole('figure').getByText('Mean over time').waitFor();
+    },
+    'a trend of many devices names its faster mean': async () => {
+      await open('explore?metric0=level&by0=none');
+      await page.getByText('the curve is the mean of readings').waitFor();
+      await responseTo('time_mean', () => button('Mean over time').click());
+    },
+  };
+});
