@@ -55,13 +55,14 @@ await check({ address, login, folder }, ({ page, open, button, picture }) => {
       await picture('export');
       fail();
       const files = await saved(2);
-      for (const lines of files) assert.equal(lines.shift(), 'time,device,kwh,tariff,notes,epoch_ms');
+      for (const lines of files)
+        assert.equal(lines.shift(), 'time,device,kwh,tariff,notes,epoch_ms,kwh unit,tariff unit');
       assert.deepEqual(
         files.map((lines) => lines.length),
         [1_000_000, rows - 1_000_000],
       );
       const isWrong = (line, n) =>
-        line.slice(20) !== `meter,${n + 1},${n % 1000 ? '' : 'day'},,${start + n * EVERY_MS}`;
+        line.slice(20) !== `meter,${n + 1},${n % 1000 ? '' : 'day'},,${start + n * EVERY_MS},,`;
       assert.equal(files.flat().find(isWrong), undefined);
     },
     'each day has its increase': async () => {

@@ -11,7 +11,7 @@ const { grouped } = await import(`${units}/setup/groups.mjs`);
 const { asCsv, cellsOf, problemsByRow, withCells } = await import(`${units}/machines/table.mjs`);
 const { parametersOf, proposedName, sourceOf } = await import(`${units}/machines/types.mjs`);
 const { sentenceOf } = await import(`${units}/audit/sentence.mjs`);
-const { parsedPage, writeRows } = await import(`${units}/export/table.mjs`);
+const { head, parsedPage, writeRows } = await import(`${units}/export/table.mjs`);
 
 test('an address gets the scheme of its kind', () => {
   const url = (kind, url) => withAddress({ kind, url }).url;
@@ -91,9 +91,8 @@ test('a record of the audit trail is a sentence', () => {
 async function exported(pages, hasComma) {
   const rows = [];
   await writeRows(
-    'press',
-    Object.keys(pages),
-    hasComma,
+    { site: '', device: 'press', units: Object.keys(pages).map(() => 'Wh') },
+    { metrics: Object.keys(pages), hasSite: false, hasComma },
     async (metric, cursor = 0) => pages[metric][cursor],
     (row) => rows.push(row.trim()),
   );
@@ -113,10 +112,15 @@ test('an export joins pages by time, and keeps readings of the same time', async
   ];
   const b = [{ points: [], cursor: '1' }, { points: [[1000, '=1;2']] }];
   assert.deepEqual(await exported({ a, b }, true), [
-    '1970-01-01 01:00:00;press;1,5;;;0',
-    `1970-01-01 01:00:01;press;2;"'=1;2";;1000`,
-    '1970-01-01 01:00:01;press;-3;;a: bad;1000',
+    '1970-01-01 01:00:00;press;1,5;;;0;Wh;Wh',
+    `1970-01-01 01:00:01;press;2;"'=1;2";;1000;Wh;Wh`,
+    '1970-01-01 01:00:01;press;-3;;a: bad;1000;Wh;Wh',
   ]);
+});
+
+test('the units and the site of an export follow its older columns', () => {
+  const titles = head({ metrics: ['a', 'b'], hasSite: true, hasComma: false }).trim();
+  assert.equal(titles, 'time,device,a,b,notes,epoch_ms,a unit,b unit,site');
 });
 
 test('an export fails when a node cuts a series without a cursor', async () => {

@@ -1,5 +1,6 @@
 // A bottling line with known figures, for operate.mjs, tiles.mjs and reports.mjs. Its one shift of four hours began two hours ago.
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { launch, logIn } from './browser.mjs';
 
@@ -110,6 +111,16 @@ export async function check({ address, login, folder, screen }, checks) {
     open: (view) => page.goto(`${address}/#/${view}`),
     region: (name) => page.getByRole('region', { name, exact: true }),
     button: (name, within = page) => within.getByRole('button', { name, exact: true }),
+    /** Starts the export of the page, and returns the cells of its file. */
+    exported: async () => {
+      const download = page.waitForEvent('download');
+      await tools.button('Export').click();
+      const text = await readFile(await (await download).path(), 'utf8');
+      return text
+        .trim()
+        .split('\r\n')
+        .map((line) => line.split(','));
+    },
     picture: async (name) => {
       for (const colorScheme of ['dark', 'light']) {
         await page.emulateMedia({ colorScheme });

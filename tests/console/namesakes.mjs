@@ -17,7 +17,7 @@ await forge.call('telemetry', [{ device: 'press-1', ts: now - 40 * MINUTE, oil: 
 await mill.change({ machines: { 'press-1': { energy: 'meter', energy_unit: 'Wh' } } });
 await forge.change({ machines: { 'press-1': { energy: 'meter', energy_unit: 'kWh' } } });
 
-await check({ address, login, folder }, ({ page, dialog, open, button, picture }) => {
+await check({ address, login, folder }, ({ page, dialog, open, button, picture, exported }) => {
   const main = page.getByRole('main');
   const link = (name) => main.getByRole('link', { name });
   const curve = (name) => page.locator('.u-series', { hasText: name });
@@ -72,6 +72,14 @@ await check({ address, login, folder }, ({ page, dialog, open, button, picture }
       await open('explore?metric0=meter&of0=press-1');
       await curve('mill/press-1 · meter (Wh)').waitFor();
       await curve('forge/press-1 · meter (kWh)').waitFor();
+    },
+    'an export has the unit and the site of each figure': async () => {
+      const day = (ms) => new Date(ms).toISOString().slice(0, 10);
+      await open(`export?devices=press-1&metrics=meter&first=${day(now - 60 * MINUTE)}&last=${day(now)}`);
+      assert.deepEqual(
+        (await exported()).map(([, device, meter, , , unit, site]) => [device, meter, unit, site].join()),
+        ['device,meter,meter unit,site', 'press-1,2,kWh,forge', 'press-1,1000,Wh,mill'],
+      );
     },
   };
 });

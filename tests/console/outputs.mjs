@@ -1,11 +1,11 @@
-// Trends, exports and paper have the plant's days, and a mean over time.
+// Trends, exports and paper have the plant's days, a mean over time, units, and whole lists.
 //
 //   node outputs.mjs ADDRESS ADMIN:PASSWORD FOLDER
 import assert from 'node:assert/strict';
 import { check, client, MINUTE } from './line.mjs';
 
 const [address, login, folder] = process.argv.slice(2);
-const { call } = client(address, login);
+const { call, change } = client(address, login);
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 const ZONE = 'Asia/Tokyo';
@@ -21,9 +21,14 @@ await call('telemetry', [
   ...times(60, (at) => ({ device: 'freezer', ts: midnight + 4 * HOUR + at * 10_000, temperature: 4 })),
   { device: 'freezer', ts: midnight + 4 * HOUR + 10 * MINUTE, temperature: -20 },
   ...times(200, (at) => ({ device: `sensor-${at}`, ts: now - MINUTE, level: at })),
+  ...times(26, (at) => ({ device: 'oven', ts: midnight + (at - 1) * HOUR, meter: (at + 100) * 10_000 })),
+  ...times(26, (at) => ({ device: 'kiln', ts: midnight + (at - 1) * HOUR, meter: (at + 100) * 10 })),
 ]);
+await change({
+  machines: { oven: { energy: 'meter', energy_unit: 'Wh' }, kiln: { energy: 'meter', energy_unit: 'kWh' } },
+});
 
-await check({ address, login, folder }, ({ page, open, button, picture }) => {
+await check({ address, login, folder }, ({ page, open, button, picture, exported }) => {
   const responseTo = async (aggregate, action) => {
     const wanted = page.waitForResponse(new RegExp(`/v1/query.*aggregate=${aggregate}&`));
     await action();
@@ -62,6 +67,18 @@ await check({ address, login, folder }, ({ page, open, button, picture }) => {
       await open('explore?metric0=level&by0=none');
       await page.getByText('the curve is the mean of readings').waitFor();
       await responseTo('time_mean', () => button('Mean over time').click());
+    },
+    'an export names the unit of each machine': async () => {
+      const day = new Date(midnight + OFFSET).toISOString().slice(0, 10);
+      await open(`export?devices=oven,kiln&metrics=meter&step=1d&aggregate=last&first=${day}&last=${day}`);
+      assert.deepEqual(
+        (await exported()).map(([time, device, meter, , , unit]) => [time, device, meter, unit].join()),
+        ['time,device,meter,meter unit', `${day} 00:00:00,oven,1240000,Wh`, `${day} 00:00:00,kiln,1240,kWh`],
+      );
+    },
+    'a trend has the same units': async () => {
+      await open('explore?metric0=meter&of0=oven,kiln&by0=device&range=7d');
+      for (const name of ['oven · meter (Wh)', 'kiln · meter (kWh)']) await page.getByText(name).waitFor();
     },
   };
 });

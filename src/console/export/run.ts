@@ -1,8 +1,12 @@
 // Carries out an export: requests its pages, and cuts the rows into files.
 import { ApiError, get, path, request } from '../api';
 import { decimalMark, SECOND } from '../format';
+import { isCloud } from '../parts/other-sites';
+import { unitFor } from '../plant/model';
+import type { Latest } from '../schemas';
+import { atEachSite, type Sited } from '../sited';
 import { t } from '../texts';
-import type { Devices, Points } from '../types';
+import type { Devices } from '../types';
 import { dayEnd, fieldTime, zone } from '../zone';
 import { head, parsedPage, writeRows } from './table';
 
@@ -16,9 +20,9 @@ const DEVICES_PAGE = 5000;
 const TRIES = 10;
 
 export interface Wanted {
-  /** Empty for the own one. */
+  /** Empty for the own one, and for all sites of a cloud. */
   site: string;
-  devices: string[];
+  devices: Sited[];
   metrics: string[];
   /** As `2026-03-01`. */
   first: string;
@@ -35,29 +39,29 @@ export interface Progress {
 }
 
 export interface Listed {
-  names: string[];
+  devices: Sited[];
   /** What the list may lack. */
   lacking: string[];
 }
 
 export async function allDevices(site: string): Promise<Listed> {
-  const names: string[] = [];
+  const all: Sited[] = [];
   const lacking: string[] = [];
   for (;;) {
     const { devices, warnings = [] } = await get<Devices>(
-      path(['devices'], { site, limit: DEVICES_PAGE, after: names.at(-1) }),
+      path(['devices'], { site, limit: DEVICES_PAGE, after: all.at(-1)?.device }),
     );
     lacking.push(...warnings.map(({ message }) => message));
-    if (devices.length === 0) return { names, lacking };
-    names.push(...devices.map(({ device_id }) => device_id));
+    if (devices.length === 0) return { devices: all, lacking };
+    all.push(...devices.flatMap((device) => atEachSite(device, site)));
   }
 }
 
 /** A long export outlasts a busy node and a short loss of the connection. */
-async function load(url: string, signal: AbortSignal): Promise<Points> {
+async function load(url: string, signal: AbortSignal): Promise<string> {
   for (let tries = 1; ; tries++) {
     try {
-      return parsedPage(await (await request('GET', url, undefined, signal)).text());
+      return await (await request('GET', url, undefined, signal)).text();
     } catch (error) {
       const isFinal = error instanceof ApiError && ![0, 429, 503].includes(error.status);
       if (isFinal || signal.aborted || tries === TRIES) throw error;
@@ -66,40 +70,50 @@ async function load(url: string, signal: AbortSignal): Promise<Points> {
   }
 }
 
+/** The unit of each exported figure of a device. A count has none. */
+async function unitsOf({ site, device }: Sited, { metrics, step, aggregate }: Wanted, signal: AbortSignal) {
+  if (step && aggregate === 'count') return metrics.map(() => '');
+  const { values }: Latest = JSON.parse(await load(path(['devices', device, 'values'], { site }), signal));
+  return metrics.map((metric) => unitFor(device, values.find((one) => one.metric === metric) ?? { metric }, site));
+}
+
 /** Returns the files only when all are whole. `lacking` is what the list of devices may lack. */
 export async function runExport(
-  { site, devices, metrics, first, last, step, aggregate }: Wanted,
+  wanted: Wanted,
   lacking: string[],
   signal: AbortSignal,
   onProgress: (progress: Progress) => void,
 ): Promise<File[]> {
+  const { site, devices, metrics, first, last, step, aggregate } = wanted;
   const start = fieldTime(first);
   const end = dayEnd(last);
   const asked = {
-    site,
     start,
     end,
     limit: Math.ceil(PAGE_POINTS / metrics.length),
     ...(step && { step, aggregate, tz: zone.value }),
   };
-  const hasComma = decimalMark === 'comma';
+  const layout = { metrics, hasSite: isCloud() || site !== '', hasComma: decimalMark === 'comma' };
   const warnings = new Set(lacking);
   const files: BlobPart[][] = [];
   const lines: string[] = [];
   const flush = () => files.at(-1)?.push(new Blob([lines.splice(0).join('')]));
   let rows = 0;
-  for (const [done, device] of devices.entries()) {
+  for (const [done, sited] of devices.entries()) {
+    const { device } = sited;
     let reached = start;
     const pages = async (metric: string, cursor: string | undefined) => {
       onProgress({ share: (done + (reached - start) / (end - start)) / devices.length, rows, warnings: [...warnings] });
-      const page = await load(path(['query'], { ...asked, device_id: device, metric, cursor }), signal);
+      const url = path(['query'], { ...asked, site: sited.site, device_id: device, metric, cursor });
+      const page = parsedPage(await load(url, signal));
       // Doubts are in the notes of their rows.
       for (const { message, doubt } of page.warnings ?? []) if (!doubt) warnings.add(message);
       if (page.summarized && !step) warnings.add(t.export.summarized(device));
       return page;
     };
-    await writeRows(device, metrics, hasComma, pages, (row, time) => {
-      if (rows % FILE_ROWS === 0) files.push([head(metrics, hasComma)]);
+    const units = await unitsOf(sited, wanted, signal);
+    await writeRows({ ...sited, units }, layout, pages, (row, time) => {
+      if (rows % FILE_ROWS === 0) files.push([head(layout)]);
       lines.push(row);
       reached = time;
       rows += 1;

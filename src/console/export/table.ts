@@ -1,5 +1,6 @@
 // Joins the pages of several metrics into the rows of a CSV file. It holds one page of each, whatever the size of the export.
 
+import type { Sited } from '../sited';
 import { t } from '../texts';
 import type { Points, Scalar } from '../types';
 import { secondField } from '../zone';
@@ -60,22 +61,36 @@ function cell(value: Scalar, hasComma: boolean): string {
 const line = (cells: Scalar[], hasComma: boolean): string =>
   `${cells.map((value) => cell(value, hasComma)).join(hasComma ? ';' : ',')}\r\n`;
 
-/** With the byte order mark by which Excel knows UTF-8. */
-export const head = (metrics: string[], hasComma: boolean): string =>
-  `\ufeff${line(['time', 'device', ...metrics, 'notes', 'epoch_ms'], hasComma)}`;
+export interface Layout {
+  metrics: string[];
+  hasSite: boolean;
+  hasComma: boolean;
+}
+
+/** A device with the unit of each metric of the layout. */
+export interface Exported extends Sited {
+  units: string[];
+}
+
+/** With the byte order mark by which Excel knows UTF-8. New columns come last, because sheets refer to columns by position. */
+export function head({ metrics, hasSite, hasComma }: Layout): string {
+  const titles = ['time', 'device', ...metrics, 'notes', 'epoch_ms', ...metrics.map((metric) => `${metric} unit`)];
+  if (hasSite) titles.push('site');
+  return `\ufeff${line(titles, hasComma)}`;
+}
 
 /** In a form that spreadsheets read as a time: `2026-03-02 08:15:00`. */
 const localTime = (ms: number): string => secondField(ms).replace('T', ' ');
 
 /** Passes the rows of a device to `write`, in the order of time. */
 export async function writeRows(
-  device: string,
-  metrics: string[],
-  hasComma: boolean,
+  { site, device, units }: Exported,
+  { metrics, hasSite, hasComma }: Layout,
   pages: Pages,
   write: (row: string, time: number) => void,
 ): Promise<void> {
   const columns = metrics.map((metric) => new Column(metric));
+  const ofDevice = hasSite ? [...units, site] : units;
   for (;;) {
     let time = Infinity;
     for (const column of columns) {
@@ -85,6 +100,6 @@ export async function writeRows(
     if (time === Infinity) return;
     const notes: string[] = [];
     const values = columns.map((column) => (column.time === time ? column.take(notes) : null));
-    write(line([localTime(time), device, ...values, notes.join(', '), time], hasComma), time);
+    write(line([localTime(time), device, ...values, notes.join(', '), time, ...ofDevice], hasComma), time);
   }
 }

@@ -534,6 +534,7 @@ export const texts: typeof english.texts = {
     devicesHint:
       'Namen von Geräten, Maschinen oder Linien, durch Kommas getrennt. presse-* steht für alle, die so beginnen. Leer für alle.',
     metrics: 'Messgrößen',
+    sampled: (devices: string) => `Dies sind die Messgrößen einiger der ${devices} Geräte. Weitere unten eintragen.`,
     noMetrics: 'Kein Gerät mit Werten passt.',
     other: 'Weitere Messgrößen',
     otherHint: 'Nicht aufgeführte, durch Kommas getrennt',

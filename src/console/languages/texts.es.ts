@@ -531,6 +531,8 @@ export const texts: typeof english.texts = {
     devicesHint:
       'Nombres de dispositivos, máquinas o líneas, separados por comas. prensa-* significa todos los que empiezan así. Vacío para todos.',
     metrics: 'Variables',
+    sampled: (devices: string) =>
+      `Estas son las variables de algunos de los ${devices} dispositivos. Escriba otras abajo.`,
     noMetrics: 'Ningún dispositivo con valores coincide.',
     other: 'Otras variables',
     otherHint: 'Las que no están en la lista, separadas por comas',

@@ -543,6 +543,7 @@ export const texts = {
     devicesHint:
       'Names of devices, machines or lines, separated by commas. press-* means all that begin so. Empty for all.',
     metrics: 'Metrics',
+    sampled: (devices: string) => `These are the metrics of some of the ${devices} devices. Enter others below.`,
     noMetrics: 'No device with values matches.',
     other: 'Further metrics',
     otherHint: 'Those that are not listed, separated by commas',

@@ -9,10 +9,10 @@ import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
 import { isCloud } from '../parts/other-sites';
 import { RangeBar } from '../parts/range-bar';
-import { labelOf, plant, plantError } from '../plant/model';
+import { awaitsPlant, labelOf, plant } from '../plant/model';
 import { useRange } from '../range';
 import { href, route, setParams } from '../router';
-import { can, isLimited } from '../session';
+import { isLimited } from '../session';
 import { t } from '../texts';
 import { comparisonIn, markIn, paramsOf, type Row, rangeAround, rowsIn, type Span } from '../trend/address';
 import { Drawn, EventList } from '../trend/drawing';
@@ -33,7 +33,7 @@ export function Explore() {
   const { params } = route.value;
   const units = useUnits();
   const rows = rowsIn(params);
-  const awaitsModel = can('plant') && !plant.value && !plantError.value;
+  const awaitsModel = awaitsPlant();
   return (
     <>
       <h1>{t.pages.explore}</h1>

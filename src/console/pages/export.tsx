@@ -9,11 +9,12 @@ import { addDays } from '../languages/days';
 import { Field, useAction } from '../parts/action';
 import { Card, Loading, Problem } from '../parts/basics';
 import { SiteChoice } from '../parts/site-choice';
-import { everyPart, machinesIn, plant } from '../plant/model';
+import { awaitsPlant, everyPart, machinesIn, plant } from '../plant/model';
 import { route, setParams, useUnsaved } from '../router';
 import type { Latest } from '../schemas';
 import { List } from '../setup/suggestions';
 import { patternOf, place } from '../setup/tidy';
+import type { Sited } from '../sited';
 import { t } from '../texts';
 import { dayField, zone } from '../zone';
 
@@ -30,25 +31,34 @@ function matching(text: string, all: string[], site: string): string[] {
   return all.filter((name) => machines.has(name) || pattern.test(name));
 }
 
+/** In the order of the names. A name selects its device at every site that has one. */
+function selected(names: string[], known: Sited[], site: string): Sited[] {
+  const byName = new Map<string, Sited[]>();
+  for (const one of known) byName.set(one.device, [...(byName.get(one.device) ?? []), one]);
+  const all = [...byName.keys()];
+  const found = new Set(names.flatMap((name) => matching(name, all, site)));
+  return [...found].flatMap((name) => byName.get(name) ?? []);
+}
+
 function lastMonth(): { first: string; last: string } {
   const firstOfMonth = (day: string) => `${day.slice(0, -2)}01`;
   const last = addDays(firstOfMonth(dayField(Date.now())), -1);
   return { first: firstOfMonth(last), last };
 }
 
-function useMetrics(site: string, devices: string[], onError: (error: Error) => void): string[] | undefined {
+function useMetrics(devices: Sited[], onError: (error: Error) => void): string[] | undefined {
   const [metrics, setMetrics] = useState<string[]>();
   const sample = devices.filter((_, at) => at % Math.ceil(devices.length / SAMPLED) === 0);
   useEffect(() => {
     const loading = new AbortController();
     Promise.all(
-      sample.map((device) => get<Latest>(path(['devices', device, 'values'], { site }), loading.signal)),
+      sample.map(({ site, device }) => get<Latest>(path(['devices', device, 'values'], { site }), loading.signal)),
     ).then(
       (all) => setMetrics([...new Set(all.flatMap(({ values }) => values.map(({ metric }) => metric)))].sort()),
       (error) => loading.signal.aborted || onError(error),
     );
     return () => loading.abort();
-  }, [sample.join()]);
+  }, [JSON.stringify(sample)]);
   return metrics;
 }
 
@@ -73,12 +83,12 @@ function OfSite({ site }: { site: string }) {
   return (
     <>
       <Problem error={error} />
-      {all ? <Form {...all} site={site} onError={setError} /> : !error && <Loading />}
+      {all && !awaitsPlant() ? <Form {...all} site={site} onError={setError} /> : !error && <Loading />}
     </>
   );
 }
 
-function Form({ site, names: all, lacking, onError }: Listed & { site: string; onError: (error: Error) => void }) {
+function Form({ site, devices: known, lacking, onError }: Listed & { site: string; onError: (error: Error) => void }) {
   const { params } = route.value;
   const [typed, setTyped] = useState({
     devices: '',
@@ -95,12 +105,13 @@ function Form({ site, names: all, lacking, onError }: Listed & { site: string; o
   const { run, isBusy, error } = useAction();
   useUnsaved(isBusy);
   useEffect(() => () => running.current?.abort(), []);
+  const all = useMemo(() => [...new Set(known.map(({ device }) => device))], [known]);
   const names = all.includes(typed.devices) ? [typed.devices] : listed(typed.devices);
   const devices = useMemo(
-    () => (names.length > 0 ? [...new Set(names.flatMap((name) => matching(name, all, site)))] : all),
+    () => (names.length > 0 ? selected(names, known, site) : known),
     [typed.devices, plant.value],
   );
-  const offered = [...new Set([...(useMetrics(site, devices, onError) ?? []), ...checked])];
+  const offered = [...new Set([...(useMetrics(devices, onError) ?? []), ...checked])];
   const metrics = [...new Set([...checked, ...listed(typed.other)])];
   const field = (key: keyof typeof typed) => ({
     value: typed[key],
@@ -143,6 +154,7 @@ function Form({ site, names: all, lacking, onError }: Listed & { site: string; o
             <fieldset class="field whole">
               <legend>{t.export.metrics}</legend>
               {devices.length === 0 && <small>{t.export.noMetrics}</small>}
+              {devices.length > SAMPLED && <small>{t.export.sampled(count(devices.length))}</small>}
               <div class="buttons">
                 {offered.map((metric) => (
                   <label key={metric} class="check">

@@ -14,7 +14,7 @@ import { Bars } from '../plant/bars';
 import { Energy, hasMeter } from '../plant/energy';
 import { ALL_SITES, Approximations, FigureTable, figureOf, nameOf, TimeTable } from '../plant/figures';
 import { isEnergy, marksOf } from '../plant/marks';
-import { hasProducts, labelOf, machinesIn, parts, plant, plantError } from '../plant/model';
+import { awaitsPlant, hasProducts, labelOf, machinesIn, parts, plant } from '../plant/model';
 import { isMonth, lastMonths, monthName, rangeOfMonth } from '../plant/months';
 import { Outside, Revisions, Standing, Waterfall } from '../plant/sections';
 import { Ranking, type StopOrder, Stops } from '../plant/stops';
@@ -23,7 +23,7 @@ import { isPrinting } from '../printing';
 import { OrderList } from '../production/progress';
 import type { Orders } from '../production/types';
 import { href, route, setParams } from '../router';
-import { can, session } from '../session';
+import { session } from '../session';
 import { t } from '../texts';
 import { fieldTime, minuteField, zone } from '../zone';
 
@@ -67,7 +67,7 @@ export function Reports() {
   const asked = { site, place, ...timeOf(view), product, order };
   const stops = site === ALL_SITES ? '' : view.hasAllStops ? 'all' : view.stops;
   const everyMs = isLive ? 10 * SECOND : 0;
-  const awaitsModel = isCloud() && can('plant') && !plant.value && !plantError.value;
+  const awaitsModel = isCloud() && awaitsPlant();
   const { data, error, isCurrent, reload } = useLoaded<Report>(
     awaitsModel ? null : path(['plant', 'report'], { ...asked, stops }),
     everyMs,

@@ -14,6 +14,9 @@ export const plant = signal<Plant | undefined>(undefined);
 export const plantError = signal<ApiError | undefined>(undefined);
 export let reloadPlant = async (): Promise<void> => {};
 
+/** The model has the time zone and the units. */
+export const awaitsPlant = (): boolean => can('plant') && !plant.value && !plantError.value;
+
 export function watchPlant(): void {
   effect(() => {
     if (!can('plant')) plant.value = undefined;
