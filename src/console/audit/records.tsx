@@ -5,6 +5,7 @@ import { type Params, path } from '../api';
 import { fullTime } from '../format';
 import { useLoaded } from '../loaded';
 import { Badge, Empty, Loading, Problem, Time, type Tone } from '../parts/basics';
+import { LeftOut } from '../parts/left-out';
 import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { AuditRecord, Json } from '../types';
@@ -36,6 +37,11 @@ export function Records({ filter }: { filter: Params }) {
           <Row key={record.id} record={record} />
         ))}
       </div>
+      {(next || cursors.length > 0) && (
+        <div class="on-paper">
+          <LeftOut shown={records.length} />
+        </div>
+      )}
       <div class="buttons">
         {cursors.length > 0 && (
           <button type="button" onClick={() => setPaged({ key, cursors: cursors.slice(0, -1) })}>

@@ -47,6 +47,7 @@ export function Messages({ live }: { live: LiveDevice }) {
           {lines.join('\n')}
         </pre>
       )}
+      {lines.length > 0 && <small>{t.messages.newest}</small>}
     </Card>
   );
 }

@@ -469,7 +469,13 @@ export const texts: typeof english.texts = {
     failed: 'Fehlgeschlagen',
     expired: 'Verfallen',
   },
-  messages: { title: 'Nachrichten', pause: 'Anhalten', resume: 'Fortsetzen', none: 'Warten auf die nächste Nachricht' },
+  messages: {
+    newest: 'Nur die neuesten Nachrichten werden gezeigt.',
+    title: 'Nachrichten',
+    pause: 'Anhalten',
+    resume: 'Fortsetzen',
+    none: 'Warten auf die nächste Nachricht',
+  },
   quality: { bad: 'Veraltet oder ungültig', uncertain: 'Unsicher' },
   chart: {
     hasBad: 'Messwerte schlechter Qualität werden nicht gezeichnet.',

@@ -466,7 +466,13 @@ export const texts: typeof english.texts = {
     failed: 'Fallido',
     expired: 'Vencido',
   },
-  messages: { title: 'Mensajes', pause: 'Pausar', resume: 'Continuar', none: 'Esperando el siguiente mensaje' },
+  messages: {
+    newest: 'Solo se muestran los mensajes más recientes.',
+    title: 'Mensajes',
+    pause: 'Pausar',
+    resume: 'Continuar',
+    none: 'Esperando el siguiente mensaje',
+  },
   quality: { bad: 'Desactualizado o no válido', uncertain: 'Incierto' },
   chart: {
     hasBad: 'Las lecturas de mala calidad no se dibujan.',

@@ -486,7 +486,13 @@ export const texts = {
     failed: 'Failed',
     expired: 'Expired',
   },
-  messages: { title: 'Messages', pause: 'Pause', resume: 'Continue', none: 'Waiting for the next message' },
+  messages: {
+    newest: 'Only the newest messages are shown.',
+    title: 'Messages',
+    pause: 'Pause',
+    resume: 'Continue',
+    none: 'Waiting for the next message',
+  },
   quality: { bad: 'Stale or bad', uncertain: 'Uncertain' },
   chart: {
     hasBad: 'Readings of bad quality are not drawn.',

@@ -4,6 +4,7 @@ import { byUrgency, isStopped } from '../plant/attention';
 import { useSize } from '../plant/size';
 import { StateCard } from '../plant/state-card';
 import type { MachineState } from '../plant/types';
+import { isPrinting } from '../printing';
 import { t } from '../texts';
 
 const CARD_PX_MIN = 220;
@@ -18,7 +19,7 @@ export function States({ states }: { states: MachineState[] }) {
   const needsRow = stopped >= columns && states.length > columns && innerHeight >= TALL_PX;
   const slots = needsRow ? 2 * columns : columns;
   const fits = states.length <= slots;
-  const shown = byUrgency(states).slice(0, fits || hasAll ? undefined : slots - 1);
+  const shown = byUrgency(states).slice(0, fits || hasAll || isPrinting.value ? undefined : slots - 1);
   return (
     <ul
       ref={list}

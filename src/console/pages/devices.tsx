@@ -8,6 +8,7 @@ import { overview } from '../node';
 import { Empty, Loading, Name, Problem } from '../parts/basics';
 import { DeviceState, LastEvent } from '../parts/device-state';
 import { Icon } from '../parts/icon';
+import { LeftOut } from '../parts/left-out';
 import { SiteChoice } from '../parts/site-choice';
 import { useDeviceTypes } from '../parts/types';
 import { useShared } from '../plant/live';
@@ -125,7 +126,10 @@ export function Devices() {
         </ul>
       )}
       {devices.length === limit && limit < MOST && (
-        <Sentinel key={limit} onVisible={() => setLimit(Math.min(limit * 2, MOST))} />
+        <>
+          <LeftOut shown={rows.length} />
+          <Sentinel key={limit} onVisible={() => setLimit(Math.min(limit * 2, MOST))} />
+        </>
       )}
       {devices.length >= MOST && <Empty title={t.devices.tooMany}>{t.devices.refine}</Empty>}
     </>
@@ -234,7 +238,7 @@ function Sentinel({ onVisible }: { onVisible: () => void }) {
     return () => observer.disconnect();
   }, []);
   return (
-    <div ref={element}>
+    <div ref={element} class="on-screen">
       <Loading />
     </div>
   );

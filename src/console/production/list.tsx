@@ -6,6 +6,7 @@ import { type Loaded, useLoaded } from '../loaded';
 import { sendEntry } from '../operate/enter';
 import { Dialog } from '../parts/action';
 import { Card, Empty, Loading, Name, Problem, Time } from '../parts/basics';
+import { useFirst } from '../parts/left-out';
 import { labelOf, machineOf } from '../plant/model';
 import { can } from '../session';
 import { t } from '../texts';
@@ -61,7 +62,7 @@ export function EntriesCard({ asked, onChange }: { asked: Params; onChange: () =
 }
 
 function List({ loaded: { data, error, reload }, onChange }: { loaded: Loaded<Entries>; onChange: () => void }) {
-  const [shown, setShown] = useState(SHOWN);
+  const { shown, rest } = useFirst(data?.entries ?? [], SHOWN);
   const [changing, setChanging] = useState<Entry>();
   const [removing, setRemoving] = useState<Entry>();
   const changed = () => {
@@ -77,7 +78,7 @@ function List({ loaded: { data, error, reload }, onChange }: { loaded: Loaded<En
       <Problem error={error} />
       {data.entries.length === 0 && <Empty title={t.production.noEntries} />}
       <ul class="rows">
-        {data.entries.slice(0, shown).map((entry) => (
+        {shown.map((entry) => (
           <li key={`${entry.device_id} ${entry.id}`}>
             <span class="what">
               <Name text={sentenceOf(entry)} />
@@ -106,13 +107,8 @@ function List({ loaded: { data, error, reload }, onChange }: { loaded: Loaded<En
           </li>
         ))}
       </ul>
-      {data.entries.length > shown ? (
-        <button type="button" class="link" onClick={() => setShown(Infinity)}>
-          {t.plant.more(data.entries.length + data.omitted - shown)}
-        </button>
-      ) : (
-        data.omitted > 0 && <p>{t.production.older(count(data.omitted))}</p>
-      )}
+      {rest}
+      {data.omitted > 0 && <p>{t.production.older(count(data.omitted))}</p>}
       {changing && machine && (
         <EntryDialog
           title={t.production.changeEntry(nameOf(changing))}

@@ -1,7 +1,7 @@
 // How far orders have come.
-import { useState } from 'preact/hooks';
 import { count } from '../format';
 import { Badge } from '../parts/basics';
+import { useFirst } from '../parts/left-out';
 import { labelOf } from '../plant/model';
 import { t } from '../texts';
 import type { Order } from './types';
@@ -16,20 +16,13 @@ interface Props {
 }
 
 export function OrderList({ orders, shown, ...props }: Props) {
-  const [isWhole, setWhole] = useState(false);
-  const listed = isWhole ? orders : orders.slice(0, shown);
+  const { shown: listed, rest } = useFirst(orders, shown);
   return (
     <ul class="orders">
       {listed.map((order) => (
         <Progress key={`${order.device_id} ${order.order}`} order={order} {...props} />
       ))}
-      {orders.length > listed.length && (
-        <li>
-          <button type="button" class="link" onClick={() => setWhole(true)}>
-            {t.plant.more(orders.length - listed.length)}
-          </button>
-        </li>
-      )}
+      {orders.length > listed.length && <li>{rest}</li>}
     </ul>
   );
 }
