@@ -20,13 +20,14 @@ const RULE: &str = r#"when = { type = "threshold", metric = "t", op = ">", value
 const HOT: &str = "/v1/site/definitions/rules/hot";
 
 /// Routes that only read, or carry what devices report.
-const UNRECORDED: [&str; 14] = [
+const UNRECORDED: [&str; 15] = [
     "/v1/telemetry",
     "/write",
     "/api/v2/write",
     "/query",
     "/prometheus/",
     "/v1/sql",
+    "/v1/scan",
     "/v1/rules/preview",
     "/v1/setup/",
     "/v1/devices/{device}/computed/preview",

@@ -103,7 +103,7 @@ fn what_a_site_acknowledged_arrives_in_the_cloud() {
         let rows = ledger(above, "mill");
         (is_closed(&rows, 1) && rows[0]["missing"] == 0).then_some(())
     });
-    let device = serde_json::json!({ "device_id": "press-1", "tenant": "default", "sites": ["mill"] });
+    let device = serde_json::json!({ "device_id": "press-1", "type": null, "last_time": 1_760_000_600_000_i64, "tenant": "default", "sites": ["mill"] });
     assert_eq!(above.get("/v1/devices")["devices"], serde_json::json!([device]));
     assert_eq!(above.get("/v1/devices/press-1"), device);
     let as_prometheus = |path: &str| above.get(&format!("/prometheus/api/v1/{path}"))["data"].clone();

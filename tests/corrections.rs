@@ -319,9 +319,12 @@ fn the_cloud_applies_a_correction_to_the_events_of_its_site_also_in_the_archive(
     let [voided, ..] = correct_loads(&north, "press", day);
     let has =
         |devices: &str, sum: f64| above.wait_for(devices, |above| (load(above, day, devices) == sum).then_some(()));
-    has("press", CORRECTED + SENT);
+    has("press*", CORRECTED + SENT);
     above.wait_for("the archive", |above| (above.metric("millpond_lake_rows") == 2880.0).then_some(()));
-    assert_eq!([load(&above, day, "press"), load(&above, day, "press&site=mill")], [CORRECTED + SENT, CORRECTED]);
+    assert_eq!([load(&above, day, "press*"), load(&above, day, "press&site=mill")], [CORRECTED + SENT, CORRECTED]);
+    let (status, refusal) =
+        above.respond(&format!("/v1/query?device_id=press&metric=load&start={day}&end={}", day + HOUR));
+    assert!(status == 400 && refusal.contains("several sites have `press`"), "{status} {refusal}");
     assert!(
         millpond(&above, &format!("correct void press load {} --reason x", range(day, 0, 1))).2.contains("at its site")
     );

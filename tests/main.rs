@@ -27,6 +27,7 @@ mod metrics;
 mod mqtt;
 mod mqtt_power_cut;
 mod netns;
+mod notices;
 mod notifications;
 mod one_site;
 mod queries;

@@ -254,6 +254,7 @@ impl OpenJournal {
             let log = store.lock().log();
             let store = Arc::downgrade(&store);
             let handle = DataPlaneHandle {
+                notices: Arc::default(),
                 sealing,
                 duties,
                 site,

@@ -6,6 +6,7 @@ pub mod duties;
 pub mod ingest;
 pub mod migrate;
 pub mod monitoring;
+pub mod notices;
 pub mod panes;
 pub mod settings;
 pub mod site;

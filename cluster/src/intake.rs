@@ -18,6 +18,7 @@ mod causal_order;
 mod copies;
 mod receiver;
 mod root;
+mod shortfall;
 mod site;
 mod streams;
 mod summaries;
@@ -161,6 +162,13 @@ impl Intake {
             "events of {site} may be missing: a node of it was restored or cloned while the nodes of {whose} were apart. \
              Stop the one that has got its records last, and delete its folder sites/{site}"
         ))
+    }
+
+    /// What a cloud lacks of the journals of its sites.
+    pub fn shortfalls(&self, future_limit: Span) -> Vec<millpond_core::notice::Notice> {
+        let now = self.shared.env.now();
+        let board = self.board();
+        board.shortfalls.iter().flat_map(|((site, _), lacking)| lacking.notices(site, now, future_limit)).collect()
     }
 
     pub fn board(&self) -> MutexGuard<'_, Board> {

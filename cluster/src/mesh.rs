@@ -46,7 +46,7 @@ mod links;
 mod members;
 mod metrics;
 mod names;
-mod other_sites;
+pub mod other_sites;
 mod outlook;
 mod panes;
 mod peer;
@@ -289,7 +289,7 @@ impl MeshHandle {
         handlers.extend(receiving.handlers());
         let intake = receiving.intake.clone();
         let api = MeshApi { receiving: Some(receiving.clone()), ..MeshApi::clone(&self.api) };
-        api.serve(other_sites::handlers().with(api.clone()));
+
         api.serve(intake::handlers().with(intake.clone()));
         let mut events = std::mem::replace(&mut self.of_other_sites, mpsc::unbounded_channel().1);
         self.env.spawn(async move {

@@ -15,10 +15,10 @@
 //! 2. A record of another site is stored under the name of the site whose authority certified the node that sent it.
 //! 3. Ranges that are reported as stored are on disk.
 
-pub mod answer;
 mod audit;
 mod cloud_links;
 mod cloud_nodes;
+pub mod fetched;
 mod firmware_links;
 pub(crate) mod links;
 mod metrics;
@@ -39,8 +39,9 @@ use millpond_api::{
     other_sites::{Journal, Left, Uplink, Uplinks},
 };
 use millpond_core::{
-    caution::Cautions,
+    alert::Details,
     ids::{Origin, Seq},
+    notice::Notice,
     ranges::RangeSet,
     record::Track,
     time::Span,
@@ -151,7 +152,8 @@ pub(crate) struct State {
     pub ledger: BTreeMap<String, Vec<Row>>,
     pub contacts: BTreeMap<String, Contact>,
     /// What their nodes have last reported against their records.
-    pub cautions: BTreeMap<String, BTreeMap<String, Cautions>>,
+    pub notices: BTreeMap<String, Vec<Notice>>,
+    pub alerts: BTreeMap<String, Arc<Details>>,
     /// The state of the deliveries, by cloud.
     pub upward: BTreeMap<String, Upward>,
     /// By receiver, the last record of this node that it is known to have.
@@ -431,7 +433,8 @@ impl State {
             entry.ended.cancel();
             self.ledger.remove(&site);
             self.upward.remove(&site);
-            self.cautions.remove(&site);
+            self.notices.remove(&site);
+            self.alerts.remove(&site);
             self.contacts.remove(&site);
             self.confirmed.remove(&site);
             self.too_old.remove(&site);

@@ -4,7 +4,7 @@ mod steps;
 
 use std::process::ExitCode;
 
-use millpond_api::{devices::DeviceResponse, queries::response::QueryResponse};
+use millpond_api::{devices::Device, queries::response::QueryResponse};
 use millpond_client::http::{escape, query_string};
 use millpond_core::limits::QUERY_POINTS_DEFAULT;
 use millpond_query::{Resolution, historian::time_of};
@@ -124,7 +124,7 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         eprintln!("no events in this range");
         if is_last_hour
             && let Ok((device, _)) = args.remote.get_with_warnings(&device).await
-            && let Some(Some(last)) = typed::<DeviceResponse>(&device)?.last_time
+            && let Some(Some(last)) = typed::<Device>(&device)?.last_time
         {
             eprintln!("hint: the newest event of the device is of {}: set --start", time_of(last as f64));
         }

@@ -39,6 +39,9 @@ pub trait AlertJournalApi: Send + Sync {
     /// The name of the node's own site.
     fn own_site(&self) -> String;
 
+    /// The newest alerts of one site, by their `state`, `rule` and `limit`.
+    async fn alerts_of_site(&self, site: &str, asked: AlertQuery) -> Result<Listed<Alert>, ApiError>;
+
     /// In no particular order.
     async fn alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError>;
 }
@@ -148,15 +151,18 @@ fn chattering(mut beginnings: Vec<i64>) -> usize {
 
 impl Alert {
     /// Its row in the table `alerts`.
-    pub fn into_row(self, site: &str) -> Row {
+    pub fn into_row(self, site: &str, clock: &millpond_core::plant::clock::Clock) -> Row {
         let time = |ms: Option<i64>| ms.map(Timestamp::from_millis).into();
         let text = |text: String| Cell::from(Some(text).filter(|text| !text.is_empty()));
         let severity = serde_json::json!(self.severity);
+        let plant_date = clock.date(Timestamp::from_millis(self.since));
         Table::Alerts.definition().row([
             ("site", site.into()),
             ("id", self.id.into()),
             ("start_time", time(Some(self.since))),
             ("month", Date::in_utc(Timestamp::from_millis(self.since)).month().into()),
+            ("plant_date", plant_date.into()),
+            ("plant_month", plant_date.month().into()),
             ("device", self.key.into()),
             ("rule", self.rule.into()),
             ("severity", severity.as_str().into()),

@@ -152,7 +152,7 @@ impl From<&alert::Alert> for Alert {
     }
 }
 
-fn site_in(id: &str) -> Option<String> {
+pub fn site_in(id: &str) -> Option<String> {
     id.rsplit_once(OF_SITE).map(|(path, _)| path.replace(OF_SITE, "/"))
 }
 
@@ -249,6 +249,15 @@ pub struct Match<'a> {
 }
 
 impl Alert {
+    /// Adds what the alert's site has reported beyond its records.
+    #[must_use]
+    pub fn detailed(self, stored: &alert::Alert, details: &alert::Details) -> Alert {
+        let mut present = stored.clone();
+        details.update(&mut present);
+        let Alert { value, peak, .. } = Alert::from(&present);
+        Alert { value, peak, cause: details.cause(stored), ..self }
+    }
+
     /// As a list has it. In a cloud, its id begins with its site.
     pub fn listed(Match { site, alert, status }: &Match<'_>) -> Alert {
         let id = site.map_or_else(|| alert.id.clone(), |site| format!("{site}{OF_SITE}{}", alert.id));

@@ -15,8 +15,8 @@ pub trait CloudApi: RolloutApi + Send + Sync {
     /// An unknown site has the default tenant.
     fn tenant_of(&self, site: &str) -> String;
 
-    /// The tenants that have a device of this name. It is empty if the default tenant has one, or is the only tenant.
-    async fn other_tenants_with(&self, device: &str) -> Result<Vec<String>, ApiError>;
+    /// Whether a site belongs to another tenant than the default one.
+    fn has_tenants(&self) -> bool;
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError>;
 

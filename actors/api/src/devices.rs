@@ -1,21 +1,21 @@
 //! Devices: what the nodes know of them, and the site's registry.
 
-mod response;
+mod device;
 
 use std::collections::BTreeSet;
 
 use millpond_core::{time::Timestamp, value::Quality};
 use millpond_macros::boxed_async;
 use millpond_query::{
-    ApiError, Json,
-    scope::{Directory, Scope},
+    ApiError,
+    scope::{Catalogued, Scope},
     warnings::{Listed, Warnings},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub use self::response::DeviceResponse;
+pub use self::device::Device;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Revoked {
@@ -59,72 +59,9 @@ pub type Fields = Map<String, Value>;
 /// Devices, by name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Devices {
-    pub devices: Vec<DeviceResponse>,
+    pub devices: Vec<Device>,
     #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
-}
-
-/// The fields that nodes, the registry or a cloud have of a device. Nodes exchange and merge them by name. Clients get a
-/// [`DeviceResponse`].
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Device(pub Fields);
-
-/// What a node knows of a device from its events. Times are in epoch milliseconds.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Seen {
-    pub device_id: String,
-    /// The device type.
-    #[serde(rename = "type")]
-    pub device_type: Option<String>,
-    pub quarantined: bool,
-    /// The device's times can be used. Otherwise its events get the time of receipt.
-    pub has_clock: bool,
-    pub first_seen: i64,
-    /// When its last event was accepted.
-    pub last_seen: i64,
-    /// The newest time of an event.
-    pub last_time: Option<i64>,
-    /// How far the device's times are behind the node's clock.
-    pub clock_skew_ms: Option<f64>,
-    pub accepted: u64,
-    pub duplicates: u64,
-    pub rejected: u64,
-}
-
-/// The MQTT sessions of a device. Times are in epoch milliseconds.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Session {
-    pub connected: bool,
-    /// Number of sessions so far.
-    pub sessions: u64,
-    pub connected_at: Option<i64>,
-    pub disconnected_at: Option<i64>,
-    pub quarantine_reason: Option<String>,
-}
-
-impl Device {
-    pub fn name(&self) -> &str {
-        self.0.get("device_id").and_then(Value::as_str).unwrap_or_default()
-    }
-
-    pub fn with_session(mut self, session: &Session) -> Device {
-        self.0.extend(fields(session));
-        self
-    }
-}
-
-impl From<&Seen> for Device {
-    fn from(seen: &Seen) -> Device {
-        Device(fields(seen))
-    }
-}
-
-fn fields(of: &impl Serialize) -> Fields {
-    match serde_json::to_value(of) {
-        Ok(Value::Object(fields)) => fields,
-        _ => Fields::new(),
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -224,13 +161,28 @@ impl DeviceFilter {
             && self.among.as_ref().is_none_or(|names| names.contains(name))
     }
 
-    /// For a device as JSON, whose registry entry is searched too.
-    pub fn matches_json(&self, device: &Json) -> bool {
-        let last_seen = device["last_seen"].as_i64().unwrap_or_default();
-        let (name, device_type) = (device["device_id"].as_str().unwrap_or_default(), device["type"].as_str());
-        let mut entry = device["registry"].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str());
+    /// The registry entry of the device is searched too.
+    pub fn matches_device(&self, device: &Device) -> bool {
+        let last_seen = device.last_seen.or(device.last_time.flatten()).unwrap_or_default();
+        let (name, device_type) = (&*device.device_id, device.type_name());
+        let mut entry = device.registry.iter().flatten().filter_map(|(_, value)| value.as_str());
         self.matches(name, device_type, last_seen)
             || self.matches_rest(name, device_type, last_seen) && entry.any(|text| self.finds(text))
+    }
+
+    /// Selects the device with exactly this name.
+    pub fn named(name: &str) -> DeviceFilter {
+        DeviceFilter { among: Some([name.to_owned()].into()), ..DeviceFilter::default() }
+    }
+
+    /// Whether it selects by the time of the last event.
+    pub fn needs_times(&self) -> bool {
+        self.silent_since.is_some()
+    }
+
+    /// Whether a device can match, whenever it has last sent.
+    pub fn may_match(&self, name: &str, device_type: Option<&str>) -> bool {
+        self.matches(name, device_type, i64::MIN)
     }
 }
 
@@ -248,11 +200,8 @@ pub trait DeviceApi: Send + Sync {
     /// All devices, by name.
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError>;
 
-    /// Only the names of all devices, in order.
-    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError>;
-
-    /// The sites of these devices, or of all.
-    async fn directory(&self, scope: &Scope, names: Option<&[String]>) -> Result<(Directory, Warnings), ApiError>;
+    /// Those of these devices, or of all, that have sent events. A scope without a tenant has all tenants.
+    async fn senders(&self, scope: &Scope, names: Option<&[String]>) -> Result<Listed<Catalogued>, ApiError>;
 
     async fn device(&self, device: &str) -> Result<Device, ApiError>;
 

@@ -169,6 +169,10 @@ pub struct SiteReport {
     /// The members that respond, by name. Sites of version 0.3 report none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub nodes: BTreeMap<String, NodeHealth>,
+    /// The answers of the cloud have these, and its list of sites does not.
+    #[serde(skip_serializing_if = "millpond_core::alert::Details::is_empty")]
+    #[schemars(skip)]
+    pub alerts: millpond_core::alert::Details,
     /// The number of devices whose desired state or registry entry in the cloud the site does not permit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unmet: Option<usize>,

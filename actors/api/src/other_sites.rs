@@ -1,11 +1,8 @@
-//! Deliveries to clouds, and records that were fetched from other sites.
+//! Deliveries to clouds.
 
-use std::borrow::Cow;
-
-use millpond_core::time::Timestamp;
 use millpond_macros::boxed_async;
-use millpond_query::{ApiError, Json, Query};
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use millpond_query::ApiError;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 #[boxed_async]
@@ -14,41 +11,6 @@ pub trait OtherSiteApi: Send + Sync {
     fn is_own_site(&self, name: &str) -> bool;
 
     async fn uplinks(&self) -> Result<Uplinks, ApiError>;
-
-    /// Runs a query on this node's records of another site. The response has the same form as that of the other site.
-    async fn query_other_site(&self, site: &str, question: Question) -> Result<Json, ApiError>;
-}
-
-/// A query about another site. Nodes of a site exchange it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "what", rename_all = "snake_case", deny_unknown_fields)]
-pub enum Question {
-    Query { query: Query },
-    Panes { window: String, key: Option<String>, start: Option<Timestamp>, end: Option<Timestamp>, limit: usize },
-    Alerts { state: Option<String>, rule: Option<String>, limit: usize },
-}
-
-/// A response about this site, or about another one in the same form.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(untagged)]
-pub enum OfSite<T> {
-    Own(T),
-    /// As the node that has the records wrote it.
-    Other(Json),
-}
-
-impl<T: JsonSchema> JsonSchema for OfSite<T> {
-    fn schema_name() -> Cow<'static, str> {
-        T::schema_name()
-    }
-
-    fn schema_id() -> Cow<'static, str> {
-        T::schema_id()
-    }
-
-    fn json_schema(schemas: &mut SchemaGenerator) -> Schema {
-        T::json_schema(schemas)
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use millpond_core::notice::Notice;
+pub use millpond_core::notice::Topic;
 use millpond_macros::boxed_async;
 use millpond_query::{ApiError, warnings::Warnings};
 use schemars::JsonSchema;
@@ -63,7 +65,7 @@ pub struct ClockSynchronization {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeviceCount {
-    /// Devices that have sent events to this node.
+    /// Devices that have sent events to the site and, in a cloud, to its sites.
     pub known: u64,
     /// MQTT clients that are connected to this node.
     pub connected: usize,
@@ -99,39 +101,12 @@ pub struct Health {
     /// `ok`, `degraded` (works, but needs attention) or `failing`.
     pub status: &'static str,
     pub ready: bool,
-    pub reasons: Vec<Reason>,
+    /// Clients get only their texts.
+    #[serde(serialize_with = "texts")]
+    pub reasons: Vec<Notice>,
     /// What waits, while an upgrade is not confirmed. That is no fault.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<String>,
-}
-
-/// It has a topic, so that no reason is without an alert. Clients get only its text.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(transparent)]
-pub struct Reason {
-    #[serde(skip)]
-    pub topic: Topic,
-    pub text: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Topic {
-    Archive,
-    Audit,
-    Backup,
-    Certificate,
-    Clock,
-    Configuration,
-    Disk,
-    Loss,
-    Plant,
-    Queue,
-    Site,
-    Unreadable,
-    Uplink,
-    Work,
-    /// The mesh raises the alert of this rule, once for the whole site.
-    OfMesh(&'static str),
 }
 
 /// The health of a node, as its cloud gets it.
@@ -195,10 +170,10 @@ pub trait StatusApi: Send + Sync {
 }
 
 impl Health {
-    /// Adds reasons. A node with any reason is not `ok`.
+    /// Adds the notices that have a topic. A node with any is not `ok`.
     #[must_use]
-    pub fn degraded_by(mut self, topic: Topic, texts: impl IntoIterator<Item = String>) -> Health {
-        self.reasons.extend(texts.into_iter().map(|text| topic.reason(text)));
+    pub fn degraded_by(mut self, notices: impl IntoIterator<Item = Notice>) -> Health {
+        self.reasons.extend(notices.into_iter().filter(|notice| notice.topic.is_some()));
         if self.status == "ok" && !self.reasons.is_empty() {
             self.status = "degraded";
         }
@@ -208,54 +183,10 @@ impl Health {
     /// The reasons of each topic as one text.
     pub fn by_topic(&self) -> BTreeMap<Topic, String> {
         let mut texts = BTreeMap::<Topic, String>::new();
-        for Reason { topic, text } in &self.reasons {
-            texts.entry(*topic).and_modify(|all| *all = format!("{all}; {text}")).or_insert_with(|| text.clone());
+        for (topic, text) in self.reasons.iter().filter_map(|notice| Some((notice.topic?, &notice.text))) {
+            texts.entry(topic).and_modify(|all| *all = format!("{all}; {text}")).or_insert_with(|| text.clone());
         }
         texts
-    }
-}
-
-impl Topic {
-    /// Those whose alerts each node raises about itself.
-    pub const OF_NODE: [Topic; 14] = [
-        Topic::Archive,
-        Topic::Audit,
-        Topic::Backup,
-        Topic::Certificate,
-        Topic::Clock,
-        Topic::Configuration,
-        Topic::Disk,
-        Topic::Loss,
-        Topic::Plant,
-        Topic::Queue,
-        Topic::Site,
-        Topic::Unreadable,
-        Topic::Uplink,
-        Topic::Work,
-    ];
-
-    pub fn rule(self) -> &'static str {
-        match self {
-            Topic::Archive => "millpond-archive",
-            Topic::Audit => "millpond-audit",
-            Topic::Backup => "millpond-backup",
-            Topic::Certificate => "millpond-listener-certificate",
-            Topic::Clock => "millpond-clock",
-            Topic::Configuration => "millpond-configuration",
-            Topic::Disk => "millpond-disk",
-            Topic::Loss => "millpond-data-lost",
-            Topic::Plant => "millpond-plant",
-            Topic::Queue => "millpond-queue",
-            Topic::Site => "millpond-site",
-            Topic::Unreadable => "millpond-data-unreadable",
-            Topic::Uplink => "millpond-uplink",
-            Topic::Work => "millpond-work-stopped",
-            Topic::OfMesh(rule) => rule,
-        }
-    }
-
-    pub fn reason(self, text: impl Into<String>) -> Reason {
-        Reason { topic: self, text: text.into() }
     }
 }
 
@@ -268,4 +199,8 @@ impl From<&Health> for NodeHealth {
             reasons: health.by_topic().into_iter().map(|(topic, text)| (topic.rule().to_owned(), text)).collect(),
         }
     }
+}
+
+fn texts<S: serde::Serializer>(notices: &[Notice], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(notices.iter().map(|notice| &notice.text))
 }

@@ -1,17 +1,15 @@
 //! Stored events.
 
 pub mod response;
+pub mod scan;
 
-use std::sync::Arc;
-
-use millpond_core::{description::Description, time::Timestamp};
+use millpond_core::{plant::clock::Clock, time::Timestamp};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError, MetricUnits, Query,
     present::Seen,
-    read::Pages,
-    scope::{DeviceId, Scope},
-    series::{Series, SeriesQuery, TypePatterns},
+    read::Source,
+    scope::Scope,
     warnings::{Listed, Warnings},
 };
 
@@ -19,23 +17,21 @@ use crate::rules::Preview;
 
 /// Queries over the events of the node, its site and, on a cloud node, the sites.
 #[boxed_async]
-pub trait QueryApi: Pages {
-    /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
-    async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
-
+pub trait QueryApi: Source {
     /// For a query [of the present](Query::of_present), one result for each wish. `None` where an ordinary query has to tell.
     async fn present(&self, query: Query) -> Result<Listed<Option<Seen>>, ApiError> {
-        Ok(Listed::complete(vec![None; query.present.len()]))
+        Ok(Listed::complete(vec![None; query.wishes().len()]))
     }
 
-    /// The device types in their order. A device has the first type with a matching pattern.
-    fn device_types(&self) -> Vec<TypePatterns>;
+    /// The names of the types that other sites have described. `None` if they have described nothing.
+    fn types_of_sites(&self, _: &Scope) -> Option<Vec<String>> {
+        None
+    }
 
-    /// One for each device. That of a device of another site is what the site has shared.
-    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError>;
-
-    /// Whether another site has shared any description.
-    fn has_descriptions_of_sites(&self) -> bool;
+    /// The calendars of the plants in a scope, one for each time zone.
+    fn clocks(&self, _: &Scope) -> Vec<Clock> {
+        Vec::new()
+    }
 
     /// The metrics that devices send, with their units, as far as they are known without reading all
     /// events.

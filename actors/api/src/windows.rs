@@ -95,10 +95,12 @@ pub struct Aggregates {
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct LateEvents {
     pub late: Vec<LateEvent>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
     pub window: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct LateEvent {
     pub device: String,
     /// The key of the panes that the event would have been in.
@@ -201,9 +203,9 @@ impl PaneQuery {
 /// The results of windows.
 #[boxed_async]
 pub trait WindowApi: Send + Sync {
-    /// Newest revision of each pane of a window, newest first.
-    async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError>;
+    /// Newest revision of each pane of a window, newest first. With a `site`, the window is that site's.
+    async fn window(&self, site: Option<&str>, asked: PaneQuery) -> Result<Listed<Pane>, ApiError>;
 
     /// Late events of a window, newest first.
-    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, ApiError>;
+    async fn late(&self, name: &str, limit: usize) -> Result<Listed<LateEvent>, ApiError>;
 }

@@ -140,6 +140,12 @@ impl Description {
         self.metrics.get(metric).map(MetricDescription::meaning).unwrap_or_default()
     }
 
+    /// The unit of a metric's readings: the one that is stored with them, or else the declared one.
+    pub fn unit<'a>(&'a self, metric: &str, stored: &'a str) -> Option<&'a str> {
+        let declared = || self.metrics.get(metric)?.unit.as_deref();
+        Some(stored).filter(|unit| !unit.is_empty()).or_else(declared).filter(|unit| !unit.is_empty())
+    }
+
     pub fn is_in(&self, place: &str) -> bool {
         self.places.iter().any(|around| around.name == place)
     }
@@ -167,8 +173,9 @@ impl Description {
     #[must_use]
     pub fn only_meanings(&self) -> Description {
         let meaning = |(name, metric): (&String, &MetricDescription)| {
-            let meaning = metric.meaning();
-            (meaning != Meaning::default()).then(|| (name.clone(), MetricDescription::of_meaning(meaning)))
+            let shared =
+                MetricDescription { unit: metric.unit.clone(), ..MetricDescription::of_meaning(metric.meaning()) };
+            (shared != MetricDescription::default()).then(|| (name.clone(), shared))
         };
         let metrics = self.metrics.iter().filter_map(meaning).collect();
         Description { metrics, withheld: true, ..Description::default() }
@@ -204,6 +211,9 @@ fn metrics_of(machine: &MachineSpec, schema: Option<&SchemaSpec>) -> BTreeMap<St
             metric.high = look.high;
         }
         metrics.insert(name.to_owned(), metric);
+    }
+    if let Some((name, unit)) = machine.energy.as_ref().zip(machine.energy_unit) {
+        metrics.entry(name.clone()).or_default().unit.get_or_insert_with(|| unit.name().to_owned());
     }
     for (name, spec) in schema.iter().flat_map(|schema| &schema.metrics) {
         let metric = metrics.entry(name.clone()).or_default();
@@ -276,6 +286,6 @@ pub(crate) mod tests {
     fn meanings_alone_name_nothing_else() {
         let plant = plant();
         let shared = serde_json::to_string(&plant.description("big").only_meanings()).unwrap();
-        assert_eq!(shared, r#"{"metrics":{"kwh":{"kind":"amount"}},"withheld":true}"#);
+        assert_eq!(shared, r#"{"metrics":{"kwh":{"kind":"amount","unit":"kWh"}},"withheld":true}"#);
     }
 }

@@ -9,7 +9,7 @@ pub mod batch;
 pub mod block;
 pub mod budget;
 pub mod calendar;
-pub mod caution;
+
 pub mod clock;
 pub mod compressed;
 pub mod content;
@@ -35,6 +35,7 @@ pub mod losses;
 pub mod map;
 pub mod marks;
 pub mod noise;
+pub mod notice;
 pub mod packing;
 pub mod plant;
 pub mod planted;

@@ -1,7 +1,6 @@
 //! Every part of a node reaches its [record of losses](millpond_core::losses).
 
 use millpond_core::{
-    caution::Cautions,
     losses::{LossCause, LossEntry},
     time::Span,
 };
@@ -20,10 +19,6 @@ impl Env {
     /// See [`Losses::follow`](millpond_core::losses::Losses::follow).
     pub fn follow_loss(&self, cause: LossCause, total: u64) {
         log(self.losses.lock().follow(self.wall(), cause, total));
-    }
-
-    pub fn cautions(&self) -> Cautions {
-        Cautions::new(&self.judge.lock().datings, &self.losses.lock())
     }
 
     /// Waits until the record is on disk. Returns `false` if that takes seconds.

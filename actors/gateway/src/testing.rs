@@ -27,7 +27,7 @@ use millpond_api::{
     machines,
     members::{Ledger, MemberApi, Members, Removal},
     notifications::{Mute, NewAlert, NewMute, NotificationApi, Receiver, Test},
-    other_sites::{OtherSiteApi, Question, Uplinks},
+    other_sites::{OtherSiteApi, Uplinks},
     overview::{Activity, Health, StatusApi},
     peers::{Peer, PeerApi, Responded},
     plant::{
@@ -54,8 +54,8 @@ use millpond_plant::plausible;
 use millpond_query::{
     ApiError, Json, MetricUnits, Query, QueryAnswer,
     budget::Meter,
-    read::Pages,
-    scope::{DeviceId, Directory, Scope},
+    read::{Pages, Source},
+    scope::{Catalogue, Catalogued, DeviceId, Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     tables,
     warnings::{Listed, Warnings},
@@ -101,6 +101,10 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
 
 #[boxed_async]
 impl AlertJournalApi for Unavailable {
+    async fn alerts_of_site(&self, _: &str, _: AlertQuery) -> Result<Listed<Alert>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     fn own_site(&self) -> String {
         String::new()
     }
@@ -309,23 +313,39 @@ impl Pages for Unavailable {
 }
 
 #[boxed_async]
-impl QueryApi for Unavailable {
-    async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
+impl Catalogue for Unavailable {
     async fn descriptions(&self, _: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
         Ok(vec![Arc::default(); devices.len()])
-    }
-
-    fn has_descriptions_of_sites(&self) -> bool {
-        false
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
         Vec::new()
     }
 
+    async fn directory(&self, _: &Scope, _: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn device_names(&self, _: &Scope) -> Result<Listed<String>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[boxed_async]
+impl Source for Unavailable {
+    async fn series(&self, _: SeriesQuery) -> Result<Listed<Series>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn scan(&self, _: Query) -> Result<millpond_query::scan::Page, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn sleep(&self, _: millpond_core::time::Span) {}
+}
+
+#[boxed_async]
+impl QueryApi for Unavailable {
     async fn metric_units(&self, _: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
         Err(ApiError::Unavailable)
     }
@@ -337,15 +357,11 @@ impl QueryApi for Unavailable {
 
 #[boxed_async]
 impl DeviceApi for Unavailable {
+    async fn senders(&self, _: &Scope, _: Option<&[String]>) -> Result<Listed<Catalogued>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     async fn devices(&self, _: DeviceQuery) -> Result<Listed<Device>, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn directory(&self, _: &Scope, _: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn device_names(&self, _: &Scope) -> Result<Listed<String>, ApiError> {
         Err(ApiError::Unavailable)
     }
 
@@ -364,11 +380,11 @@ impl DeviceApi for Unavailable {
 
 #[boxed_async]
 impl WindowApi for Unavailable {
-    async fn window(&self, _: PaneQuery) -> Result<Listed<Pane>, ApiError> {
+    async fn window(&self, _: Option<&str>, _: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         Err(ApiError::Unavailable)
     }
 
-    async fn late(&self, _: &str, _: usize) -> Result<Vec<LateEvent>, ApiError> {
+    async fn late(&self, _: &str, _: usize) -> Result<Listed<LateEvent>, ApiError> {
         Err(ApiError::Unavailable)
     }
 }
@@ -698,10 +714,6 @@ impl OtherSiteApi for Unavailable {
     }
 
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
         Err(ApiError::Unavailable)
     }
 }

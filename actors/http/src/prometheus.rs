@@ -15,6 +15,8 @@ mod read;
 mod response;
 mod totals;
 
+use crate::query::tenants::{self, Selected};
+use millpond_query::Form;
 use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
@@ -88,9 +90,10 @@ impl Asked {
 /// The node, and the tenant whose devices are queried.
 struct Asking<'a> {
     server: &'a Server,
-    tenant: &'a str,
-    /// The login or the request has named it.
-    is_of_tenant: bool,
+    /// As the request and its login have named it.
+    named: &'a Scope,
+    /// The one that has the selected devices, if none is named.
+    chosen: std::sync::OnceLock<String>,
     /// What the reads so far may lack.
     warnings: Mutex<Warnings>,
     view: View,
@@ -99,19 +102,36 @@ struct Asking<'a> {
 
 impl<'a> Asking<'a> {
     fn new(server: &'a Server, who: &Who, scope: &'a Scope) -> Result<Asking<'a>, Refused> {
-        let tenant = scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT);
         Ok(Asking {
             server,
-            tenant,
-            is_of_tenant: scope.tenant.is_some(),
+            named: scope,
+            chosen: Default::default(),
             warnings: Mutex::default(),
             view: View::marking(),
             meter: server.meter(who)?,
         })
     }
 
+    fn tenant(&self) -> &str {
+        self.named.tenant.as_ref().or(self.chosen.get()).map_or(DEFAULT_TENANT, String::as_str)
+    }
+
+    /// For a login with all tenants. Without selectors, the request is about all devices.
+    async fn choose_tenant(&self, selectors: &[&Selector]) -> Result<(), ApiError> {
+        let selects = |selector: &&Selector, name: &str| {
+            selector.matchers.iter().filter(|matcher| matcher.name == DEVICE).all(|matcher| matcher.is_match(name))
+        };
+        let matches = |name: &str| selectors.is_empty() || selectors.iter().any(|selector| selects(selector, name));
+        let mut warnings = Warnings::default();
+        let scope =
+            tenants::scope_of(self.server, self.named.clone(), Selected::Matching(&matches), &mut warnings).await?;
+        scope.tenant.into_iter().for_each(|tenant| _ = self.chosen.set(tenant));
+        self.warn(warnings);
+        Ok(())
+    }
+
     fn scope(&self, site: Option<&str>) -> Scope {
-        Scope { tenant: Some(self.tenant.to_owned()), site: site.map(str::to_owned) }
+        Scope { tenant: Some(self.tenant().to_owned()), site: site.map(str::to_owned) }
     }
 
     fn warn(&self, warnings: Warnings) {
@@ -163,16 +183,11 @@ impl<'a> Asking<'a> {
         end: Timestamp,
     ) -> Result<bool, Refused> {
         let query = Query {
-            tenant: Some(self.tenant.to_owned()),
-            device_id: device.name.clone(),
-            site: device.site.clone(),
-            metric: metric.to_owned(),
-            start,
-            end,
-            aggregate: Some(QueryAggregate::Count),
+            scope: self.scope(device.site.as_deref()),
+            form: Form::steps(QueryAggregate::Count, None),
             limit: 1,
             meter: self.meter.part(),
-            ..Query::default()
+            ..Query::of(&device.name, metric, start..end)
         };
         match self.server.node.queries.query(query).await {
             Ok(answer) => {
@@ -191,12 +206,22 @@ impl<'a> Asking<'a> {
 
     async fn plan(&self, asked: &Asked) -> Result<Plan, Refused> {
         let text = asked.one("query").ok_or_else(|| bad("the parameter `query` is missing"))?;
-        self.parse(vec![text.to_owned()], plan::parse).await?.pop().ok_or_else(|| bad("the expression is invalid"))
+        let plan = self
+            .parse(vec![text.to_owned()], plan::parse)
+            .await?
+            .pop()
+            .ok_or_else(|| bad("the expression is invalid"))?;
+        if !plan.leaves.is_empty() {
+            self.choose_tenant(&Vec::from_iter(plan.leaves.iter().map(|leaf| &leaf.selector))).await?;
+        }
+        Ok(plan)
     }
 
     async fn selectors(&self, asked: &Asked) -> Result<Vec<Selector>, Refused> {
         let matches = asked.0.iter().filter(|(name, _)| name == "match[]" || name == "match");
-        self.parse(matches.map(|(_, text)| text.clone()).collect(), plan::selector).await
+        let selectors = self.parse(matches.map(|(_, text)| text.clone()).collect(), plan::selector).await?;
+        self.choose_tenant(&Vec::from_iter(&selectors)).await?;
+        Ok(selectors)
     }
 
     /// Parses the expressions of a request. A long choice of devices takes a while.
@@ -250,6 +275,7 @@ pub(super) async fn labels(
     Extension(scope): Extension<Scope>,
 ) -> Result<Response, Refused> {
     let asking = Asking::new(&server, &who, &scope)?;
+    asking.choose_tenant(&[]).await?;
     asking.respond(label_names(&asking).await)
 }
 
@@ -280,6 +306,7 @@ pub(super) async fn metadata(
     Extension(scope): Extension<Scope>,
 ) -> Result<Response, Refused> {
     let asking = Asking::new(&server, &who, &scope)?;
+    asking.choose_tenant(&[]).await?;
     asking.respond(described(&asking).await)
 }
 

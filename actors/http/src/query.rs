@@ -20,7 +20,7 @@ pub(super) mod csv;
 mod json;
 pub(super) mod many;
 mod request;
-pub(super) mod source;
+pub(super) mod tenants;
 
 use self::{
     bookmark::Bookmark,
@@ -37,15 +37,17 @@ pub(super) async fn query(
     headers: HeaderMap,
     Params(mut asked): Params<Parameters>,
 ) -> Result<Response, Problem> {
-    asked.scope = many::scope_of(&server, scope, asked.device_id.as_deref()).await?;
+    let mut warnings = Warnings::default();
+    asked.scope = tenants::scope_of_query(&server, scope, asked.device_id.as_deref(), &mut warnings).await?;
     let format = *asked.format.get_or_insert_with(|| Format::accepted(&headers));
     let (metrics, zone, meter) = (asked.metric_names()?, asked.zone()?, server.meter(&who)?);
     let mut plan = request::plan(&server, &asked, &uri, &zone, metrics.len(), meter.clone())?;
-    let mut warnings = Warnings::default();
+    warnings.add(asked.warning_of_zone(&server, &plan));
     let devices = many::selected(&server, &who, &mut asked, &plan, &mut warnings).await?;
+    many::choose_site(&server, &devices, &mut plan).await?;
     let mut series = Vec::new();
     for metric in &metrics {
-        plan.query.metric.clone_from(metric);
+        plan.query.metrics = vec![metric.clone()];
         for mut one in plan.read(&devices).await?.noting(&mut warnings) {
             one.metric.clone_from(metric);
             series.push(one);

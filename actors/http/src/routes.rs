@@ -30,6 +30,7 @@ pub(crate) mod overview;
 pub(crate) mod plant;
 mod rollouts;
 mod rules;
+mod scan;
 mod setup;
 pub(crate) mod sinks;
 mod sources;
@@ -126,6 +127,7 @@ pub(super) fn routes() -> Vec<Route> {
         sinks::routes,
         topics::routes,
         backup::routes,
+        scan::routes,
         windows::routes,
         alerts::routes,
         alert_journal::routes,

@@ -50,7 +50,7 @@ async fn health_for(server: &Server, caller: &Caller, headers: &HeaderMap, path:
     if !has_texts || login::is_viewer_of_node(server, caller, headers, path).await {
         return health;
     }
-    let reasons = if health.reasons.is_empty() { Vec::new() } else { vec![Topic::Work.reason(WITHHELD)] };
+    let reasons = if health.reasons.is_empty() { Vec::new() } else { vec![Topic::Work.notice(WITHHELD)] };
     Health { reasons, upgrade: None, ..health }
 }
 

@@ -290,7 +290,7 @@ async fn a_user_of_a_tenant_gets_no_further() {
     check("GET", "/v1/query?device_id=a&metric=t&tenant=acme", "", 200).await;
     check("GET", "/v1/query?device_id=a&metric=t&tenant=other", "", 403).await;
     check("GET", "/v1/query?device_id=a&metric=t&site=mill", "", 403).await;
-    let tenants: Vec<_> = server.node.seen().queries.iter().map(|query| query.tenant.clone()).collect();
+    let tenants: Vec<_> = server.node.seen().queries.iter().map(|query| query.scope.tenant.clone()).collect();
     assert_eq!(tenants, [Some("acme".to_owned()), Some("acme".to_owned())]);
     assert_eq!(calls(), Vec::<String>::new());
     check("GET", "/v1/cloud/sites", "", 200).await;
@@ -354,7 +354,7 @@ async fn a_query_answers_in_the_promised_form() {
         assert_eq!(seen.queries[0].start.as_millis(), 1_795_162_500_000);
         assert_eq!(seen.queries[0].end.as_millis(), 1_795_162_501_000);
         assert_eq!(seen.queries[1].end.since(seen.queries[1].start), Span::from_secs(3600));
-        assert_eq!(seen.queries[1].step, Some(Span::from_secs(60)));
+        assert_eq!(seen.queries[1].step(), Some(Span::from_secs(60)));
     }
     let check = async |query: &str, status: u16, code: &str, error: &str| {
         let answer = server.get(&format!("/v1/query?{query}"), "ada").await;
@@ -560,7 +560,7 @@ async fn grafana_reads_metrics_of_devices_as_from_prometheus() {
     let asked: Vec<(i64, i64, Option<i64>)> = {
         let seen = server.node.seen();
         let seconds = |at: millpond_core::time::Timestamp| at.as_millis() / 1000;
-        seen.queries.iter().map(|q| (seconds(q.start), seconds(q.end), q.step.map(|step| step.as_millis()))).collect()
+        seen.queries.iter().map(|q| (seconds(q.start), seconds(q.end), q.step().map(|step| step.as_millis()))).collect()
     };
     assert_eq!(asked, [(480, 720, Some(60_000)); 2]);
 

@@ -9,14 +9,20 @@ use millpond_core::{
 };
 
 use crate::{
-    ApiError, Json, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS, events, newest::Newest, points::FirstPoints,
-    present::Presence, series, steps::Steps,
+    ApiError, Form, Json, PartialResult, Query, events,
+    newest::Newest,
+    points::FirstPoints,
+    present::Presence,
+    scan::{Blocks, SeriesNumbers},
+    series::{Classes, Sought},
+    steps::Steps,
 };
 
 /// Takes stored readings in any order, corrects them, and ignores those of other devices and times. The query is charged
 /// for its memory.
 pub struct Collector {
     gathered: Gathered,
+    /// The metric of the aggregates and remains that it gets.
     metric: String,
     overlay: Overlay,
     uneven: Vec<Range<i64>>,
@@ -32,11 +38,20 @@ pub struct Collector {
 
 /// The corrected readings.
 struct Gathered {
-    devices: Option<Vec<String>>,
-    form: Form,
+    /// `None` for steps, which choose their devices themselves.
+    wanted: Option<Classes>,
+    /// `None` when the result is not by series.
+    scan: Option<Scanned>,
+    result: Growing,
 }
 
-enum Form {
+struct Scanned {
+    /// Sorted. Empty for all.
+    metrics: Vec<String>,
+    numbers: SeriesNumbers,
+}
+
+enum Growing {
     Points(FirstPoints<Json>),
     Samples(FirstPoints<Sample>),
     Newest(Newest),
@@ -49,24 +64,13 @@ impl Collector {
     /// # Errors
     /// When the query contradicts itself.
     pub fn new(query: &Query) -> Result<Collector, ApiError> {
-        let (invalid, sought) = (|why: &str| Err(ApiError::Invalid(why.into())), series::sought(query));
-        let devices = sought.as_ref().map_or_else(|| Some(vec![query.device_id.clone()]), series::Sought::names);
+        if query.end < query.start {
+            return Err(ApiError::Invalid("`end` is before `start`".into()));
+        }
+        let devices = query.device_names();
         let has_renames = query.overlay.renames().next().is_some();
-        let names = sought.as_ref().filter(|_| !has_renames).map(series::Sought::range).unwrap_or_default();
-        let form = match query.aggregate {
-            _ if query.end < query.start => return invalid("`end` is before `start`"),
-            Some(_) if query.metric == WHOLE_EVENTS => {
-                return invalid("`metric=*` returns whole events, which have no aggregate");
-            }
-            Some(aggregate) => Form::Steps(Box::new(Steps::new(query, aggregate, sought))),
-            None if sought.is_some() => return invalid("several devices need an `aggregate`"),
-            None if query.step.is_some() => return invalid("`step` needs an `aggregate`"),
-            None if !query.present.is_empty() => Form::Present(Presence::empty(&query.present)),
-            None if query.metric == NEWEST_VALUES => Form::Newest(Newest::new(query)),
-            None if query.purpose.is_some() && query.metric != WHOLE_EVENTS => Form::Samples(FirstPoints::new(query)),
-            None => Form::Points(FirstPoints::new(query)),
-        };
-        let gathered = Gathered { devices, form };
+        let names = query.sought().filter(|_| !has_renames).map(Sought::range).unwrap_or_default();
+        let gathered = Gathered::new(query);
         let overlay = query.overlay.clone();
         let former = overlay.renames().filter(|(_, name)| gathered.wants(name));
         let former_names = BTreeSet::from_iter(former.map(|(stored, _)| stored.to_owned()));
@@ -77,11 +81,11 @@ impl Collector {
             all
         };
         // The newest reading of a stored name is that of one of its new names, unless these change.
-        let is_even = matches!(gathered.form, Form::Newest(_)) && !has_renames;
+        let is_even = matches!(gathered.result, Growing::Newest(_)) && !has_renames;
         Ok(Collector {
-            stored_devices: gathered.devices.as_ref().map(with_former),
+            stored_devices: devices.as_ref().map(with_former),
             uneven: if is_even { Vec::new() } else { overlay.uneven() },
-            metric: query.metric.clone(),
+            metric: query.metric().to_owned(),
             gathered,
             overlay,
             former_names,
@@ -107,13 +111,13 @@ impl Collector {
 
     /// The times that are still needed, in ns. The range shrinks when the result is full.
     pub fn range(&self) -> Range<i64> {
-        match &self.gathered.form {
+        match &self.gathered.result {
             _ if self.failure.is_some() => 0..0,
-            Form::Points(points) => points.range.clone(),
-            Form::Samples(samples) => samples.range.clone(),
-            Form::Newest(newest) => newest.range.clone(),
-            Form::Present(_) => 0..0,
-            Form::Steps(steps) => steps.range.clone(),
+            Growing::Points(points) => points.range.clone(),
+            Growing::Samples(samples) => samples.range.clone(),
+            Growing::Newest(newest) => newest.range.clone(),
+            Growing::Present(_) => 0..0,
+            Growing::Steps(steps) => steps.range.clone(),
         }
     }
 
@@ -127,7 +131,7 @@ impl Collector {
         }
     }
 
-    /// For a query of [`WHOLE_EVENTS`].
+    /// For a query of [whole events](Form::Events).
     ///
     /// # Errors
     /// As for [`add`](Self::add).
@@ -140,7 +144,7 @@ impl Collector {
 
     /// Whether an aggregate can stand for the readings from `first` to `last`.
     pub fn is_one_step(&self, first: i64, last: i64) -> bool {
-        matches!(&self.gathered.form, Form::Steps(steps) if steps.is_one_step(first, last))
+        matches!(&self.gathered.result, Growing::Steps(steps) if steps.is_one_step(first, last))
             && !self.overlay.divides_or_changes(first, last)
     }
 
@@ -153,7 +157,7 @@ impl Collector {
     }
 
     fn add_aggregates(&mut self, device: &str, some: &[Aggregate]) -> Result<(), ApiError> {
-        let Form::Steps(steps) = &mut self.gathered.form else { return Ok(()) };
+        let Growing::Steps(steps) = &mut self.gathered.result else { return Ok(()) };
         let Some(changes) = self.overlay.changes(device) else { return steps.add_aggregates(device, some) };
         for one in some {
             let is_uneven = self.uneven.iter().any(|range| range.contains(&one.first.0));
@@ -166,18 +170,29 @@ impl Collector {
         Ok(())
     }
 
-    /// For a query of [`NEWEST_VALUES`]: the time of the newest value so far.
-    pub fn newest_time(&self, metric: &str) -> Option<i64> {
-        if let Form::Newest(newest) = &self.gathered.form { newest.time(metric) } else { None }
+    /// Whether a reading of a series up to the time `last` can be its newest one. The device has its stored name.
+    pub fn may_be_newest(&self, device: &str, metric: &str, last: i64) -> bool {
+        let Growing::Newest(newest) = &self.gathered.result else { return true };
+
+        let name = self.overlay.changes(device).map_or(device, |changes| changes.name_at(device, last));
+        newest.time(name, metric) <= Some(last)
+    }
+
+    /// Further aggregates and remains are of this metric. Runs name their own.
+    pub fn begin_metric(&mut self, metric: &str) {
+        metric.clone_into(&mut self.metric);
     }
 
     pub fn finish(self) -> PartialResult {
-        match self.gathered.form {
-            Form::Points(points) => points.finish(),
-            Form::Samples(samples) => samples.finish(),
-            Form::Newest(newest) => newest.finish(),
-            Form::Present(presence) => PartialResult::Present(presence),
-            Form::Steps(steps) => PartialResult::Rows(steps.finish()),
+        match (self.gathered.result, self.gathered.scan) {
+            (Growing::Points(points), None) => points.finish(),
+            (Growing::Points(points), Some(scan)) => PartialResult::Blocks(Blocks::of(points, scan.numbers)),
+            (Growing::Samples(samples), None) => samples.finish(),
+            (Growing::Samples(samples), Some(scan)) => PartialResult::Blocks(Blocks::of(samples, scan.numbers)),
+            (Growing::Newest(newest), None) => newest.finish(),
+            (Growing::Newest(newest), Some(_)) => PartialResult::Blocks(newest.finish_each()),
+            (Growing::Present(presence), _) => PartialResult::Present(presence),
+            (Growing::Steps(steps), _) => PartialResult::Rows(steps.finish()),
         }
     }
 
@@ -198,37 +213,68 @@ impl Collector {
 }
 
 impl Gathered {
+    fn new(query: &Query) -> Gathered {
+        let result = match &query.form {
+            Form::Points | Form::MarkedPoints | Form::Events => Growing::Points(FirstPoints::new(query)),
+            Form::Samples(_) => Growing::Samples(FirstPoints::new(query)),
+            Form::Steps(aggregation) => Growing::Steps(Box::new(Steps::new(query, *aggregation))),
+            Form::Newest => Growing::Newest(Newest::new(query)),
+            Form::Present(wishes) => Growing::Present(Presence::empty(wishes)),
+        };
+        let mut metrics = if query.is_of_all_metrics() { Vec::new() } else { query.metrics.clone() };
+        metrics.sort_unstable();
+        Gathered {
+            wanted: query.aggregation().is_none().then(|| Classes::of_query(query)),
+            scan: query.is_scan().then(|| Scanned { metrics, numbers: SeriesNumbers::default() }),
+            result,
+        }
+    }
+
     fn wants(&self, device: &str) -> bool {
-        match &self.form {
-            Form::Steps(steps) => steps.wants(device),
-            _ => self.devices.iter().flatten().any(|name| name == device),
+        match &self.result {
+            Growing::Steps(steps) => steps.wants(device),
+            _ => self.wanted.as_ref().is_some_and(|wanted| wanted.of(device).is_some()),
         }
     }
 
     #[inline]
     fn add(&mut self, run: &Run<'_>) -> Result<(), ApiError> {
-        let is_wanted = || self.devices.iter().flatten().any(|name| name == run.device);
-        match &mut self.form {
-            Form::Steps(steps) => steps.add(run),
-            Form::Points(points) if is_wanted() => points.add_run(run),
-            Form::Samples(samples) if is_wanted() => samples.add_run(run),
-            Form::Newest(newest) if is_wanted() => newest.add(run),
-            _ => Ok(()),
+        if let Growing::Steps(steps) = &mut self.result {
+            return steps.add(run);
+        }
+        if !self.wants(run.device) || self.scan.as_ref().is_some_and(|scan| !scan.wants(run.metric)) {
+            return Ok(());
+        }
+        match &mut self.result {
+            Growing::Points(points) => {
+                points.series = self.scan.as_mut().map_or(0, |scan| scan.numbers.of_run(run));
+                points.add_run(run)
+            }
+            Growing::Samples(samples) => {
+                samples.series = self.scan.as_mut().map_or(0, |scan| scan.numbers.of(run.device, run.metric, ""));
+                samples.add_run(run)
+            }
+            Growing::Newest(newest) => newest.add(run),
+            Growing::Present(_) | Growing::Steps(_) => Ok(()),
         }
     }
 
     fn add_event(&mut self, event: &Event<'_>) -> Result<(), ApiError> {
-        match (self.wants(event.device), &mut self.form) {
-            (true, Form::Points(points)) => points.add(event.time.0, event.order, || events::json(event)),
-            _ => Ok(()),
-        }
+        let (true, Growing::Points(points)) = (self.wants(event.device), &mut self.result) else { return Ok(()) };
+        points.series = self.scan.as_mut().map_or(0, |scan| scan.numbers.of(event.device, crate::WHOLE_EVENTS, ""));
+        points.add(event.time.0, event.order, || events::json(event))
     }
 
-    fn add_remains(&mut self, device: &str, sample: Sample) -> Result<(), ApiError> {
-        match (self.wants(device), &mut self.form) {
-            (true, Form::Samples(samples)) => samples.add(sample.time.0, 0, || sample),
-            _ => Ok(()),
-        }
+    fn add_remains(&mut self, device: &str, metric: &str, sample: Sample) -> Result<(), ApiError> {
+        let (true, Growing::Samples(samples)) = (self.wants(device), &mut self.result) else { return Ok(()) };
+        samples.series = self.scan.as_mut().map_or(0, |scan| scan.numbers.of(device, metric, ""));
+        samples.add(sample.time.0, 0, || sample)
+    }
+}
+
+impl Scanned {
+    fn wants(&self, metric: &str) -> bool {
+        self.metrics.is_empty() || self.metrics.binary_search_by(|known| known.as_str().cmp(metric)).is_ok()
     }
 }
 
@@ -255,14 +301,18 @@ impl Sink for Collector {
                 Some(changes) => changes.sample(device, &this.metric, sample),
                 None => Some((device, sample)),
             };
-            corrected.map_or(Ok(()), |(device, sample)| this.gathered.add_remains(device, sample))
+            corrected.map_or(Ok(()), |(device, sample)| this.gathered.add_remains(device, &this.metric, sample))
         });
     }
 
     fn unit(&mut self, device: &str, unit: &str, times: (i64, i64)) {
         self.attempt(|this| {
             let device = this.overlay.changes(device).map_or(device, |changes| changes.name_at(device, times.0));
-            if let Form::Steps(steps) = &mut this.gathered.form { steps.add_unit(device, unit, times) } else { Ok(()) }
+            if let Growing::Steps(steps) = &mut this.gathered.result {
+                steps.add_unit(device, unit, times)
+            } else {
+                Ok(())
+            }
         });
     }
 

@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ApiError, Collector, PartialResult, Query, WHOLE_EVENTS, read::is_of_events, series};
+use crate::{ApiError, Collector, Form, PartialResult, Query, series::Classes};
 
 /// A response lists so many corrections.
-const LISTED_MAX: usize = 100;
+pub const LISTED_MAX: usize = 100;
 
 /// Which corrections a query sees. By default, those in force.
 #[derive(Clone, Debug, Default)]
@@ -100,11 +100,10 @@ pub fn select(book: &Book, site: &str, query: &Query) -> Selected {
     if query.view.is_as_sent && book.forgotten().is_empty() || !book.has_any() && trial.is_none() {
         return Selected::default();
     }
-    let sought = series::sought(query);
-    let devices = sought.as_ref().map_or_else(|| Some(vec![query.device_id.clone()]), series::Sought::names);
-    let classes = sought.as_ref().map(series::Sought::classes);
-    let wants = |device: &str| classes.as_ref().map_or(device == query.device_id, |of| of.of(device).is_some());
-    let metric = Some(&*query.metric).filter(|metric| !is_of_events(metric));
+    let devices = query.device_names();
+    let classes = Classes::of_query(query);
+    let wants = |device: &str| classes.of(device).is_some();
+    let metric = (!query.is_of_all_metrics() && query.metrics.len() == 1).then(|| query.metric());
     let range = query.start.0..query.end.0;
     let scope = Scope { devices: devices.as_deref(), wants: &wants, metric, range, trial };
     let selected = if query.view.is_as_sent { book.select_no_corrections(&scope) } else { book.select(&scope) };
@@ -117,10 +116,9 @@ pub fn adjustments(book: &Book, site: &str, device: &str, query: &Query) -> Adju
     if !book.has_any() && query.view.trial.is_none() {
         return Adjustments::default();
     }
-    let view = query.view.unmarked();
-    let all = Query { device_id: device.to_owned(), metric: query.metric.clone(), view, ..Query::default() };
-    let Selected { added, scaled, .. } =
-        select(book, site, &Query { start: Timestamp::MIN, end: Timestamp::MAX, ..all });
+    let all =
+        Query { view: query.view.unmarked(), ..Query::of(device, query.metric(), Timestamp::MIN..Timestamp::MAX) };
+    let Selected { added, scaled, .. } = select(book, site, &all);
     let within = added.iter().filter(|(_, added, _)| (query.start..query.end).contains(&added.counts_at()));
     query.view.mark(site, within.map(|(_, _, correction)| correction));
     let scaled = scaled.into_iter().filter(|(name, ..)| name == device);
@@ -140,11 +138,11 @@ pub fn own_values(selected: &Selected, query: &Query) -> Result<Option<PartialRe
     }
     let mut collector = Collector::new(&Query { overlay: Default::default(), ..query.clone() })?;
     selected.each_run(collector.range(), &mut |run| {
-        if query.metric != WHOLE_EVENTS {
+        if query.form != Form::Events {
             collector.add(run)?;
         }
         let rows = (0..run.times.len()).filter(|row| run.quality_of(*row) != Quality::Bad);
-        for row in rows.take_while(|_| query.metric == WHOLE_EVENTS) {
+        for row in rows.take_while(|_| query.form == Form::Events) {
             let cells = &[(run.metric, run.value(row))];
             let time = Timestamp(run.times[row]);
             let event = Event { device: run.device, time, seq: None, marks: Default::default(), cells, order: 0 };

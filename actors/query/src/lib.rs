@@ -1,4 +1,4 @@
-//! Queries for one metric of one device, or of many (`series`).
+//! Queries for one metric of one device, for its steps over many (`series`), and for many series at once (`scan`).
 //!
 //! A [`Collector`] turns the readings of a journal or of the archive into a [`PartialResult`]. That is merged with those
 //! of other journals and nodes before it becomes the response.
@@ -19,6 +19,7 @@ pub mod read;
 mod request;
 mod rows;
 mod samples;
+pub mod scan;
 pub mod scope;
 pub mod series;
 pub mod sql;
@@ -37,8 +38,8 @@ pub use self::{
     newest::join_units,
     notes::Notes,
     request::{
-        DEFAULT_TENANT, Json, MetricUnits, NEWEST_VALUES, Query, QueryAggregate, QueryAnswer, Resolution, Summarized,
-        WHOLE_EVENTS,
+        Aggregation, DEFAULT_TENANT, DeviceChoice, Form, Json, MetricUnits, Query, QueryAggregate, QueryAnswer,
+        Resolution, Summarized, WHOLE_EVENTS,
     },
     samples::{SamplePage, json_of_datum, sample_of},
 };
@@ -62,12 +63,14 @@ pub enum PartialResult {
     Page(Points, i64),
     /// The same from a time on, for `newest_first`.
     LastPage(Points, i64),
-    /// For a query with a `purpose`.
+    /// For a query of [samples](Form::Samples).
     Samples(SamplePage),
     /// For a query of the `present`.
     Present(present::Presence),
     /// Points of which some were redated.
     Redated(Box<PartialResult>, notes::Redated),
+    /// For a scan.
+    Blocks(scan::Blocks),
 }
 
 impl PartialResult {
@@ -111,6 +114,7 @@ impl PartialResult {
             PartialResult::Rows(rows) => rows.bytes(),
             PartialResult::Samples(page) => page.bytes(),
             PartialResult::Present(presence) => presence.bytes(),
+            PartialResult::Blocks(blocks) => blocks.bytes(),
             PartialResult::Coarse(found, _) | PartialResult::Redated(found, _) => found.bytes(),
         }
     }
@@ -124,6 +128,7 @@ impl PartialResult {
             PartialResult::Rows(rows) => rows.is_empty(),
             PartialResult::Samples(page) => page.bytes() == 0,
             PartialResult::Present(presence) => presence.bytes() == 0,
+            PartialResult::Blocks(blocks) => blocks.bytes() == 0,
             PartialResult::Coarse(found, _) | PartialResult::Redated(found, _) => found.is_empty(),
         }
     }
@@ -138,35 +143,50 @@ impl PartialResult {
 
 /// Adds the results of other nodes. Those that do not match the query are ignored.
 pub fn join(found: &mut PartialResult, more: PartialResult) {
+    combine(found, more, false);
+}
+
+/// Adds the result from later records of the same journal. Their values are no duplicates of the earlier ones.
+pub fn append(found: &mut PartialResult, later: PartialResult) {
+    combine(found, later, true);
+}
+
+fn combine(found: &mut PartialResult, more: PartialResult, is_one_journal: bool) {
     let (values, mut notes) = std::mem::replace(found, PartialResult::Points(Vec::new())).split();
     let (more, more_notes) = more.split();
     notes.add(more_notes);
-    if [&values, &more].iter().any(|result| matches!(result, PartialResult::Samples(_))) {
-        *found = PartialResult::Samples(SamplePage::of(values).join(SamplePage::of(more))).with(notes);
-        return;
-    }
-    if [&values, &more].iter().any(|result| matches!(result, PartialResult::Present(_))) {
-        *found = PartialResult::Present(present::Presence::of(values).join(present::Presence::of(more)));
-        return;
-    }
-    let is_last = [&values, &more].iter().any(|page| matches!(page, PartialResult::LastPage(..)));
-    let values = match (values.into_points(), more.into_points()) {
-        (Ok((mut points, next)), more) => {
-            let (more, other) = more.unwrap_or_default();
-            points.extend(more);
-            match next.max(other) {
-                Some(next) if is_last => PartialResult::LastPage(points, next),
-                _ => PartialResult::of_points(points, next.into_iter().chain(other).min()),
-            }
+    let values = match (values, more) {
+        (PartialResult::Samples(page), PartialResult::Samples(more)) => {
+            PartialResult::Samples(page.join(more, is_one_journal))
         }
-        (Err(mut values), more) => {
-            if let (PartialResult::Rows(rows), Err(PartialResult::Rows(more))) = (&mut values, more) {
-                rows.merge(more);
-            }
-            values
+        (PartialResult::Present(presence), more) => PartialResult::Present(presence.join(present::Presence::of(more))),
+        (PartialResult::Blocks(blocks), PartialResult::Blocks(more)) => {
+            PartialResult::Blocks(blocks.join(more, is_one_journal))
         }
+        (PartialResult::Rows(mut rows), PartialResult::Rows(more)) => {
+            rows.merge(more);
+            PartialResult::Rows(rows)
+        }
+        (values, more) => combine_points(values, more, is_one_journal),
     };
     *found = values.with(notes);
+}
+
+fn combine_points(found: PartialResult, more: PartialResult, is_one_journal: bool) -> PartialResult {
+    let is_last = [&found, &more].iter().any(|page| matches!(page, PartialResult::LastPage(..)));
+    let (mut points, next) = match found.into_points() {
+        Ok(page) => page,
+        Err(other) => return other,
+    };
+    let (more, other) = more.into_points().unwrap_or_default();
+    points.extend(more);
+    if is_one_journal && let Some((first, others)) = points.split_first_mut() {
+        others.iter_mut().for_each(|later| first.append(later));
+    }
+    match next.max(other) {
+        Some(next) if is_last => PartialResult::LastPage(points, next),
+        _ => PartialResult::of_points(points, next.into_iter().chain(other).min()),
+    }
 }
 
 /// Joins the results of sites.
@@ -180,23 +200,13 @@ pub fn join_sites(query: &Query, found: Vec<(String, PartialResult)>) -> Result<
     Ok(all)
 }
 
-/// Adds the result from later records of the same journal. Their values are no duplicates of the earlier ones.
-pub fn append(found: &mut PartialResult, later: PartialResult) {
-    join(found, later);
-    let (mut values, notes) = std::mem::replace(found, PartialResult::Points(Vec::new())).split();
-    if let PartialResult::Samples(page) = &mut values {
-        page.make_one_journal();
-    } else if let PartialResult::Points(parts) | PartialResult::Page(parts, _) | PartialResult::LastPage(parts, _) =
-        &mut values
-        && let Some((first, others)) = parts.split_first_mut()
-    {
-        others.iter_mut().for_each(|points| first.append(points));
-    }
-    *found = values.with(notes);
-}
-
 /// Sorts and limits the result.
 pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
+    answer_for(query, query.device(), query.metric(), found)
+}
+
+/// The answer for one of the query's series.
+fn answer_for(query: &Query, device: &str, metric: &str, found: PartialResult) -> QueryAnswer {
     let (found, Notes { coarse, redated }) = found.split();
     let mut samples = Vec::new();
     let mut warnings = Warnings::default();
@@ -210,11 +220,7 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
                 points.reverse();
             }
             if let (Some((first, _)), Some((last, _))) = (points.first(), points.iter().take(query.limit).next_back()) {
-                warnings.add_redated(
-                    &query.device_id,
-                    &query.metric,
-                    redated.within(first.min(last)..=first.max(last)),
-                );
+                warnings.add_redated(device, metric, redated.within(first.min(last)..=first.max(last)));
             }
             (points.into_iter().map(|(time, value)| (epoch_ms(Timestamp(time)), value)).collect(), next)
         }
@@ -226,7 +232,7 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
         Err(steps) => {
             let rows = match steps {
                 PartialResult::Rows(rows) => rows,
-                _ => series::Rows::of(query.aggregate.unwrap_or(QueryAggregate::Count), Vec::new()),
+                _ => series::Rows::of(query.aggregate().unwrap_or(QueryAggregate::Count), Vec::new()),
             };
             warnings = rows.warnings(query);
             let (count, length) = (steps_max(query), step_length(query));
@@ -241,14 +247,17 @@ pub fn answer(query: &Query, found: PartialResult) -> QueryAnswer {
     let next = next.filter(|_| !truncated).map(Timestamp);
     points.truncate(query.limit);
     samples.truncate(query.limit);
-    let summarized = |(resolution, (start, end)): (_, (Timestamp, Timestamp))| Summarized {
-        resolution,
-        start: start.as_millis(),
-        end: end.as_millis(),
-    };
-    let summarized = coarse.into_iter().rev().map(summarized).collect();
-    let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
-    QueryAnswer { device_id, metric, points, samples, truncated, next, summarized, warnings }
+    let summarized = Summarized::of(coarse);
+    QueryAnswer {
+        device_id: device.to_owned(),
+        metric: metric.to_owned(),
+        points,
+        samples,
+        truncated,
+        next,
+        summarized,
+        warnings,
+    }
 }
 
 /// A value that several journals contain is returned once: its device got no acknowledgement and resent it to another
@@ -278,7 +287,7 @@ pub fn steps_max(query: &Query) -> usize {
 
 /// The length of a step in ns.
 pub fn step_length(query: &Query) -> i64 {
-    query.step.map_or_else(|| query.end.since(query.start).0, |step| step.0).max(1)
+    query.step().map_or_else(|| query.end.since(query.start).0, |step| step.0).max(1)
 }
 
 /// The JSON form of a value in a response. Numbers that JSON cannot represent (NaN, infinities) are `null`; bytes are in

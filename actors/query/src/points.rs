@@ -1,6 +1,6 @@
 //! Collects the earliest or the newest points of a journal, whose records are in order of arrival, with limited memory.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use millpond_core::{
     readings::Run,
@@ -10,7 +10,7 @@ use millpond_core::{
 use serde_json::json;
 
 use crate::{
-    ApiError, Json, Notes, PartialResult, Query, SamplePage,
+    ApiError, Form, Json, Notes, PartialResult, Query, SamplePage,
     budget::{ALLOCATION_BYTES, Gauge, bytes_of},
     json_of,
 };
@@ -23,11 +23,14 @@ pub(crate) fn bytes_of_point(value: &Json) -> usize {
 }
 
 /// A form of single values.
-pub(crate) trait Item {
+pub(crate) trait Item: Sized {
     fn of_row(run: &Run<'_>, row: usize, unit: u32, marks_quality: bool) -> Self;
 
     /// The memory that it has allocated.
     fn extra_bytes(&self) -> usize;
+
+    /// The result from points in order of time, which are complete up to `next`.
+    fn result(points: Vec<Point<Self>>, next: Option<i64>, newest_first: bool) -> PartialResult;
 }
 
 impl Item for Json {
@@ -43,6 +46,19 @@ impl Item for Json {
     fn extra_bytes(&self) -> usize {
         bytes_of(self)
     }
+
+    fn result(points: Vec<Point<Json>>, next: Option<i64>, newest_first: bool) -> PartialResult {
+        let mut notes = Notes::default();
+        for point in points.iter().filter(|point| point.is_redated) {
+            notes.redated.note(point.time, (point.time, point.time));
+        }
+        let points = vec![points.into_iter().map(|point| (point.time, point.value)).collect()];
+        let found = match next {
+            Some(next) if newest_first => PartialResult::LastPage(points, next),
+            next => PartialResult::of_points(points, next),
+        };
+        found.with(notes)
+    }
 }
 
 impl Item for Sample {
@@ -57,12 +73,19 @@ impl Item for Sample {
             bytes => ALLOCATION_BYTES + bytes,
         }
     }
+
+    fn result(points: Vec<Point<Sample>>, next: Option<i64>, newest_first: bool) -> PartialResult {
+        let journals = vec![points.into_iter().map(|point| point.value).collect()];
+        PartialResult::Samples(SamplePage { journals, next, newest_first })
+    }
 }
 
-struct Point<V> {
+pub(crate) struct Point<V> {
     time: i64,
     order: u64,
     is_redated: bool,
+    /// The number of its series in a scan.
+    series: u32,
     value: V,
 }
 
@@ -75,6 +98,8 @@ impl<V> Point<V> {
 pub(crate) struct FirstPoints<V> {
     /// The times that are needed. It only shrinks.
     pub range: Range<i64>,
+    /// The number of the series to which further points belong.
+    pub series: u32,
     /// Those with equal keys are in the order in which they were added.
     points: Vec<Point<V>>,
     newest_first: bool,
@@ -95,9 +120,10 @@ impl<V: Item> FirstPoints<V> {
         let page_bytes = query.page_bytes.unwrap_or(usize::MAX);
         FirstPoints {
             range: query.start.0..query.end.0,
+            series: 0,
             points: Vec::new(),
             newest_first: query.newest_first,
-            marks_quality: query.marks_quality,
+            marks_quality: query.form == Form::MarkedPoints,
             count_max: query.limit.saturating_add(1),
             page_bytes,
             bytes: 0,
@@ -113,7 +139,9 @@ impl<V: Item> FirstPoints<V> {
         let first = if self.newest_first { run.times.len() - count } else { 0 };
         let unit = unit_hash(run.unit);
         self.points.reserve(count);
+        let series = self.series;
         let point = |row: usize| Point {
+            series,
             time: run.times[row],
             order: run.order,
             is_redated: run.marks_of(row).is_redated(),
@@ -150,7 +178,7 @@ impl<V: Item> FirstPoints<V> {
         if !self.range.contains(&time) {
             return Ok(());
         }
-        self.push(Point { time, order, is_redated: false, value: value() })
+        self.push(Point { time, order, is_redated: false, series: self.series, value: value() })
     }
 
     #[inline]
@@ -162,6 +190,20 @@ impl<V: Item> FirstPoints<V> {
             self.trim();
         }
         Ok(())
+    }
+
+    pub fn finish(mut self) -> PartialResult {
+        self.trim();
+        V::result(self.points, self.next, self.newest_first)
+    }
+
+    /// The results by the number of their series, and the time before which all are complete.
+    pub fn finish_each(mut self) -> (BTreeMap<u32, PartialResult>, Option<i64>) {
+        self.trim();
+        let mut by_series = BTreeMap::<u32, Vec<Point<V>>>::new();
+        self.points.into_iter().for_each(|point| by_series.entry(point.series).or_default().push(point));
+        let results = by_series.into_iter().map(|(series, points)| (series, V::result(points, None, false)));
+        (results.collect(), self.next)
     }
 
     fn trim(&mut self) {
@@ -190,30 +232,6 @@ impl<V: Item> FirstPoints<V> {
         }
         let full = bytes.max(self.page_bytes);
         (self.bytes, self.trim_at) = (bytes, full.saturating_add(full / 8));
-    }
-}
-
-impl FirstPoints<Json> {
-    pub fn finish(mut self) -> PartialResult {
-        self.trim();
-        let mut notes = Notes::default();
-        for point in self.points.iter().filter(|point| point.is_redated) {
-            notes.redated.note(point.time, (point.time, point.time));
-        }
-        let points = vec![self.points.into_iter().map(|point| (point.time, point.value)).collect()];
-        let found = match self.next {
-            Some(next) if self.newest_first => PartialResult::LastPage(points, next),
-            next => PartialResult::of_points(points, next),
-        };
-        found.with(notes)
-    }
-}
-
-impl FirstPoints<Sample> {
-    pub fn finish(mut self) -> PartialResult {
-        self.trim();
-        let journals = vec![self.points.into_iter().map(|point| point.value).collect()];
-        PartialResult::Samples(SamplePage { journals, next: self.next, newest_first: self.newest_first })
     }
 }
 
@@ -269,9 +287,8 @@ mod tests {
                 answer(query, collector.finish()).warnings.iter().map(|warning| (warning.after, warning.before)),
             )
         };
-        let points =
-            Query { device_id: "a".into(), metric: "m".into(), end: Timestamp::MAX, limit: 25, ..Query::default() };
-        let steps = Query { aggregate: Some(QueryAggregate::Mean), step: Some(Span::from_secs(1)), ..points.clone() };
+        let points = Query { limit: 25, ..Query::of("a", "m", Timestamp(0)..Timestamp::MAX) };
+        let steps = Query { form: Form::steps(QueryAggregate::Mean, Some(Span::from_secs(1))), ..points.clone() };
         let rising = Vec::from_iter(1..100);
         let falling = Vec::from_iter((1..100).rev());
         for seconds in [&rising, &falling] {

@@ -10,7 +10,7 @@ use millpond_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Json, NEWEST_VALUES, PartialResult, Query, SamplePage, budget::bytes_of, corrected, json_of, points::POINT_BYTES,
+    Form, Json, PartialResult, Query, SamplePage, budget::bytes_of, corrected, json_of, points::POINT_BYTES,
     warnings::Warnings,
 };
 
@@ -53,9 +53,14 @@ pub struct NewestValue {
 }
 
 impl Query {
+    /// Empty for a query of another form.
+    pub fn wishes(&self) -> &[Wish] {
+        if let Form::Present(wishes) = &self.form { wishes } else { &[] }
+    }
+
     /// Its warnings are about the time from `start` on.
     pub fn of_present(wishes: Vec<Wish>, start: Timestamp) -> Query {
-        Query { present: wishes, start, ..Query::newest_as_sent("") }
+        Query { form: Form::Present(wishes), start, ..Query::newest_as_sent("") }
     }
 }
 
@@ -131,38 +136,37 @@ impl Seen {
 
     /// Whether a correction may change any of it.
     pub fn is_corrected(&self, wish: &Wish, book: &Book) -> bool {
-        let select = |metric: &str, start: Timestamp| {
-            let query = Query {
-                metric: metric.to_owned(),
-                start,
-                view: Default::default(),
-                ..Query::newest_as_sent(&wish.device)
+        // Without a metric, it selects those of all.
+        let select = |metric: Option<&str>, start: Timestamp| {
+            let query = match metric {
+                Some(metric) => Query::of(&wish.device, metric, start..Timestamp::MAX),
+                None => Query { start, ..Query::of_newest(&wish.device) },
             };
             corrected::select(book, "", &query)
         };
-        let changes = |metric: &str, start: Timestamp| {
+        let changes = |metric: Option<&str>, start: Timestamp| {
             let selected = select(metric, start);
             selected.has_values() || !selected.overlay.is_empty()
         };
-        if !book.has_any() || !changes(NEWEST_VALUES, Timestamp::MIN) {
+        if !book.has_any() || !changes(None, Timestamp::MIN) {
             return false;
         }
         // A late reading under a former name would not be noticed.
-        let all = select(NEWEST_VALUES, Timestamp::MIN);
+        let all = select(None, Timestamp::MIN);
         let is_renamed = all.overlay.renames().next().is_some();
         let is_lacking = |metric: &&String| self.values.iter().all(|value| value.metric != **metric);
         let may_add = match &wish.metrics {
-            Some(metrics) => metrics.iter().filter(is_lacking).any(|metric| changes(metric, Timestamp::MIN)),
+            Some(metrics) => metrics.iter().filter(is_lacking).any(|metric| changes(Some(metric), Timestamp::MIN)),
             None => is_renamed || all.has_values(),
         };
         may_add
-            || changes(NEWEST_VALUES, self.times.map_or(Timestamp::MIN, |(_, last)| last))
-            || self.values.iter().any(|value| changes(&value.metric, value.time))
+            || changes(None, self.times.map_or(Timestamp::MIN, |(_, last)| last))
+            || self.values.iter().any(|value| changes(Some(&value.metric), value.time))
             || wish
                 .followed
                 .iter()
                 .zip(&self.tails)
-                .any(|((metric, _), tail)| is_renamed || changes(metric, tail.since))
+                .any(|((metric, _), tail)| is_renamed || changes(Some(metric), tail.since))
     }
 }
 

@@ -17,7 +17,7 @@ mod values;
 
 use std::sync::Arc;
 
-use millpond_core::{correction::Adjustments, description::Description, limits::QUERY_POINTS_MAX, time::Span};
+use millpond_core::{correction::Adjustments, limits::QUERY_POINTS_MAX, time::Span};
 use millpond_macros::boxed_async;
 
 pub use self::described::Wanted;
@@ -26,14 +26,16 @@ pub use self::{
     chart::{Chart, Downsample},
     cursor::{Cursor, PAGE_BYTES},
     devices::{Devices, SERIES_MAX, too_many_series},
+    folds::{SeriesOfScan, fold_each},
     samples::{Context, SampleReader},
 };
 use crate::{
-    ApiError, NEWEST_VALUES, Query, QueryAnswer, WHOLE_EVENTS,
+    ApiError, Form, Query, QueryAnswer,
     historian::{Fill, Statistic, Steps},
-    scope::{DeviceId, Directory, Scope},
-    series::{Selection, Series, SeriesQuery, TypePatterns},
-    warnings::{Listed, Warnings},
+    scan::Page,
+    scope::{Catalogue, DeviceId},
+    series::{Selection, Series, SeriesQuery},
+    warnings::Listed,
 };
 
 /// Answers the queries for one metric of one device.
@@ -49,19 +51,12 @@ pub trait Pages: Send + Sync {
 
 /// Where the series of a plan come from.
 #[boxed_async]
-pub trait Source: Pages {
+pub trait Source: Pages + Catalogue {
+    /// Aggregates a metric over the devices of each series, by name. Series without values are omitted.
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError>;
 
-    /// The names of all devices.
-    async fn devices(&self, scope: &Scope) -> Result<Listed<String>, ApiError>;
-
-    /// The sites of these devices.
-    async fn directory(&self, scope: &Scope, names: &[String]) -> Result<(Directory, Warnings), ApiError>;
-
-    fn device_types(&self) -> Vec<TypePatterns>;
-
-    /// One for each device.
-    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError>;
+    /// The first page of a [scan](crate::scan).
+    async fn scan(&self, query: Query) -> Result<Page, ApiError>;
 
     async fn sleep(&self, pause: Span);
 }
@@ -82,9 +77,28 @@ pub struct Plan {
     pub chart: Option<Chart>,
     /// Where an earlier response has ended.
     pub resumed: Option<Positions>,
+    /// With more series than these, plain steps fail.
+    pub series_max: usize,
 }
 
 impl Plan {
+    /// For all steps of the query's range.
+    pub fn of_steps(source: Arc<dyn Source>, query: Query, steps: Steps) -> Plan {
+        Plan {
+            source,
+            query: Query { limit: QUERY_POINTS_MAX, ..query },
+            page_bytes: PAGE_BYTES,
+            newest_first: false,
+            with_previous: false,
+            gap_max: None,
+            steps: Some(steps),
+            fill: None,
+            chart: None,
+            resumed: None,
+            series_max: usize::MAX,
+        }
+    }
+
     /// The series of the metric of its query.
     pub async fn read(&self, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
         match &self.steps {
@@ -93,23 +107,36 @@ impl Plan {
         }
     }
 
+    /// The steps of a plain aggregate, for those series that have numbers.
+    ///
+    /// # Errors
+    /// When a search fails or exceeds its budget.
+    pub async fn read_numbers(&self, devices: &Devices) -> Result<Listed<Cursor>, ApiError> {
+        match &self.steps {
+            Some(steps @ Steps { statistic: Statistic::Plain(aggregate), .. }) => {
+                steps::of_numbers(self, steps, *aggregate, devices, self.query.limit, false).await
+            }
+            _ => self.read(devices).await,
+        }
+    }
+
     /// The steps of each series, from the journals.
     async fn series(&self, selection: &Selection, query: &Query) -> Result<Listed<Series>, ApiError> {
         let selection = selection.clone();
         let asked =
-            SeriesQuery { selection, query: query.clone(), series_max: SERIES_MAX, values_max: QUERY_POINTS_MAX };
+            SeriesQuery { selection, query: query.clone(), series_max: self.series_max, values_max: QUERY_POINTS_MAX };
         self.source.series(asked).await
     }
 
     /// The query for the single values of a device, with their quality.
     fn values_of(&self, device: &DeviceId) -> Query {
-        let marks_quality = !is_of_events(&self.query.metric);
-        Query { marks_quality, ..device.query(&self.query) }
+        let form = if self.query.form == Form::Events { Form::Events } else { Form::MarkedPoints };
+        Query { form, ..device.query(&self.query) }
     }
 
     /// The last point of a series in earlier responses.
     fn position(&self, series: &str) -> Option<Position> {
-        self.resumed.as_ref()?.of(series, &self.query.metric)
+        self.resumed.as_ref()?.of(series, self.query.metric())
     }
 
     /// Whether earlier responses had all points of a series.
@@ -120,9 +147,4 @@ impl Plan {
     pub fn has_states(&self) -> bool {
         self.steps.as_ref().is_some_and(|steps| steps.statistic == Statistic::TimeInState)
     }
-}
-
-/// Whether a name stands for all metrics of a device.
-pub fn is_of_events(metric: &str) -> bool {
-    [WHOLE_EVENTS, NEWEST_VALUES].contains(&metric)
 }

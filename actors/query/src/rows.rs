@@ -265,11 +265,11 @@ impl Rows {
         for row in &self.rows {
             let of_units = row.mixed_units().filter(|_| self.aggregate != QueryAggregate::Count);
             let omitted = |(first, last)| Doubt::new(Reason::Correction, Timestamp(first), Timestamp(last), None);
-            let series = if query.many.is_some() { &row.name } else { &query.device_id };
+            let series = if query.sought().is_some() { &row.name } else { query.device() };
             let last_shown = row.cells.iter().take(steps_max(query)).next_back();
-            warnings.add_redated(series, &query.metric, last_shown.and_then(|last| row.redated.within(..=last.step)));
+            warnings.add_redated(series, query.metric(), last_shown.and_then(|last| row.redated.within(..=last.step)));
             for doubt in of_units.into_iter().chain(row.omitted.map(omitted)) {
-                warnings.add_doubts(series, &query.metric, &Doubts::of(doubt));
+                warnings.add_doubts(series, query.metric(), &Doubts::of(doubt));
             }
         }
         warnings

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    Json, PartialResult,
+    Json,
     historian::unmark,
     points::{Item, POINT_BYTES},
 };
@@ -24,31 +24,15 @@ pub struct SamplePage {
 }
 
 impl SamplePage {
-    /// Points become samples. Results of other kinds are ignored.
-    pub(crate) fn of(found: PartialResult) -> SamplePage {
-        let newest_first = matches!(found, PartialResult::LastPage(..));
-        match found.into_points() {
-            Ok((journals, next)) => {
-                let samples = |points: Vec<(i64, Json)>| {
-                    points.into_iter().map(|(ns, value)| sample_of(Timestamp(ns), value)).collect()
-                };
-                SamplePage { journals: journals.into_iter().map(samples).collect(), next, newest_first }
-            }
-            Err(PartialResult::Samples(page)) => page,
-            Err(_) => SamplePage::default(),
-        }
-    }
-
-    pub(crate) fn join(mut self, more: SamplePage) -> SamplePage {
+    pub(crate) fn join(mut self, more: SamplePage, is_one_journal: bool) -> SamplePage {
         self.journals.extend(more.journals);
+        if is_one_journal {
+            self.journals = vec![self.journals.into_iter().flatten().collect()];
+        }
         self.newest_first |= more.newest_first;
         let borders = self.next.into_iter().chain(more.next);
         self.next = if self.newest_first { borders.max() } else { borders.min() };
         self
-    }
-
-    pub(crate) fn make_one_journal(&mut self) {
-        self.journals = vec![std::mem::take(&mut self.journals).into_iter().flatten().collect()];
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -105,18 +89,15 @@ pub fn json_of_datum(value: &Datum) -> Json {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Query, answer, join};
+    use crate::{PartialResult, Query, answer, join};
 
     #[test]
-    fn the_points_of_an_earlier_version_are_merged_with_samples() {
+    fn the_samples_of_journals_are_merged_up_to_the_end_of_the_shortest_page() {
         let sample = |ns, value| Sample::of_number(Timestamp(ns), value);
-        let own = SamplePage {
-            journals: vec![vec![sample(1, 1.0), sample(3, 3.0), sample(9, 9.0)]],
-            ..SamplePage::default()
-        };
-        let bad = json!({ "value": 0, "quality": "bad" });
-        let mut found = PartialResult::Page(vec![vec![(2, bad), (3, json!(3.0))]], 5);
-        join(&mut found, PartialResult::Samples(own));
+        let page =
+            |samples, next| PartialResult::Samples(SamplePage { journals: vec![samples], next, newest_first: false });
+        let mut found = page(vec![Sample::new(Timestamp(2), None), sample(3, 3.0)], Some(5));
+        join(&mut found, page(vec![sample(1, 1.0), sample(3, 3.0), sample(9, 9.0)], None));
         let page = answer(&Query { limit: 10, ..Query::default() }, found);
         assert_eq!(page.samples, [sample(1, 1.0), Sample::new(Timestamp(2), None), sample(3, 3.0)]);
         assert_eq!(page.next, Some(Timestamp(5)));

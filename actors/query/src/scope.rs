@@ -1,16 +1,18 @@
 //! A device is its tenant, its site and its name. Devices of several sites that have one name are *namesakes*.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use millpond_core::schema::Pattern;
+use millpond_core::{description::Description, schema::Pattern};
+use millpond_macros::boxed_async;
 
 use crate::{
-    Query,
-    warnings::{Missing, Warning},
+    ApiError, Query,
+    series::TypePatterns,
+    warnings::{Listed, Missing, Warning, Warnings},
 };
 
 /// The sites that a request is about.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Scope {
     /// `None`: all tenants in a list, and the default one in a query.
     pub tenant: Option<String>,
@@ -36,6 +38,30 @@ pub struct Directory {
     pub roaming: Vec<Pattern>,
 }
 
+/// All devices of which a node has anything, by tenant, site and name.
+#[boxed_async]
+pub trait Catalogue: Send + Sync {
+    /// The names of all devices, in order.
+    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError>;
+
+    /// The sites of these devices, or of all.
+    async fn directory(&self, scope: &Scope, names: Option<&[String]>) -> Result<(Directory, Warnings), ApiError>;
+
+    /// The device types in their order. A device has the first type with a matching pattern.
+    fn device_types(&self) -> Vec<TypePatterns>;
+
+    /// One for each device. That of a device of another site is what the site has shared.
+    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError>;
+}
+
+/// A device in the [`Catalogue`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+pub struct Catalogued {
+    pub name: String,
+    pub tenant: String,
+    pub site: String,
+}
+
 impl DeviceId {
     pub fn bare(name: String) -> DeviceId {
         DeviceId { name, site: None }
@@ -43,7 +69,9 @@ impl DeviceId {
 
     /// The same query for this device.
     pub fn query(&self, like: &Query) -> Query {
-        Query { device_id: self.name.clone(), site: self.site.clone().or_else(|| like.site.clone()), ..like.clone() }
+        let mut query = like.clone().with_device(&self.name);
+        query.scope.site = self.site.clone().or(query.scope.site);
+        query
     }
 }
 

@@ -1,7 +1,4 @@
 //! Queries over many devices: which are selected, and which form a series together.
-//!
-//! A node asks its peers with an ordinary [`Query`], whose field `many` is a [`Sought`] as JSON. Nodes that do not know
-//! this field find no device, and respond with steps instead of [`Rows`].
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::rows::Rows;
 use crate::{
-    ApiError, PartialResult, Query,
+    ApiError, DeviceChoice, PartialResult, Query,
     scope::{DeviceId, Directory},
     warnings::Listed,
 };
 
-/// What a peer needs to know of a query over many devices, in addition to [`Query`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The devices of a query over many, as each search needs them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sought {
     selection: Selection,
     types: Vec<TypePatterns>,
@@ -41,18 +38,15 @@ pub fn question(asked: &SeriesQuery, types: Vec<TypePatterns>) -> Query {
         selection.by = By::None;
     }
     let sought = Sought { selection, types, series_max, values_max };
-    let text = serde_json::to_string(&sought).unwrap_or_default();
-    Query { many: Some(text), ..query }
+    Query { devices: DeviceChoice::Many(Arc::new(sought)), ..query }
 }
 
-/// The field `many` of a query about all devices.
-pub fn everything() -> String {
-    serde_json::to_string(&Sought::new(Selection::default(), Vec::new())).unwrap_or_default()
-}
-
-/// The devices of a query over many; `None` when it is about one device.
-pub fn sought(query: &Query) -> Option<Sought> {
-    serde_json::from_str(query.many.as_ref()?).ok()
+impl Query {
+    /// The same query for many devices. `types` are needed if the selection names one.
+    #[must_use]
+    pub fn with_devices(self, selection: Selection, types: Vec<TypePatterns>) -> Query {
+        Query { devices: DeviceChoice::Many(Arc::new(Sought::new(selection, types))), ..self }
+    }
 }
 
 pub(crate) fn too_many(series_max: usize) -> ApiError {
@@ -112,8 +106,13 @@ pub struct Classes {
 }
 
 impl Classes {
-    pub(crate) fn single(device: &str) -> Classes {
-        Classes { names: [device.to_owned()].into_iter().collect(), ..Classes::default() }
+    pub fn of_query(query: &Query) -> Classes {
+        match &query.devices {
+            DeviceChoice::One(device) => {
+                Classes { names: [device.clone()].into_iter().collect(), ..Classes::default() }
+            }
+            DeviceChoice::Many(sought) => sought.classes(),
+        }
     }
 
     /// The name of the device's series; `None` when the device is not selected.
@@ -177,6 +176,11 @@ impl Groups {
 }
 
 impl Selection {
+    /// A series for each of these devices. A name with a star selects other devices too.
+    pub fn each_of(devices: Vec<String>) -> Selection {
+        Selection { devices, by: By::Device, ..Selection::default() }
+    }
+
     /// The sorted names of the devices, unless a pattern or only a type selects them.
     pub fn names(&self) -> Option<Vec<String>> {
         let mut names = self.devices.clone();
@@ -205,7 +209,7 @@ pub enum By {
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeriesQuery {
     pub selection: Selection,
-    /// Metric, range, aggregate and step. `limit` is the maximum number of steps of a series, and `device_id` is unused.
+    /// Metric, range, aggregate and step. `limit` is the maximum number of steps of a series, and its devices are unused.
     pub query: Query,
     /// With more series or values than these, the query fails.
     pub series_max: usize,

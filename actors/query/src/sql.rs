@@ -17,7 +17,7 @@ pub struct SqlAnswer {
     /// Only present when a correction has changed a reading that the query has read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub corrected: bool,
-    /// What the plant's tables may lack.
+    /// What the readings of any time, and the plant's tables, may lack.
     #[serde(default, skip_serializing_if = "Warnings::is_empty")]
     pub warnings: Warnings,
 }

@@ -9,10 +9,10 @@ use millpond_core::{
 };
 
 use crate::{
-    ApiError, Query, QueryAggregate,
+    Aggregation, ApiError, Query, QueryAggregate,
     budget::Gauge,
     rows::{CELL_BYTES, Cell, ROW_BYTES, Row, Rows},
-    series::{Classes, Sought, too_many},
+    series::{Classes, too_many},
     step_length, steps_max,
 };
 
@@ -83,25 +83,27 @@ fn room_for(known: usize, more: &[Cell], last: i64) -> usize {
 }
 
 impl Steps {
-    pub fn new(query: &Query, aggregate: QueryAggregate, sought: Option<Sought>) -> Steps {
+    pub fn new(query: &Query, aggregation: Aggregation) -> Steps {
+        let Aggregation { aggregate, step, counts_repeats, .. } = aggregation;
+        let sought = query.sought();
         let (length, range) = (step_length(query), query.start.0..query.end.0);
         // Without steps, the whole range has the number of the step in which it begins.
-        let (delay, number) = (query.step_delay(), range.start.div_euclid(length));
-        let mut grid = Grid { length: query.step.map(|_| length), delay, times: range.clone(), number };
-        if query.step.is_some() {
+        let (delay, number) = (aggregation.delay(), range.start.div_euclid(length));
+        let mut grid = Grid { length: step.map(|_| length), delay, times: range.clone(), number };
+        if step.is_some() {
             grid.jump(range.start, length);
         }
-        let classes = sought.as_ref().map_or_else(|| Classes::single(&query.device_id), Sought::classes);
+        let classes = Classes::of_query(query);
         Steps {
             range,
             aggregate,
-            skips_repeats: matches!(aggregate, QueryAggregate::Count | QueryAggregate::Sum) && !query.counts_repeats,
+            skips_repeats: matches!(aggregate, QueryAggregate::Count | QueryAggregate::Sum) && !counts_repeats,
             grid,
             ranks_devices: query.is_ordered() && sought.is_some() && !classes.is_by_device(),
             classes,
             is_single: sought.is_none(),
-            series_max: sought.as_ref().map_or(1, |sought| sought.series_max),
-            values_max: sought.as_ref().map_or(usize::MAX, |sought| sought.values_max),
+            series_max: sought.map_or(1, |sought| sought.series_max),
+            values_max: sought.map_or(usize::MAX, |sought| sought.values_max),
             // One more step than the response has shows that there are others.
             steps_max: if sought.is_some() { query.limit } else { steps_max(query) }.saturating_add(1),
             rows: Vec::new(),
@@ -303,8 +305,9 @@ mod tests {
         let times = [1, 2, 3, 4];
         let values = [500.0, 500.0, 500.0, 200.0];
         let marks = [Marks::NONE, Marks::NONE.repeated(), Marks::NONE.repeated(), Marks::NONE];
-        let query = Query { end: Timestamp(10), limit: 1, counts_repeats, ..Query::default() };
-        let mut of_readings = Steps::new(&query, aggregate, None);
+        let query = Query { end: Timestamp(10), limit: 1, ..Query::default() };
+        let how = Aggregation { counts_repeats, ..Aggregation::of(aggregate, None) };
+        let mut of_readings = Steps::new(&query, how);
         let values = Values::F64(&values);
         of_readings
             .add(&Run { device: "", metric: "", unit: "", times: &times, values, marks: &marks, order: 0 })
@@ -313,7 +316,7 @@ mod tests {
         for more in [Aggregate::of_repeat(2, 500.0), Aggregate::of_repeat(3, 500.0), Aggregate::of(4, 200.0)] {
             rolled_up.merge(&more);
         }
-        let mut of_rollup = Steps::new(&query, aggregate, None);
+        let mut of_rollup = Steps::new(&query, how);
         of_rollup.add_aggregates("", &[rolled_up]).unwrap();
         [of_readings, of_rollup].map(|steps| steps.finish().cells()[0].value(aggregate))
     }

@@ -29,6 +29,7 @@ pub enum Table {
     Devices,
     Corrections,
     Hours,
+    Gaps,
 }
 
 pub struct Definition {
@@ -116,8 +117,8 @@ pub trait Tables: Send + Sync {
 }
 
 impl Table {
-    pub const ALL: [Table; 6] =
-        [Table::Shifts, Table::Stops, Table::Alerts, Table::Devices, Table::Corrections, Table::Hours];
+    pub const ALL: [Table; 7] =
+        [Table::Shifts, Table::Stops, Table::Alerts, Table::Devices, Table::Corrections, Table::Hours, Table::Gaps];
 
     pub fn named(name: &str) -> Option<Table> {
         Table::ALL.into_iter().find(|table| table.name() == name)
@@ -135,6 +136,7 @@ impl Table {
             Table::Devices => &columns::DEVICES,
             Table::Corrections => &columns::CORRECTIONS,
             Table::Hours => &columns::HOURS,
+            Table::Gaps => &columns::GAPS,
         }
     }
 }

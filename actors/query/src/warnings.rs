@@ -1,18 +1,18 @@
 //! What a response may lack, because it depends on other nodes or its readings cannot tell.
 
+pub use millpond_core::notice::Missing;
 use millpond_core::{
-    caution::Cautions,
-    clock::datings::Period,
+    notice::{Code, Notice, Subject},
     signal::{Doubts, Reason},
-    time::{Span, Timestamp},
+    time::Timestamp,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::notes;
 
-/// How far the time of an event is taken to be after its acceptance, at a site whose own limit is not known.
-const AHEAD_MAX: Span = Span::from_secs(24 * 3600);
+/// A response repeats so many notices.
+const NOTICES_MAX: usize = 20;
 /// So many warnings of a response name doubts, because each can become a header.
 const DOUBTS_MAX: usize = 20;
 
@@ -35,29 +35,13 @@ pub struct Warning {
     pub message: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Missing {
-    Events,
-    Panes,
-    /// Devices, and their state.
-    Devices,
-    /// Only the state of devices, such as the time of their last event.
-    DeviceState,
-    /// Records of the audit trail.
-    Audit,
-    /// What only that node has: dead letters, clients, topics, its budget, or the entries of its file.
-    NodeState,
-    Alerts,
-}
-
 /// What a response may lack. A complete response has no such field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Warnings(Vec<Warning>);
 
 /// A list that may be incomplete.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Listed<T> {
     pub items: Vec<T>,
     pub warnings: Warnings,
@@ -69,43 +53,20 @@ impl Warning {
         Warning { node, missing, after: None, before: None, doubt: None, message }
     }
 
-    pub fn is_of_clock(&self) -> bool {
-        self.doubt == Some(Reason::Clock)
+    /// A notice in a response of this kind.
+    pub fn of_notice(notice: &Notice, missing: Missing) -> Warning {
+        Warning {
+            node: notice.node.clone(),
+            missing,
+            after: notice.after,
+            before: notice.before,
+            doubt: (notice.code == Code::Misdated).then_some(Reason::Clock),
+            message: notice.text.clone(),
+        }
     }
 
-    /// Those that concern a time, the latest first.
-    pub fn of_cautions(node: &str, cautions: &Cautions, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
-        let of_clock = |&Period { first, last }: &Period| {
-            let last = Some(last).filter(|last| *last < Timestamp::MAX);
-            let when = last.map_or(format!("since {first}"), |last| format!("between {first} and {last}"));
-            let message = format!(
-                "readings without a time of their own are doubted {when}: the clock of {node} may have been wrong"
-            );
-            Warning {
-                after: Some(first.as_millis()),
-                before: last.map(Timestamp::as_millis),
-                doubt: Some(Reason::Clock),
-                ..Warning::new(node.to_owned(), missing, message)
-            }
-        };
-        let of_clone = |cloned: &String| {
-            let message = format!("events of {cloned} may be missing or count twice: a clone of it has run (MP0408)");
-            Warning::new(cloned.clone(), missing, message)
-        };
-        let reaches = |before: &i64| times[0] <= Timestamp::from_millis(*before).saturating_add(AHEAD_MAX);
-        let of_panes = |before: Option<i64>, fault: &str| {
-            let before = before.filter(|before| missing == Missing::Panes && reaches(before))?;
-            let message = format!("results of {node} from before {} {fault}", Timestamp::from_millis(before));
-            Some(Warning { before: Some(before), ..Warning::new(node.to_owned(), missing, message) })
-        };
-        let unread = of_panes(cautions.unread_before, "may be missing: its site cannot read all its records");
-        let uncompared = of_panes(
-            cautions.uncompared_before,
-            "may count resent events twice: it was lost before they were compared",
-        );
-        let misdated =
-            cautions.misdated.iter().rev().filter(|period| period.first <= times[1] && times[0] <= period.last);
-        cautions.cloned.iter().map(of_clone).chain(unread).chain(uncompared).chain(misdated.map(of_clock)).collect()
+    pub fn is_of_clock(&self) -> bool {
+        self.doubt == Some(Reason::Clock)
     }
 
     /// Whether its time overlaps that of a response.
@@ -116,6 +77,14 @@ impl Warning {
 }
 
 impl Warnings {
+    /// The notices that concern a response.
+    pub fn of_notices(notices: &[Notice], subject: &Subject) -> Warnings {
+        let (misdated, others): (Vec<&Notice>, _) =
+            notices.iter().filter(|notice| notice.concerns(subject)).partition(|notice| notice.code == Code::Misdated);
+        let first = others.into_iter().take(NOTICES_MAX).chain(misdated);
+        first.map(|notice| Warning::of_notice(notice, subject.missing)).collect()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -161,14 +130,14 @@ impl Warnings {
         }
     }
 
+    /// The warnings in a response, for a client.
+    pub fn in_json(response: &serde_json::Value) -> Warnings {
+        Warnings::deserialize(&response["warnings"]).unwrap_or_default()
+    }
+
     /// Those that matter when only the names of devices are used.
     pub fn of_names(self) -> Warnings {
         self.into_iter().filter(|warning| warning.missing != Missing::DeviceState).collect()
-    }
-
-    /// The warnings in a response.
-    pub fn in_json(response: &serde_json::Value) -> Warnings {
-        Warnings::deserialize(&response["warnings"]).unwrap_or_default()
     }
 }
 

@@ -61,6 +61,15 @@ impl DataPlaneHandle {
         })
     }
 
+    /// What receivers of this site's alerts cannot read from their records.
+    ///
+    /// # Errors
+    /// When the node is starting or stopping.
+    pub async fn alert_details(&self) -> Result<millpond_core::alert::Details, ApiError> {
+        let settings = self.settings.now();
+        self.ask_alerts(move |alerts, _, _| millpond_core::alert::Details::of(alerts.all(), &settings.rules)).await
+    }
+
     /// The first days of the months of UTC in which journaled alerts have begun.
     ///
     /// # Errors

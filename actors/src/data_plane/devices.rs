@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millpond_api::devices::{Deleted, Device, DeviceQuery, Seen, Session};
+use millpond_api::devices::{Deleted, Device, DeviceQuery};
 use millpond_core::time::Timestamp;
 use millpond_query::ApiError;
 use tokio::sync::oneshot;
@@ -23,24 +23,19 @@ impl DataPlaneHandle {
     /// Devices that this node itself knows, by name.
     pub async fn devices_here(&self, asked: DeviceQuery) -> Result<Vec<Device>, ApiError> {
         let shards = self.ingress.plane().ok_or(ApiError::Unavailable)?.shards.len();
-        let mut found: Vec<(String, Seen)> = Vec::new();
+        let mut found: Vec<Device> = Vec::new();
         for shard in 0..shards {
             let (asked, settings) = (asked.clone(), self.settings.now());
             found.extend(self.ask_shard(shard, move |core| list_devices(core, &settings, &asked)).await?);
         }
-        found.sort_by(|(a, _), (b, _)| a.cmp(b));
+        found.sort_by(|a, b| a.device_id.cmp(&b.device_id));
         found.truncate(asked.limit);
         let (reply, connected) = oneshot::channel();
-        let names = found.iter().map(|(name, _)| name.clone()).collect();
+        let names = found.iter().map(|device| device.device_id.clone()).collect();
         let _ = self.refs.directory.cast(DirectoryMsg::Connected(names, reply));
         let connected = self.env.timeout(ASK_TIMEOUT, connected).await.ok().and_then(Result::ok).unwrap_or_default();
-        let device = |(seen, connected): (&Seen, Option<&bool>)| {
-            let mut device = Device::from(seen);
-            connected.into_iter().for_each(|connected| _ = device.0.insert("connected".into(), (*connected).into()));
-            device
-        };
-        let connected = connected.iter().map(Some).chain(std::iter::repeat(None));
-        Ok(found.iter().map(|(_, seen)| seen).zip(connected).map(device).collect())
+        found.iter_mut().zip(connected).for_each(|(device, connected)| device.connected = Some(connected));
+        Ok(found)
     }
 
     /// Only their names, in any order.
@@ -73,17 +68,18 @@ impl DataPlaneHandle {
             let index = core.gate.find(&name).filter(|index| !core.gate.device(*index).deleted)?;
             Some(seen(core, &settings, index))
         });
-        let found = Device::from(&found.await?.ok_or_else(|| not_found(device))?);
+        let found = found.await?.ok_or_else(|| not_found(device))?;
         let (tx, rx) = oneshot::channel();
         let _ = self.refs.directory.cast(DirectoryMsg::To(device.into(), DeviceMsg::Status(tx)));
         let Ok(Ok(status)) = self.env.timeout(ASK_TIMEOUT, rx).await else { return Ok(found) };
-        Ok(found.with_session(&Session {
-            connected: status.connected,
-            sessions: status.row.sessions,
-            connected_at: status.row.connected_at.map(Timestamp::as_millis),
-            disconnected_at: status.row.disconnected_at.map(Timestamp::as_millis),
-            quarantine_reason: status.row.quarantined,
-        }))
+        Ok(Device {
+            connected: Some(status.connected),
+            sessions: Some(status.row.sessions),
+            connected_at: Some(status.row.connected_at.map(Timestamp::as_millis)),
+            disconnected_at: Some(status.row.disconnected_at.map(Timestamp::as_millis)),
+            quarantine_reason: Some(status.row.quarantined),
+            ..found
+        })
     }
 
     /// Puts a device into quarantine, also one that this node does not know yet, or releases it.
@@ -136,24 +132,24 @@ fn not_found(device: &str) -> ApiError {
     ApiError::NotFound(format!("there is no device `{device}`"))
 }
 
-fn seen(core: &ShardCore, settings: &Settings, index: u32) -> Seen {
+fn seen(core: &ShardCore, settings: &Settings, index: u32) -> Device {
     let device = core.gate.device(index);
-    Seen {
-        device_id: device.name.to_owned(),
-        device_type: type_of(settings, device.device_type).map(str::to_owned),
-        quarantined: device.quarantined,
-        has_clock: device.has_clock,
-        first_seen: device.first_seen.as_millis(),
-        last_seen: device.last_seen.as_millis(),
-        last_time: device.last_time.map(Timestamp::as_millis),
-        clock_skew_ms: device.skew.map(|skew| skew.0 as f64 / 1e6),
-        accepted: device.accepted,
-        duplicates: device.duplicates,
-        rejected: device.rejected,
+    Device {
+        device_type: Some(type_of(settings, device.device_type).map(str::to_owned)),
+        quarantined: Some(device.quarantined),
+        has_clock: Some(device.has_clock),
+        first_seen: Some(device.first_seen.as_millis()),
+        last_seen: Some(device.last_seen.as_millis()),
+        last_time: Some(device.last_time.map(Timestamp::as_millis)),
+        clock_skew_ms: Some(device.skew.map(|skew| skew.0 as f64 / 1e6)),
+        accepted: Some(device.accepted),
+        duplicates: Some(device.duplicates),
+        rejected: Some(device.rejected),
+        ..Device::named(device.name)
     }
 }
 
-fn list_devices(core: &ShardCore, settings: &Settings, asked: &DeviceQuery) -> Vec<(String, Seen)> {
+fn list_devices(core: &ShardCore, settings: &Settings, asked: &DeviceQuery) -> Vec<Device> {
     let DeviceQuery { after, only, limit, .. } = asked;
     let known = core.gate.devices().filter(|device| !device.deleted);
     let wanted = known.filter(|device| {
@@ -162,7 +158,7 @@ fn list_devices(core: &ShardCore, settings: &Settings, asked: &DeviceQuery) -> V
     });
     let mut names: Vec<(&str, u32)> = wanted.map(|device| (device.name, device.index)).collect();
     names.sort_unstable();
-    names.into_iter().take(*limit).map(|(name, index)| (name.to_string(), seen(core, settings, index))).collect()
+    names.into_iter().take(*limit).map(|(_, index)| seen(core, settings, index)).collect()
 }
 
 /// The name of a device type.

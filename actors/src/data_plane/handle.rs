@@ -83,6 +83,7 @@ pub struct DataPlaneHandle {
     pub tap: Arc<Tap>,
     pub handover: Arc<Handover>,
     pub health: Arc<HealthState>,
+    pub notices: Arc<crate::notices::Register>,
     pub supervisor: Supervisor,
     pub duties: Arc<DutyBoard>,
     pub site: Arc<Site>,

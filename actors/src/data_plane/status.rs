@@ -57,11 +57,12 @@ impl StatusApi for DataPlaneHandle {
         let rows = self.reader.unreadable_rows().into_iter();
         let rows = rows
             .map(|(kind, count)| format!("{count} stored rows of the kind `{}` cannot be read (MP0402)", kind.name()));
+        let unreadable = rows.chain(self.env.state_file_problems().await);
         self.health
             .health(self.env.now())
-            .degraded_by(Topic::Clock, of_clock)
-            .degraded_by(Topic::Unreadable, rows)
-            .degraded_by(Topic::Unreadable, self.env.state_file_problems().await)
+            .degraded_by(of_clock.into_iter().map(|text| Topic::Clock.notice(text)))
+            .degraded_by(unreadable.map(|text| Topic::Unreadable.notice(text)))
+            .degraded_by(self.notices.for_health())
     }
 
     fn actors(&self) -> Vec<ActorState> {

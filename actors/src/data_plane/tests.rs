@@ -1,5 +1,6 @@
 //! Tests of a whole node without listeners, in a small test environment.
 
+use millpond_query::Form;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -130,16 +131,7 @@ fn stored(accepted: u64, duplicates: u64) -> Receipt {
 }
 
 fn question(device: &str) -> Query {
-    Query {
-        device_id: device.into(),
-        metric: "v".into(),
-        start: BASE,
-        end: Timestamp::MAX,
-        aggregate: Some(QueryAggregate::Count),
-        limit: 10,
-        meter: Default::default(),
-        ..Query::default()
-    }
+    Query { form: Form::steps(QueryAggregate::Count, None), limit: 10, ..Query::of(device, "v", BASE..Timestamp::MAX) }
 }
 
 async fn count(node: &DataPlane, device: &str) -> u64 {
@@ -285,7 +277,7 @@ async fn what_counts_in_another_journal_is_no_part_of_an_answer() {
     };
     assert!(node.writer.write(Class::State, vec![record], Vec::new()).await);
     assert_eq!((count(&node, "a").await, count(&node, "b").await), (37, 40));
-    let question = Query { aggregate: None, limit: 100, ..question("a") };
+    let question = Query { form: Form::Points, limit: 100, ..question("a") };
     let answer = query(&node, question).await.expect("an answer");
     let values: Vec<f64> = answer.points.iter().filter_map(|(_, value)| value.as_f64()).collect();
     let expected: Vec<f64> = (0..39_u8).filter(|value| ![7, 9].contains(value)).map(f64::from).collect();

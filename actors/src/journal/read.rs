@@ -39,9 +39,6 @@ pub async fn search(env: &Env, journals: Vec<Journal>, query: &Query) -> Result<
     read(env, move || find_in(&journals, &query)).await
 }
 
-/// Maximum number of records that are read for one list.
-const RECORDS_READ_MAX: usize = 100_000;
-
 pub fn unreadable(error: ReadError) -> ApiError {
     match error {
         ReadError::Closed => ApiError::Unavailable,
@@ -67,10 +64,8 @@ pub fn newest_items<T>(
 
 /// Calls `f` for the records of a class, newest first, until it returns `false`.
 pub fn newest(reader: &Reader, class: Class, mut f: impl FnMut(RecordRef<'_>) -> bool) -> Result<(), ApiError> {
-    let mut read = 0;
     let scanned = reader.scan_newest(class, Seq(u64::MAX), |row| {
-        read += 1;
-        if f(row) && read < RECORDS_READ_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if f(row) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     scanned.map_err(unreadable)
 }

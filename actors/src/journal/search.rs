@@ -11,8 +11,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_query::{
-    ApiError, Coarse, Collector, NEWEST_VALUES, PartialResult, Query, QueryAggregate, Resolution, WHOLE_EVENTS, join,
-    step_length, widen,
+    ApiError, Coarse, Collector, Form, PartialResult, Query, QueryAggregate, Resolution, join, step_length, widen,
 };
 use millpond_store::{Reader, history::Steps};
 
@@ -84,43 +83,49 @@ pub fn devices_in(journal: &Journal) -> Result<BTreeSet<String>, ApiError> {
 }
 
 fn find_one(journal: &Journal, query: &Query) -> Result<PartialResult, ApiError> {
-    if !query.present.is_empty() {
-        return present::of_wishes(journal, query);
+    if let Form::Present(wishes) = &query.form {
+        return present::of_wishes(journal, wishes, &query.meter);
     }
     let mut collector = Collector::new(query)?;
     let mut coarse = Coarse::new();
     let devices = collector.devices().map(<[_]>::to_vec);
     let search = journal.reader.search(devices.as_deref(), &journal.without).map_err(unreadable)?;
-    let search = search.among(collector.names().clone()).backward(query.newest_first && query.aggregate.is_none());
-    if query.metric == NEWEST_VALUES && query.aggregate.is_none() {
-        if !present::feed(journal, query, &mut collector)? {
-            search.newest(&mut collector).map_err(unreadable)?;
-        }
+    let search = search.among(collector.names().clone()).backward(query.newest_first && query.aggregation().is_none());
+    if query.form == Form::Newest && present::feed(journal, query, &mut collector)? {
         return collector.outcome();
     }
     let summaries = Summaries::of(&journal.reader, query.start, query.end)?;
-    if query.many.is_none() {
-        summaries.describe(query, devices.as_deref().unwrap_or_default(), &mut coarse)?;
-        for (length, first, last) in search.coarse(collector.range()) {
-            let resolution = match length {
-                _ if length <= Span::from_secs(60) => Resolution::Minute,
-                _ if length < Span::from_secs(3600) => Resolution::FiveMinutes,
-                _ => Resolution::Hour,
-            };
-            widen(&mut coarse, resolution, (first, last));
-        }
+    let names_resolutions = query.is_scan() || query.sought().is_none() && query.form != Form::Newest;
+    for (length, first, last) in search.coarse(collector.range()).into_iter().filter(|_| names_resolutions) {
+        let resolution = match length {
+            _ if length <= Span::from_secs(60) => Resolution::Minute,
+            _ if length < Span::from_secs(3600) => Resolution::FiveMinutes,
+            _ => Resolution::Hour,
+        };
+        widen(&mut coarse, resolution, (first, last));
     }
-    if query.metric == WHOLE_EVENTS {
-        search.events(&mut collector).map_err(unreadable)?;
-    } else if let Some(purpose) = query.purpose.filter(|_| query.aggregate.is_none()) {
-        let purpose = if query.is_amount { millpond_core::signal::Purpose::Amounts } else { purpose };
-        summaries.feed_samples(query, &mut collector)?;
-        search.samples(&query.metric, purpose, &mut collector).map_err(unreadable)?;
-    } else {
-        summaries.feed(query, &mut collector)?;
-        let length = query.step.map(|_| Span(step_length(query)));
-        let steps = query.aggregate.map(|aggregate| Steps { length, part: part_of(aggregate) });
-        search.metric(&query.metric, steps, &mut collector).map_err(unreadable)?;
+    if query.is_of_all_metrics() && names_resolutions {
+        summaries.describe(query, query.metric(), &collector, &mut coarse)?;
+    }
+    match query.form {
+        Form::Events => search.events(&mut collector).map_err(unreadable)?,
+        Form::Newest => search.clone().newest(&mut collector).map_err(unreadable)?,
+        _ => {}
+    }
+    for metric in query.metrics.iter().filter(|_| !query.is_of_all_metrics()) {
+        if names_resolutions {
+            summaries.describe(query, metric, &collector, &mut coarse)?;
+        }
+        collector.begin_metric(metric);
+        if let Form::Samples(purpose) = query.form {
+            summaries.feed_samples(metric, &mut collector)?;
+            search.samples(metric, purpose, &mut collector).map_err(unreadable)?;
+        } else {
+            summaries.feed(query, metric, &mut collector)?;
+            let length = query.step().map(|_| Span(step_length(query)));
+            let steps = query.aggregate().map(|aggregate| Steps { length, part: part_of(aggregate) });
+            search.metric(metric, steps, &mut collector).map_err(unreadable)?;
+        }
     }
     Ok(collector.outcome()?.with(coarse.into()))
 }

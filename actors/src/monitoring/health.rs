@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use millpond_api::overview::{Health, Reason, Topic};
+use millpond_api::overview::{Health, Topic};
+use millpond_core::notice::Notice;
 use millpond_core::{
     planted::{self, Bug},
     problem::SpecProblem,
@@ -46,7 +47,7 @@ struct State {
     ended: Option<String>,
     loss: Option<String>,
     schema_problems: Vec<String>,
-    site_problems: Vec<Reason>,
+    site_problems: Vec<Notice>,
     /// The site keeps the node from acknowledging.
     is_held_up: bool,
 }
@@ -102,7 +103,7 @@ impl HealthState {
     }
 
     /// Reports what is wrong in the site. None of it makes the node fail, because a restart would not help.
-    pub fn set_site_problems(&self, problems: Vec<Reason>, is_held_up: bool) {
+    pub fn set_site_problems(&self, problems: Vec<Notice>, is_held_up: bool) {
         self.with(|beats| (beats.site_problems, beats.is_held_up) = (problems, is_held_up));
     }
 
@@ -152,17 +153,17 @@ impl HealthState {
         self.with(|beats| {
             let mut reasons = Vec::new();
             let stalled = now.since(beats.beat) > STALLED_AFTER;
-            reasons.extend(beats.ended.iter().chain(&beats.failure).map(|why| Topic::Work.reason(why)));
-            reasons.extend(beats.loss.iter().map(|loss| Topic::Unreadable.reason(loss)));
+            reasons.extend(beats.ended.iter().chain(&beats.failure).map(|why| Topic::Work.notice(why)));
+            reasons.extend(beats.loss.iter().map(|loss| Topic::Unreadable.notice(loss)));
             if stalled {
                 let idle = Span::from_secs(now.since(beats.beat).0 / 1_000_000_000);
-                reasons.push(Topic::Work.reason(format!("the journal has made no progress for {idle}")));
+                reasons.push(Topic::Work.notice(format!("the journal has made no progress for {idle}")));
             }
             if self.has_lost_its_site() {
-                reasons.push(Topic::Site.reason(if self.is_removed() { REMOVED } else { LOST_SITE }));
+                reasons.push(Topic::Site.notice(if self.is_removed() { REMOVED } else { LOST_SITE }));
             }
             if beats.rebuilding.is_some() {
-                reasons.push(Topic::Work.reason("the data plane is being rebuilt from the journal"));
+                reasons.push(Topic::Work.notice("the data plane is being rebuilt from the journal"));
             }
             let of_disk = match beats.room {
                 Room::Enough => None,
@@ -170,17 +171,17 @@ impl HealthState {
                 Room::Refusing { .. } => Some("the disk is full: new events are refused (MP0401)"),
                 Room::Failing { .. } => Some("the disk reports errors: new events are refused (MP0405)"),
             };
-            reasons.extend(of_disk.map(|text| Topic::Disk.reason(text)));
+            reasons.extend(of_disk.map(|text| Topic::Disk.notice(text)));
             if let Some(budget) = beats.overdrawn {
                 let gigabytes = budget as f64 / 1e9;
-                reasons.push(Topic::Disk.reason(format!(
+                reasons.push(Topic::Disk.notice(format!(
                     "the node writes more than its budget of {gigabytes:.2} GB a day, which wears out flash memory: sample \
                      values, use a larger disk, or raise `store.write_bytes_per_day`"
                 )));
             }
-            reasons.extend(beats.schema_problems.iter().map(|problem| Topic::Configuration.reason(problem)));
+            reasons.extend(beats.schema_problems.iter().map(|problem| Topic::Configuration.notice(problem)));
             reasons.extend(beats.site_problems.iter().cloned());
-            reasons.extend(self.outages.lock().reasons(now).map(|outage| Topic::Work.reason(outage)));
+            reasons.extend(self.outages.lock().reasons(now).map(|outage| Topic::Work.notice(outage)));
             let disk_fails = matches!(beats.room, Room::Failing { .. });
             let failing = stalled || disk_fails || beats.ended.is_some() || beats.failure.is_some();
             let status = match (failing, reasons.is_empty()) {
@@ -233,6 +234,6 @@ mod tests {
         health.set_room(Room::Failing { probe_at: Mono(0) });
         let health = health.health(Mono(0));
         assert_eq!((health.status, health.ready), ("failing", false));
-        assert_eq!(health.reasons, [Topic::Disk.reason("the disk reports errors: new events are refused (MP0405)")]);
+        assert_eq!(health.reasons, [Topic::Disk.notice("the disk reports errors: new events are refused (MP0405)")]);
     }
 }

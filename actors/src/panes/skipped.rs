@@ -6,25 +6,18 @@ use std::{
     ops::ControlFlow,
 };
 
-use millpond_api::windows::PaneQuery;
 use millpond_core::{
     batch::Batch,
     ids::{Incarnation, Origin, Seq},
+    notice::{Missing, Notice},
     record::{self, Class, LeftOut},
     time::Timestamp,
-    window::{GroupBy, Pane},
 };
-use millpond_query::{
-    ApiError,
-    warnings::{Missing, Warning},
-};
+use millpond_query::ApiError;
 use millpond_store::{Put, Reader, RowKind};
 use serde::{Deserialize, Serialize};
 
 use crate::{journal::read::unreadable, journal::saved::Saved, pipeline::recovery::poison_put};
-
-/// A response names so many devices.
-const NAMED_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skipped {
@@ -45,15 +38,16 @@ impl Skipped {
         Skipped { device, first, last, count_twice: false }
     }
 
-    fn warning(&self) -> Warning {
+    fn notice(self, node: &str) -> Notice {
         let Skipped { device, first, last, count_twice } = self;
-        let device = if device.is_empty() { "some devices" } else { device };
-        let message = if *count_twice {
+        let device = Some(device).filter(|name| !name.is_empty());
+        let text = if count_twice {
             format!("panes may count events from {first} to {last} twice: their duplicates were found too late")
         } else {
-            format!("panes may lack events of {device} from {first} to {last}, which made windows fail (MP0113)")
+            let whose = device.as_deref().unwrap_or("some devices");
+            format!("panes may lack events of {whose} from {first} to {last}, which made windows fail (MP0113)")
         };
-        Warning::new(String::new(), Missing::Panes, message)
+        Notice { device, ..Notice::affecting(&[Missing::Panes], node, text) }.between(first, last)
     }
 }
 
@@ -113,50 +107,11 @@ pub fn read(reader: &Reader) -> Result<Vec<Skipped>, ApiError> {
     Ok(by_device.into_values().collect())
 }
 
-pub fn warnings(all: &[Skipped], by: GroupBy, asked: &PaneQuery, listed: &[Pane]) -> Vec<Warning> {
-    let start = asked.start.or(listed.iter().map(|pane| pane.start).min());
-    let device = asked.key.as_ref().filter(|_| by == GroupBy::Device);
-    let touches = |skipped: &&Skipped| {
-        device.is_none_or(|device| skipped.device.is_empty() || skipped.device == *device)
-            && start.is_none_or(|start| start <= skipped.last)
-            && asked.end.is_none_or(|end| skipped.first < end)
-    };
-    all.iter().filter(touches).take(NAMED_MAX).map(Skipped::warning).collect()
-}
-
-/// For a cloud, which may not know the names of devices.
-pub fn without_names(all: &[Skipped], node: &str) -> Vec<Warning> {
-    let joined = |count_twice: bool| {
-        let alike = || all.iter().filter(|skipped| skipped.count_twice == count_twice);
-        let first = alike().map(|skipped| skipped.first).min()?;
-        let last = alike().map(|skipped| skipped.last).max()?;
-        let warning = Skipped { device: String::new(), first, last, count_twice }.warning();
-        Some(Warning {
-            node: node.to_owned(),
-            after: Some(first.as_millis()),
-            before: Some(last.as_millis()),
-            ..warning
-        })
-    };
-    [false, true].into_iter().filter_map(joined).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_response_warns_only_of_the_keys_and_times_that_it_covers() {
-        let all = [Skipped { device: "oven".into(), first: Timestamp(10), last: Timestamp(20), count_twice: false }];
-        let warns = |by, key: &str, start, end| {
-            let start = Some(Timestamp(start));
-            let asked = PaneQuery { key: Some(key.into()), start, end: Some(Timestamp(end)), ..PaneQuery::default() };
-            !warnings(&all, by, &asked, &[]).is_empty()
-        };
-        assert!(warns(GroupBy::Device, "oven", 20, 30));
-        assert!(warns(GroupBy::Site, "site", 0, 11));
-        assert!(!warns(GroupBy::Device, "press", 0, 30));
-        assert!(!warns(GroupBy::Device, "oven", 21, 30));
-        assert!(!warns(GroupBy::Device, "oven", 0, 10));
+pub(crate) fn notices(reader: &Reader, node: &str) -> Vec<Notice> {
+    match read(reader) {
+        Ok(all) => all.into_iter().map(|skipped| skipped.notice(node)).collect(),
+        Err(error) => {
+            vec![Notice::affecting(&[Missing::Panes], node, format!("results of {node} could not be checked: {error}"))]
+        }
     }
 }

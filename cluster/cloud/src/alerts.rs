@@ -47,7 +47,19 @@ impl AllAlerts {
             }
         }
         let found = found.iter().map(|(site, alert)| Match { site: Some(site), alert, status: alert.status(false) });
-        let mut alerts = Alerts::first_of(found.collect(), asked, Alert::listed);
+        let presence = self.cloud.presence.read();
+        let shown = |found: &Match<'_>| match found.site.and_then(|site| presence.reports.get(site)) {
+            Some((_, report)) => Alert::listed(found).detailed(found.alert, &report.alerts),
+            None => Alert::listed(found),
+        };
+        let mut alerts = Alerts::first_of(found.collect(), asked, shown);
+
+        let mut sites = table.sites.iter().filter(|(site, _)| self.cloud.is_of(asked.tenant.as_deref(), site));
+        let lists_ended = asked.id.is_none() && asked.state.as_deref().is_none_or(|state| state == "resolved");
+        if lists_ended && alerts.alerts.len() < asked.limit && sites.any(|(_, known)| known.is_full()) {
+            let message = "older alerts of sites are not in this list: add `site`, or use /v1/alerts/journal";
+            alerts.warnings.add([Warning::new(String::new(), Missing::Alerts, message.to_owned())]);
+        }
         if may_be_shelved && asked.statuses.contains(&Status::Shelved) {
             let message = "the cloud does not know which alarms a site has shelved, and lists them as active";
             alerts.warnings.add([Warning::new(String::new(), Missing::Alerts, message.to_owned())]);

@@ -1,5 +1,6 @@
 //! The cloud's API for operators.
 
+use millpond_api::instructions::SiteReport;
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::cloud::{
@@ -24,8 +25,8 @@ impl CloudApi for Cloud {
         self.context.settings.site(site).tenant
     }
 
-    async fn other_tenants_with(&self, device: &str) -> Result<Vec<String>, ApiError> {
-        crate::devices::other_tenants_with(&self.context, device).await
+    fn has_tenants(&self) -> bool {
+        self.tenants().is_ok_and(|all| all.iter().any(|tenant| tenant != millpond_query::DEFAULT_TENANT))
     }
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {
@@ -92,35 +93,36 @@ impl CloudApi for Cloud {
         let (tenant, blocking) =
             (tenant.unwrap_or_else(|| millpond_query::DEFAULT_TENANT.to_owned()), self.context.env.blocking.clone());
         fleet::check_not_moving(&self.context, &tenant)?;
-        // The response has no warnings.
+        // A client of SQL may not show warnings, so a loss that no one has accepted fails the query.
         let always = [millpond_core::time::Timestamp::MIN, millpond_core::time::Timestamp::MAX];
         if let Some(why) = self.context.archive(Class::Raw).and_then(|of| of.lacks(&tenant, None, always, true).pop()) {
             return Err(ApiError::Failed(format!("{why} (MP0406)")));
         }
+        let scope = Scope { tenant: Some(tenant.clone()), site: None };
+        let of_sites = self
+            .warnings(&scope, &millpond_core::notice::Subject::of(millpond_query::warnings::Missing::Events, always));
         let answer = self.context.env.timeout(LONGEST, async {
             let _turn = self.context.sql.acquire().await;
             let crate::query::Tiers { journals, archived, whole_since } =
                 crate::query::read_tiers(&self.context, &tenant, None, Ok).await?;
             let journals = journals.into_iter().map(|(source, journal)| (source.site.to_string(), journal)).collect();
             let unblock = Arc::new(move |job| blocking.run(job));
-            let all = millpond_query::Query {
-                metric: millpond_query::WHOLE_EVENTS.to_owned(),
-                many: Some(millpond_query::series::everything()),
-                start: millpond_core::time::Timestamp::MIN,
-                end: millpond_core::time::Timestamp::MAX,
-                ..Default::default()
-            };
+            let all =
+                millpond_query::Query::of_events("", always[0]..always[1]).with_devices(Default::default(), Vec::new());
             let corrections =
                 Arc::new(crate::corrections::select(&self.context, &tenant, None, &all).into_iter().collect());
             let readings = millpond_sql::Readings { tenant, journals, archived, whole_since, corrections, unblock };
             millpond_sql::answer(readings, self.context.tables().ok_or(ApiError::Unavailable)?, &sql, limit, &meter)
                 .await
         });
-        answer.await.unwrap_or_else(|_| {
-            Err(ApiError::Invalid(format!(
+        let too_long = |_| {
+            ApiError::Invalid(format!(
                 "the query takes longer than {LONGEST}: select a shorter time range or fewer devices"
-            )))
-        })
+            ))
+        };
+        let mut answer = answer.await.map_err(too_long)??;
+        answer.warnings.add(of_sites);
+        Ok(answer)
     }
 
     #[cfg(not(feature = "sql"))]
@@ -190,7 +192,10 @@ impl Cloud {
             connected: lines.iter().filter(|line| line.delivered_by.is_some() && !is_silent).count(),
             firing,
             heard_at: presence.silence(&site, env.now()).map(|silence| env.wall().saturating_sub(silence).as_millis()),
-            report: presence.reports.get(&site).map(|(_, report)| report.clone()),
+            report: presence
+                .reports
+                .get(&site)
+                .map(|(_, report)| SiteReport { alerts: Default::default(), ..report.clone() }),
             records: sum(|line| line.records),
             delivered: sum(|line| line.delivered),
             at_site: sum(|line| line.at_site),

@@ -25,7 +25,7 @@ impl Cloud {
     /// What the sites of the query's tenant have added to and scaled in its metric of a device.
     pub fn adjustments(&self, device: &str, query: &Query) -> Adjustments {
         let mut all = Adjustments::default();
-        self.context.each_book(Some(query.tenant.as_deref().unwrap_or(DEFAULT_TENANT)), |site, book| {
+        self.context.each_book(Some(query.scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT)), |site, book| {
             if book.concerns(device) {
                 all.extend(corrected::adjustments(book, site, device, query));
             }

@@ -16,16 +16,16 @@ use millpond_cluster::intake::Place;
 use millpond_core::{
     ranges::RangeSet,
     record::{Class, Track},
+    schema::Pattern,
     time::Timestamp,
 };
 use millpond_env::Boxed;
 use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, Json, MetricUnits, Query, WHOLE_EVENTS,
+    self as query, ApiError, MetricUnits, Query,
     corrected::View,
-    scope::{Directory, Scope},
+    scope::{Catalogued, Scope},
     warnings::{Listed, Missing, Warning, Warnings},
 };
-use serde_json::json;
 
 use crate::{
     Cloud, Context, fleet,
@@ -50,11 +50,11 @@ impl Finder {
 
     async fn find(&mut self, tenant: String, names: Option<Arc<BTreeSet<String>>>) -> Result<Sighted, ApiError> {
         let sightings = self.by_tenant.entry(tenant.clone()).or_default();
-        sightings.look(&self.cloud, &tenant).await?;
+        sightings.look(&self.cloud, &tenant, names.as_deref()).await?;
         let warnings = sightings.look_into_archive(&self.cloud, &tenant).await?.into_iter().collect();
-        let wanted =
-            sightings.sites.iter().filter(|(name, _)| names.as_ref().is_none_or(|names| names.contains(*name)));
-        Ok((wanted.map(|(name, sites)| (name.clone(), sites.clone())).collect(), warnings))
+        let Some(names) = names else { return Ok((sightings.sites.clone(), warnings)) };
+        let wanted = names.iter().filter_map(|name| Some((name.clone(), sightings.sites.get(name)?.clone())));
+        Ok((wanted.collect(), warnings))
     }
 }
 
@@ -68,48 +68,49 @@ struct Sightings {
 }
 
 impl Cloud {
-    /// Lists the devices by name, with their tenant and their sites. Those whose events were all deleted by `forget` are omitted.
+    /// These devices of a scope, or all. Those whose events were all deleted by `forget` are omitted.
     ///
     /// # Errors
     /// When a replica or a file of the archive cannot be read.
-    pub fn devices<'a>(&'a self, scope: &'a Scope) -> Boxed<'a, Result<Listed<Json>, ApiError>> {
+    pub fn devices<'a>(
+        &'a self,
+        scope: &'a Scope,
+        names: Option<&'a [String]>,
+    ) -> Boxed<'a, Result<Listed<Catalogued>, ApiError>> {
         Box::pin(async move {
             let tenants = match scope {
-                Scope { tenant: None, site: None } => tenants(&self.context)?,
+                Scope { tenant: None, site: None } => self.tenants()?,
                 _ => BTreeSet::from([self.context.tenant_in(scope)]),
             };
-            let mut rows = Vec::new();
-            let mut warnings = Warnings::default();
+            let mut listed = Listed::complete(Vec::new());
             for tenant in tenants {
-                let (devices, more) = sites_by_device(&self.context, &tenant, None).await?;
-                warnings.add(more);
-                for (device, mut sites) in devices {
-                    sites.retain(|site| scope.site.as_ref().is_none_or(|asked| asked == site));
-                    if !sites.is_empty() {
-                        rows.push(json!({ "device_id": device, "tenant": tenant, "sites": sites }));
-                    }
+                let (devices, warnings) = sites_by_device(&self.context, &tenant, names).await?;
+                listed.warnings.add(warnings);
+                for (name, sites) in devices {
+                    let sites = sites.into_iter().filter(|site| scope.site.as_ref().is_none_or(|asked| asked == site));
+                    listed.items.extend(sites.map(|site| Catalogued {
+                        name: name.clone(),
+                        tenant: tenant.clone(),
+                        site,
+                    }));
                 }
             }
-            rows.sort_by(|a, b| a["device_id"].as_str().cmp(&b["device_id"].as_str()));
-            Ok(Listed { items: rows, warnings })
+            Ok(listed)
         })
     }
 
-    /// The sites of these devices of a tenant, or of all. It has no home.
+    /// The tenants that have sites.
     ///
     /// # Errors
-    /// As for [`devices`](Self::devices).
-    pub fn directory<'a>(
-        &'a self,
-        tenant: &'a str,
-        names: Option<&'a [String]>,
-    ) -> Boxed<'a, Result<(Directory, Warnings), ApiError>> {
-        Box::pin(async move {
-            let (sites, warnings) = sites_by_device(&self.context, tenant, names).await?;
-            let sites = sites.into_iter().filter(|(_, sites)| !sites.is_empty());
-            let sites = sites.map(|(device, sites)| (device, Vec::from_iter(sites))).collect();
-            Ok((Directory { sites, home: String::new(), roaming: self.context.settings.roaming.clone() }, warnings))
-        })
+    /// As long as the archive's commit could not be read.
+    pub fn tenants(&self) -> Result<BTreeSet<String>, ApiError> {
+        let sites = self.context.known_sites()?.into_iter().chain(self.context.control.sites());
+        Ok(sites.map(|site| self.context.settings.site(&site).tenant).collect())
+    }
+
+    /// The patterns of the names that are one device at all sites.
+    pub fn roaming(&self) -> Vec<Pattern> {
+        self.context.settings.roaming.clone()
     }
 
     pub fn is_roaming(&self, device: &str) -> bool {
@@ -120,7 +121,8 @@ impl Cloud {
     ///
     /// # Errors
     /// When a replica cannot be read.
-    pub async fn metric_units(&self, tenant: &str) -> Result<MetricUnits, ApiError> {
+    pub async fn metric_units(&self, scope: &Scope) -> Result<MetricUnits, ApiError> {
+        let tenant = &self.context.tenant_in(scope);
         let read = read_tiers(&self.context, tenant, None, |Tiers { journals, archived, .. }| {
             let mut units = MetricUnits::new();
             for (_, journal) in journals {
@@ -141,32 +143,6 @@ impl Cloud {
     }
 }
 
-fn tenants(cloud: &Context) -> Result<BTreeSet<String>, ApiError> {
-    let sites = cloud.known_sites()?.into_iter().chain(cloud.control.sites());
-    Ok(sites.map(|site| cloud.settings.site(&site).tenant).collect())
-}
-
-/// If the archive cannot tell which tenants exist or what the default one has, that one's answer warns of the archive.
-pub(crate) async fn other_tenants_with(cloud: &Arc<Context>, device: &str) -> Result<Vec<String>, ApiError> {
-    let names = [device.to_owned()];
-    let has_device = async |tenant: &str| {
-        let (devices, _) = sites_by_device(cloud, tenant, Some(&names)).await?;
-        Ok::<_, ApiError>(devices.values().any(|sites| !sites.is_empty()))
-    };
-    let mut others = tenants(cloud).unwrap_or_default();
-    others.remove(DEFAULT_TENANT);
-    let mut found = Vec::new();
-    if others.is_empty() || has_device(DEFAULT_TENANT).await.unwrap_or(true) {
-        return Ok(found);
-    }
-    for tenant in others {
-        if has_device(&tenant).await? {
-            found.push(tenant);
-        }
-    }
-    Ok(found)
-}
-
 /// Under this name, after corrections or as it was sent.
 pub(crate) async fn has_events(
     cloud: &Arc<Context>,
@@ -176,15 +152,7 @@ pub(crate) async fn has_events(
     start: Timestamp,
     view: View,
 ) -> Result<bool, ApiError> {
-    let query = Query {
-        device_id: device.to_owned(),
-        metric: WHOLE_EVENTS.to_owned(),
-        start,
-        end: Timestamp::MAX,
-        limit: 1,
-        view,
-        ..Query::default()
-    };
+    let query = Query { limit: 1, view, ..Query::of_events(device, start..Timestamp::MAX) };
     let Listed { items, warnings } = search(cloud, tenant, site, &query).await?;
     let has_any = items.iter().any(|(_, found)| !found.is_empty());
     match warnings.into_iter().next() {
@@ -220,9 +188,9 @@ async fn sites_by_device(cloud: &Arc<Context>, tenant: &str, names: Option<&[Str
 
 impl Sightings {
     /// Reads only what is new since the last time.
-    async fn look(&mut self, cloud: &Context, tenant: &str) -> Result<(), ApiError> {
+    async fn look(&mut self, cloud: &Context, tenant: &str, names: Option<&BTreeSet<String>>) -> Result<(), ApiError> {
         let tenants = cloud.settings.tenants.digest();
-        if self.archived.is_some_and(|(_, before)| before != tenants) || fleet::warning_of_move(cloud, tenant).is_some()
+        if self.archived.is_some_and(|(_, before)| before != tenants) || fleet::notice_of_move(cloud, tenant).is_some()
         {
             *self = Sightings::default();
         }
@@ -230,7 +198,15 @@ impl Sightings {
         without_homes.retain(|site| cloud.is_of(Some(tenant), site));
         for (site, known) in cloud.facts.read().sites.iter().filter(|(_, known)| !known.devices.is_empty()) {
             if without_homes.remove(site) {
-                known.devices.keys().for_each(|device| self.note(device, site));
+                match names.filter(|names| names.len() < known.devices.len()) {
+                    Some(names) => {
+                        names
+                            .iter()
+                            .filter(|name| known.devices.contains_key(*name))
+                            .for_each(|name| self.note(name, site));
+                    }
+                    None => known.devices.keys().for_each(|device| self.note(device, site)),
+                }
             }
         }
         for site in without_homes {

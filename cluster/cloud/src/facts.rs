@@ -59,6 +59,11 @@ impl OfSite {
         }
     }
 
+    /// Whether older alerts may have been dropped for newer ones.
+    pub fn is_full(&self) -> bool {
+        self.alerts.len() >= ALERTS_MAX
+    }
+
     pub fn erase(&mut self, forgotten: &Forgotten) {
         self.alerts.retain(|_, alert| !forgotten.by_time().covers_alert(alert));
         self.devices.retain(|device, reported| {

@@ -7,14 +7,12 @@ use millpond_api::{
     fleet::{FleetApi, Moved, Removed},
 };
 use millpond_cluster::identity::{Predecessor, Terms};
+use millpond_core::notice::Notice;
 use millpond_core::{alert::AlertState, record::Class, time::Span};
 use millpond_link::uplink::wishes::{End, Row};
 use millpond_macros::boxed_async;
 use millpond_mesh::sharing::policy::PublicPolicy;
-use millpond_query::{
-    ApiError,
-    warnings::{Missing, Warning},
-};
+use millpond_query::{ApiError, warnings::Missing};
 
 use crate::{Cloud, Context, diagnostics, wishes};
 
@@ -116,7 +114,7 @@ pub(crate) async fn follow_tenants(cloud: &Context) -> Result<(), ApiError> {
 }
 
 /// For queries, while archived events move from or to this tenant.
-pub(crate) fn warning_of_move(cloud: &Context, tenant: &str) -> Option<Warning> {
+pub(crate) fn notice_of_move(cloud: &Context, tenant: &str) -> Option<Notice> {
     let misplaced = cloud.archive(Class::Raw)?.misplaced();
     misplaced.tenants.contains(tenant).then(|| {
         let message = if misplaced.is_certain {
@@ -124,7 +122,7 @@ pub(crate) fn warning_of_move(cloud: &Context, tenant: &str) -> Option<Warning> 
         } else {
             "archived events may be of another tenant: the cloud is still checking the files of an earlier version"
         };
-        Warning::new(cloud.peers().me().name, Missing::Events, message.to_owned())
+        Notice::affecting(&[Missing::Events], &cloud.peers().me().name, message)
     })
 }
 

@@ -34,6 +34,7 @@ mod fleet;
 mod forget;
 mod instructions;
 mod metrics;
+mod notices;
 mod owner;
 mod peers;
 pub mod presence;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millpond_api::instructions::SiteReport;
 use millpond_core::{
     ids::Origin,
+    notice::{Code, Notice, OF_EVENTS},
     time::{Mono, Span, Timestamp},
 };
 use millpond_link::uplink::buckets::Buckets;
@@ -105,18 +106,24 @@ impl Presence {
         *known = (now_ms.max(known.0 + 1), report);
     }
 
-    /// What the nodes of sites report about their events or panes between two times, with the name of the site. What
-    /// concerns events concerns their panes too.
-    pub fn warnings(&self, missing: Missing, times: [Timestamp; 2]) -> Vec<(String, Warning)> {
-        let concerns = |of: &&Warning| [Missing::Events, missing].contains(&of.missing) && of.touches(times);
-        let mut all = Vec::new();
-        for (site, (_, report)) in &self.reports {
-            for warning in report.nodes.values().flat_map(|node| node.warnings.iter()).filter(concerns) {
-                let message = format!("at {site}, {}", warning.message);
-                all.push((site.clone(), Warning { missing, message, ..warning.clone() }));
+    /// What the nodes of sites report about their records, and which sites are silent.
+    pub fn notices(&self, only: Option<&str>, now: Mono, wall: Timestamp) -> Vec<Notice> {
+        let mut notices = Vec::new();
+        for (site, (reported_ms, report)) in
+            self.reports.iter().filter(|(site, _)| only.is_none_or(|only| only == *site))
+        {
+            if self.is_silent(site, now) == Some(true) {
+                let heard = self.silence(site, now).map(|silence| wall.saturating_sub(silence));
+                let heard = heard.unwrap_or(Timestamp::from_millis(*reported_ms));
+                let text = format!("the newest records of {site} may be missing: it is not connected");
+                notices.push(
+                    Notice { times: [heard, Timestamp::MAX], ..Notice::affecting(&OF_EVENTS, "", text) }.of_site(site),
+                );
             }
+            let warnings = report.nodes.values().flat_map(|node| node.warnings.iter());
+            notices.extend(warnings.map(|warning| notice_of(site, warning)).chain(report.alerts.notice(site)));
         }
-        all
+        notices
     }
 
     pub fn is_at_peer(&self, site: &str, now: Mono) -> bool {
@@ -180,8 +187,32 @@ impl Presence {
     }
 }
 
+/// A report has the notices of a site as warnings. What concerns events concerns their panes too.
+fn notice_of(site: &str, warning: &Warning) -> Notice {
+    let Warning { node, missing, after, before, message, .. } = warning;
+    let kinds = match missing {
+        Missing::Events if warning.is_of_clock() => &[Missing::Events, Missing::Panes][..],
+        Missing::Events => &OF_EVENTS,
+        other => std::slice::from_ref(other),
+    };
+    // Only a range with both ends is one of event times.
+    let first = after.filter(|_| before.is_some() || warning.is_of_clock());
+    Notice {
+        code: if warning.is_of_clock() { Code::Misdated } else { Code::Other },
+        times: [
+            first.map_or(Timestamp::MIN, Timestamp::from_millis),
+            before.map_or(Timestamp::MAX, Timestamp::from_millis),
+        ],
+        after: *after,
+        before: *before,
+        ..Notice::affecting(kinds, node, format!("at {site}, {message}")).of_site(site)
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use millpond_core::notice::Subject;
+
     use super::*;
 
     #[test]
@@ -190,9 +221,13 @@ mod tests {
         let mut report = SiteReport::default();
         report.nodes.entry("north".into()).or_default().warnings.add([warning]);
         let presence = Presence::new([("mill".into(), (0, report))].into(), Mono(0));
-        let from = |missing, ms| presence.warnings(missing, [Timestamp::from_millis(ms), Timestamp::MAX]);
-        assert_eq!(from(Missing::Panes, 20)[0].1.message, "at mill, panes lack");
-        assert_eq!(from(Missing::Panes, 21), []);
-        assert_eq!(from(Missing::Events, 0), []);
+        let notices = presence.notices(None, Mono(0), Timestamp(0));
+        let from = |missing, ms| {
+            let subject = Subject::of(missing, [Timestamp::from_millis(ms), Timestamp::MAX]);
+            Vec::from_iter(notices.iter().filter(|notice| notice.concerns(&subject)).map(|notice| &*notice.text))
+        };
+        assert_eq!(from(Missing::Panes, 20), ["at mill, panes lack"]);
+        assert_eq!(from(Missing::Panes, 21), [""; 0]);
+        assert_eq!(from(Missing::Events, 0), [""; 0]);
     }
 }

@@ -15,7 +15,7 @@ use millpond_core::{
 use millpond_lake::{Commit, Found, Lake, Source};
 use millpond_query::{
     self as query, ApiError, PartialResult, Query,
-    warnings::{Listed, Missing, Warning, Warnings},
+    warnings::{Listed, Warnings},
 };
 
 use crate::{Cloud, Context, archive::source_of, corrections, fleet, recent, results};
@@ -47,32 +47,15 @@ impl Cloud {
     /// When the query is contradictory, or something cannot be read. While the archive's store is down, a query that
     /// reaches into the time of the replicas gets what these have.
     pub async fn find(&self, asked: &Query) -> Result<Listed<(String, PartialResult)>, ApiError> {
-        let tenant = &self.context.tenant_in(&asked.scope());
-        let site = asked.site.as_deref();
+        let tenant = &self.context.tenant_in(&asked.scope);
+        let site = asked.scope.site.as_deref();
         let mut asked = asked.clone();
         if site.is_some() {
             fleet::check_not_moving(&self.context, tenant)?;
-        } else if asked.many.is_none() {
-            asked.is_by_site |= self.sites_of(&asked.device_id).len() != 1;
+        } else if asked.sought().is_none() {
+            asked.is_by_site |= self.sites_of(asked.device()).len() != 1;
         }
-        let Listed { items, mut warnings } = search(&self.context, tenant, site, &asked).await?;
-        warnings.add(self.warning());
-        warnings.add(results::losses(&self.context, Class::Raw, tenant, site, [asked.start, asked.end]));
-        warnings.add(fleet::warning_of_move(&self.context, tenant));
-        Ok(Listed { items, warnings })
-    }
-
-    /// What this node is still copying from its peers, or cannot reconcile with them.
-    fn warning(&self) -> Option<Warning> {
-        let name = || self.context.peers().me().name;
-        let copying = || {
-            format!(
-                "events of sites may be missing: {} is still copying them from the other nodes of the cloud",
-                name()
-            )
-        };
-        let message = self.intake.conflict().or_else(|| self.intake.is_behind().then(copying))?;
-        Some(Warning::new(name(), Missing::Events, message))
+        search(&self.context, tenant, site, &asked).await
     }
 }
 

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use millpond_actors::journal::feed::Forgotten;
-use millpond_api::{alerts::AlertQuery, calls::Handlers, other_sites, windows::PaneQuery};
+use millpond_api::calls::Handlers;
 use millpond_cluster::{
     intake::{Ageing, Happened, Intake, Place, Receiver, Resent, SinksOfPeer},
     link::{self, Caller, CloudPart},
-    sites::answer,
     transport::{Replies, ReplyFrames},
 };
 use millpond_core::{
@@ -22,12 +21,12 @@ use millpond_mesh::{
     replication::{JournalId, RunKey},
     wire::Record,
 };
-use millpond_query::{ApiError, Json, Query, warnings::Listed};
+use millpond_query::ApiError;
 use millpond_store::{ReadError, Reader, Retention};
 
 use crate::{
-    Cloud, Consumer, Context, archive::source_of, diagnostics, facts, instructions, refill::Refill, results, saved,
-    timelines, wishes,
+    Cloud, Consumer, Context, archive::source_of, diagnostics, facts, instructions, refill::Refill, saved, timelines,
+    wishes,
 };
 
 pub(crate) struct Receiving {
@@ -151,28 +150,4 @@ impl CloudPart for Cloud {
     async fn wishes(&self, site: &str, device: &str) -> Result<Wishes, ApiError> {
         wishes::for_site(&self.context, site, device).await
     }
-
-    async fn answer(&self, site: &str, question: other_sites::Question) -> Option<Result<Json, ApiError>> {
-        match question {
-            other_sites::Question::Query { query } => values_of_site(self, site, &query).await.transpose(),
-            _ if self.context.replicas.copies(site).is_none() => None,
-            other_sites::Question::Panes { window, key, start, end, limit } => {
-                let asked = PaneQuery { window, key, start, end, limit, ..PaneQuery::default() };
-                Some(results::panes_of_site(&self.context, site, asked).await)
-            }
-            other_sites::Question::Alerts { state, rule, limit } => {
-                let asked = AlertQuery { state, rule, limit, ..AlertQuery::default() };
-                Some(results::alerts_of_site(&self.context, site, asked).await)
-            }
-        }
-    }
-}
-
-/// For a peer that has nothing of the site yet. `None` if the site is unknown.
-async fn values_of_site(cloud: &Cloud, site: &str, query: &Query) -> Result<Option<Json>, ApiError> {
-    if !cloud.knows(site)? {
-        return Ok(None);
-    }
-    let Listed { items, warnings } = cloud.find(&Query { site: Some(site.to_owned()), ..query.clone() }).await?;
-    Ok(Some(answer::values(query, millpond_query::join_sites(query, items)?, warnings)))
 }

@@ -2,16 +2,11 @@
 //!
 //! Results merge in any order and repeatedly, so one that is read from both places does no harm.
 
-use std::{
-    cmp::Reverse,
-    collections::BTreeMap,
-    ops::{Range, RangeInclusive},
-    sync::Arc,
-};
+use std::{cmp::Reverse, collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use millpond_actors::journal::{read::unreadable, replica::Replica};
-use millpond_api::{alerts::AlertQuery, windows::PaneQuery};
-use millpond_cluster::sites::answer;
+use millpond_api::windows::PaneQuery;
+use millpond_cluster::sites::fetched::{self, AlertChoice};
 use millpond_core::{
     alert::Alert,
     ids::Seq,
@@ -21,16 +16,13 @@ use millpond_core::{
 };
 use millpond_lake::{File, Filter, Lake, Row, Source, SpanOf, results::noun};
 use millpond_query::{
-    ApiError, Json,
+    ApiError,
     warnings::{Listed, Missing, Warning, Warnings},
 };
 use millpond_store::ReadError;
 use serde::de::DeserializeOwned;
 
-use crate::{Context, archive::source_of, saved::Head};
-
-/// A response repeats so many warnings of sites.
-const REPORTED_MAX: usize = 20;
+use crate::{Cloud, Context, archive::source_of, saved::Head};
 
 /// A query waits so long for the archive.
 const TIMEOUT: Span = Span::from_secs(30);
@@ -159,92 +151,67 @@ pub(crate) async fn warning_unless(
     Ok(Warnings::from_iter([warning(class, format!("older {} may be missing: {why}", noun(class)))]))
 }
 
-/// What the archive has lost between two times, and what sites report about that time.
-pub(crate) fn losses(
-    cloud: &Context,
-    class: Class,
-    tenant: &str,
-    site: Option<&str>,
-    times: [Timestamp; 2],
-) -> Vec<Warning> {
-    let texts = cloud.archive(class).map(|archive| archive.lacks(tenant, site, times, false)).unwrap_or_default();
-    let mut reported = match class {
-        Class::Raw => cloud.presence.read().warnings(Missing::Events, times),
-        Class::Pane => cloud.presence.read().warnings(Missing::Panes, times),
-        Class::Alert | Class::State => Vec::new(),
-    };
-    reported.retain(|(of, _)| site.is_none_or(|site| site == of) && cloud.settings.site(of).tenant == tenant);
-    let reported = reported.into_iter().take(REPORTED_MAX).map(|(_, warning)| warning);
-    texts.into_iter().map(|text| warning(class, text)).chain(reported).collect()
-}
+impl Cloud {
+    /// # Errors
+    /// When the site has no such window, or a replica cannot be read.
+    pub async fn panes_of_site(&self, site: &str, asked: &PaneQuery) -> Result<Listed<Pane>, ApiError> {
+        let cloud = &self.context;
+        let places = snapshots(cloud, Class::Pane, &cloud.settings.site(site).tenant, Some(site)).await?;
+        let replicas = places.replicas();
+        let windows = cloud.replicas.windows(site);
+        let question = asked.clone();
+        let shares = cloud.threads.unblock(move || fetched::shares(&replicas, &windows, &question)).await;
+        let mut shares = shares.ok_or(ApiError::Unavailable)??;
+        let mut first = asked.start.unwrap_or(Timestamp::MIN);
+        let last = asked.end.unwrap_or(Timestamp::MAX);
+        let mut take = |panes: Vec<Archived<Pane>>| {
+            for Archived { source, record, result } in panes.into_iter().filter(|of| asked.selects(&of.result)) {
+                shares.take((source.origin, source.incarnation), record, result);
+            }
+            first = first.max(shares.keep_newest(asked.limit));
+            Ok(first)
+        };
+        let read = read_archived(cloud, &places, asked.key.as_deref(), last, &mut take);
+        let mut warnings = warning_unless(cloud, Class::Pane, read).await?;
+        warnings.add(shares.warning(asked.limit));
+        Ok(Listed { items: shares.merged(asked.limit), warnings })
+    }
 
-pub(crate) async fn panes_of_site(cloud: &Arc<Context>, site: &str, asked: PaneQuery) -> Result<Json, ApiError> {
-    let places = snapshots(cloud, Class::Pane, &cloud.settings.site(site).tenant, Some(site)).await?;
-    let replicas = places.replicas();
-    let windows = cloud.replicas.windows(site);
-    let question = asked.clone();
-    let shares = cloud.threads.unblock(move || answer::shares(&replicas, &windows, &question)).await;
-    let mut shares = shares.ok_or(ApiError::Unavailable)??;
-    let mut first = asked.start.unwrap_or(Timestamp::MIN);
-    let last = asked.end.unwrap_or(Timestamp::MAX);
-    let mut take = |panes: Vec<Archived<Pane>>| {
-        for Archived { source, record, result } in panes.into_iter().filter(|of| asked.selects(&of.result)) {
-            shares.take((source.origin, source.incarnation), record, result);
-        }
-        first = first.max(shares.keep_newest(asked.limit));
-        Ok(first)
-    };
-    let read = read_archived(cloud, &places, asked.key.as_deref(), last, &mut take);
-    let mut warnings = warning_unless(cloud, Class::Pane, read).await?;
-    warnings.add(losses(cloud, Class::Pane, &places.tenant, Some(site), [first, last.saturating_add(Span(1))]));
-    Ok(answer::listed_panes(&shares, asked, warnings))
-}
-
-pub(crate) async fn alerts_of_site(cloud: &Arc<Context>, site: &str, asked: AlertQuery) -> Result<Json, ApiError> {
-    let places = snapshots(cloud, Class::Alert, &cloud.settings.site(site).tenant, Some(site)).await?;
-    let mut known = cloud.facts.read().sites.get(site).map(|known| known.alerts.clone()).unwrap_or_default();
-    let mut warnings = Warnings::default();
-    // The saved state has all that have not ended.
-    if asked.state.as_deref().is_none_or(|state| state == "resolved") {
-        let is_wanted = asked.filter();
-        let mut first = Timestamp::MIN;
+    /// The newest state of each alert, newest first.
+    ///
+    /// # Errors
+    /// When a replica cannot be read, or the archive for a list without a limit.
+    pub async fn alerts_of_site(&self, site: &str, asked: AlertChoice) -> Result<Listed<Alert>, ApiError> {
+        let cloud = &self.context;
+        let places = snapshots(cloud, Class::Alert, &cloud.settings.site(site).tenant, Some(site)).await?;
+        let mut known = cloud.facts.read().sites.get(site).map(|known| known.alerts.clone()).unwrap_or_default();
+        let mut first = asked.range.start;
         let mut take = |alerts: Vec<Archived<Alert>>| {
             let is_of_rule = |alert: &Alert| asked.rule.as_ref().is_none_or(|rule| **rule == *alert.rule);
             alerts.into_iter().map(|of| of.result).filter(is_of_rule).for_each(|alert| _ = alert.join_into(&mut known));
-            let mut times =
-                Vec::from_iter(known.values().filter(|alert| is_wanted("", alert)).map(|alert| alert.since));
-            times.sort_unstable_by_key(|time| Reverse(*time));
-            first = times.get(asked.limit.saturating_sub(1)).copied().unwrap_or(first);
-            known.retain(|_, alert| alert.since >= first);
+            if known.len() >= asked.limit {
+                let mut times = Vec::from_iter(known.values().filter(|of| asked.selects(of)).map(|alert| alert.since));
+                times.sort_unstable_by_key(|time| Reverse(*time));
+                first = times.get(asked.limit.saturating_sub(1)).copied().unwrap_or(first);
+                known.retain(|_, alert| alert.since >= first);
+            }
             Ok(first)
         };
-        warnings =
-            warning_unless(cloud, Class::Alert, read_archived(cloud, &places, None, Timestamp::MAX, &mut take)).await?;
-        warnings.add(losses(cloud, Class::Alert, &places.tenant, Some(site), [first, Timestamp::MAX]));
+        let last = asked.range.end;
+        let warnings = match asked.state.as_deref() {
+            // The saved state has all that have not ended.
+            Some(state) if state != "resolved" => Warnings::default(),
+            // A copy of a table must not replace its rows by fewer.
+            _ if asked.limit == usize::MAX => {
+                read_archived(cloud, &places, None, last, &mut take).await?;
+                Warnings::default()
+            }
+            _ => warning_unless(cloud, Class::Alert, read_archived(cloud, &places, None, last, &mut take)).await?,
+        };
+        let ends = cloud.plane.site.rows.wishes().ends(site).cloned().unwrap_or_default();
+        let alerts = cloud.threads.unblock(move || fetched::alerts(&places.replicas(), &known, &ends, &asked)).await;
+        Ok(Listed { items: alerts.ok_or(ApiError::Unavailable)??, warnings })
     }
-    let ends = cloud.plane.site.rows.wishes().ends(site).cloned().unwrap_or_default();
-    let alerts = cloud.threads.unblock(move || answer::alerts(&places.replicas(), &known, &ends, &asked)).await;
-    Ok(answer::listed_alerts(&alerts.ok_or(ApiError::Unavailable)??, warnings))
-}
-
-pub(crate) async fn alerts_within(
-    cloud: &Arc<Context>,
-    site: &str,
-    range: Range<Timestamp>,
-) -> Result<Listed<Alert>, ApiError> {
-    let places = snapshots(cloud, Class::Alert, &cloud.settings.site(site).tenant, Some(site)).await?;
-    let mut known = cloud.facts.read().sites.get(site).map(|known| known.alerts.clone()).unwrap_or_default();
-    let mut take = |alerts: Vec<Archived<Alert>>| {
-        alerts.into_iter().for_each(|of| _ = of.result.join_into(&mut known));
-        Ok(range.start)
-    };
-    read_archived(cloud, &places, None, range.end, &mut take).await?;
-    let warnings =
-        losses(cloud, Class::Alert, &places.tenant, Some(site), [range.start, range.end]).into_iter().collect();
-    let ends = cloud.plane.site.rows.wishes().ends(site).cloned().unwrap_or_default();
-    let all = AlertQuery { limit: usize::MAX, ..AlertQuery::default() };
-    let alerts = cloud.threads.unblock(move || answer::alerts(&places.replicas(), &known, &ends, &all)).await;
-    Ok(Listed { items: alerts.ok_or(ApiError::Unavailable)??, warnings })
 }
 
 pub(crate) fn warning(class: Class, message: String) -> Warning {

@@ -9,9 +9,9 @@ use std::{
 use millpond_api::alerts::Alert;
 use millpond_core::{plant::clock::Date, record::Class, time::Timestamp};
 use millpond_lake::plant::PlantTables;
-use millpond_query::{ApiError, tables::Tables, warnings::Listed};
+use millpond_query::{ApiError, tables::Tables};
 
-use crate::{Cloud, fleet, results};
+use crate::{Cloud, fleet};
 
 impl Cloud {
     /// From now on, the archive and SQL have these tables. They are made from the cloud's answers, so they start after it.
@@ -69,17 +69,5 @@ impl Cloud {
         let alerts = table.sites.get(site).into_iter().flat_map(|known| known.alerts.values());
         let ended = |alert: &millpond_core::alert::Alert| book.ends(site)?.get(&alert.id).map(|end| end.of(alert));
         alerts.map(|alert| Alert::from(ended(alert).as_ref().unwrap_or(alert))).collect()
-    }
-
-    /// All alerts of a site that began in a range, and maybe others.
-    ///
-    /// # Errors
-    /// When a replica or the archive cannot be read.
-    pub async fn alerts_within(
-        &self,
-        site: &str,
-        range: Range<Timestamp>,
-    ) -> Result<Listed<millpond_core::alert::Alert>, ApiError> {
-        results::alerts_within(&self.context, site, range).await
     }
 }

@@ -191,7 +191,7 @@ impl Draft {
         });
         let Some(metric) = setting.metric(&self.machine).filter(|_| !is_known) else { return Ok(()) };
         let now = floor.plane.env.time().latest;
-        let query = Query { device_id: device.clone(), metric: metric.to_owned(), ..Query::default() };
+        let query = Query::default().with_device(device).with_metric(metric);
         if let [last, earlier, ..] = &Readings::new(&*floor.queries, now).newest(&query).await?[..]
             && last.value == earlier.value
             && now.since(earlier.time) < GRACE

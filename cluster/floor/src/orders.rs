@@ -177,8 +177,7 @@ async fn first_unstored(floor: &Floor, device: &str, meter: &Meter) -> Result<Op
         return Ok(Some(plant.clock.time(date, 0)));
     }
     let start = now.saturating_sub(REACH);
-    let query =
-        Query { device_id: device.to_owned(), metric, start, end: now, meter: meter.part(), ..Query::default() };
+    let query = Query { meter: meter.part(), ..Query::of(device, &metric, start..now) };
     Readings::new(&*floor.queries, now).first(&query).await
 }
 

@@ -11,9 +11,7 @@ use millpond_core::{
     time::Timestamp,
     value::{Quality, Value},
 };
-use millpond_query::{
-    ApiError, Json, Query, WHOLE_EVENTS, budget::Meter, historian::time_of, json_of, series::DeviceTypes,
-};
+use millpond_query::{ApiError, Json, Query, budget::Meter, historian::time_of, json_of, series::DeviceTypes};
 use serde::Deserialize;
 
 use super::Floor;
@@ -31,9 +29,12 @@ pub async fn of(
     if let Some(problem) = spec.problems(&[], &[]).first() {
         return Err(ApiError::Invalid(problem.of_entry("computed", &computed.name)));
     }
-    let (device_id, metric, start, end) = (device.to_owned(), WHOLE_EVENTS.to_owned(), Timestamp::MIN, Timestamp::MAX);
-    let query =
-        Query { device_id, metric, start, end, newest_first: true, limit: EVENTS_MAX, meter, ..Query::default() };
+    let query = Query {
+        newest_first: true,
+        limit: EVENTS_MAX,
+        meter,
+        ..Query::of_events(device, Timestamp::MIN..Timestamp::MAX)
+    };
     let events = floor.queries.query(query).await?.points;
     let (plant, types) = (Plant::new(spec, None), DeviceTypes::new(&floor.queries.device_types()));
     let (mut computer, mut preview, device_type) =

@@ -21,7 +21,7 @@ use millpond_plant::{
     strokes::Strokes,
 };
 use millpond_query::{
-    ApiError, Query, QueryAggregate, WHOLE_EVENTS,
+    ApiError, Form, Query, QueryAggregate,
     historian::time_of,
     present::samples_after,
     read::{Context, SampleReader},
@@ -101,7 +101,7 @@ impl<'a> Readings<'a> {
         machine: &MachineSpec,
         products: &[(Timestamp, String)],
     ) -> Result<Course, ApiError> {
-        let meaning = machine.meaning_of(&query.metric);
+        let meaning = machine.meaning_of(query.metric());
         let mut course = if machine.runs_by_pieces() {
             let query = &query.clone().counting(&meaning);
             let counter = Counter::new(meaning).adjusted(&self.adjustments(query));
@@ -136,7 +136,7 @@ impl<'a> Readings<'a> {
         machine: &MachineSpec,
         mut times: Vec<Period>,
     ) -> Result<Vec<Period>, ApiError> {
-        let mut signals = Vec::from_iter(machine.pieces.iter().filter(|name| **name != query.metric).cloned());
+        let mut signals = Vec::from_iter(machine.pieces.iter().filter(|name| **name != query.metric()).cloned());
         let mut are_all_named = false;
         for at in 0..SIGNALS_MAX {
             let Some(((start, _), (_, end))) = times.first().zip(times.last()) else { break };
@@ -145,11 +145,11 @@ impl<'a> Readings<'a> {
             if at == signals.len() && !std::mem::replace(&mut are_all_named, true) {
                 let more = self.signals(&query).await?;
                 signals.extend(
-                    more.into_iter().filter(|name| *name != query.metric && Some(name) != machine.pieces.as_ref()),
+                    more.into_iter().filter(|name| *name != query.metric() && Some(name) != machine.pieces.as_ref()),
                 );
             }
             let Some(metric) = signals.get(at).cloned() else { break };
-            times = without(&times, self.heard(Query { metric, ..query }, machine).await?.into_iter());
+            times = without(&times, self.heard(query.with_metric(&metric), machine).await?.into_iter());
         }
         Ok(times)
     }
@@ -158,8 +158,13 @@ impl<'a> Readings<'a> {
     async fn signals(&self, query: &Query) -> Result<Vec<String>, ApiError> {
         let mut counts = BTreeMap::<String, usize>::new();
         for newest_first in [false, true] {
-            let metric = WHOLE_EVENTS.to_owned();
-            let events = Query { metric, newest_first, limit: EVENTS_SEEN, meter: query.meter.part(), ..query.clone() };
+            let events = Query {
+                form: Form::Events,
+                newest_first,
+                limit: EVENTS_SEEN,
+                meter: query.meter.part(),
+                ..query.clone()
+            };
             let events = unless_unknown(self.queries.query(events).await.map(|answer| answer.points))?;
             let values = events.iter().filter_map(|(_, event)| event["metrics"].as_object()).flatten();
             for (name, _) in values.filter(|(_, value)| !value.is_string()) {
@@ -175,8 +180,7 @@ impl<'a> Readings<'a> {
     async fn heard(&self, query: Query, machine: &MachineSpec) -> Result<Vec<Period>, ApiError> {
         let steps = 1 + query.end.since(query.start).0 / SIGNAL_STEP.0 / (QUERY_POINTS_MAX as i64 / 2);
         let counts = Query {
-            aggregate: Some(QueryAggregate::Count),
-            step: Some(Span(SIGNAL_STEP.0 * steps)),
+            form: Form::steps(QueryAggregate::Count, Some(Span(SIGNAL_STEP.0 * steps))),
             limit: QUERY_POINTS_MAX,
             meter: query.meter.part(),
             ..query
@@ -214,7 +218,7 @@ impl<'a> Readings<'a> {
             self.fold(query, context, |running| &mut running.state, fresh, &mut add).await?;
         course.extend_to(query.end);
         stays.finish(self.now).inspect(|stay| course.add(stay, machine));
-        self.reader.warnings.add_doubts(&query.device_id, &query.metric, &course.doubts);
+        self.reader.warnings.add_doubts(query.device(), query.metric(), &course.doubts);
         Ok(course)
     }
 
@@ -279,7 +283,7 @@ impl<'a> Readings<'a> {
     }
 
     async fn probe(&mut self, query: Query) -> Result<Vec<Sample>, ApiError> {
-        let query = Query { purpose: Some(Purpose::Stays), marks_quality: true, meter: query.meter.part(), ..query };
+        let query = Query { form: Form::Samples(Purpose::Stays), meter: query.meter.part(), ..query };
         match self.queries.query(query).await {
             Ok(answer) => {
                 self.reader.warnings.add(answer.warnings);
@@ -291,7 +295,7 @@ impl<'a> Readings<'a> {
 
     /// What corrections do to a counter, at any time.
     pub fn adjustments(&self, query: &Query) -> Adjustments {
-        self.queries.adjustments(&query.device_id, query)
+        self.queries.adjustments(query.device(), query)
     }
 
     /// Adds the steps in and around the range to a sheet. Its course is final up to `settled`.
@@ -339,7 +343,7 @@ impl<'a> Readings<'a> {
         add: &mut (dyn FnMut(&mut F, Sample) -> Result<(), ApiError> + Send),
     ) -> Result<F, ApiError> {
         let kept = self.resumed.as_mut().and_then(|(_, running)| slot(running).take());
-        let tail = self.resumed.as_ref().and_then(|(tails, _)| tails.get(&query.metric));
+        let tail = self.resumed.as_ref().and_then(|(tails, _)| tails.get(query.metric()));
         let Some(tail) = tail.filter(|tail| tail.since < query.end) else {
             let mut see = |sample: Sample| {
                 note(&mut self.watch, &sample);
@@ -373,7 +377,7 @@ impl<'a> Readings<'a> {
             add(&mut fold, sample)?;
         }
         if let Some(((_, running), digest)) = self.resumed.as_mut().zip(tail.digest_at(until)).filter(|_| is_certain) {
-            *slot(running) = Some(Kept { fold: fold.clone(), metric: query.metric.clone(), until, digest });
+            *slot(running) = Some(Kept { fold: fold.clone(), metric: query.metric().to_owned(), until, digest });
         }
         samples.try_for_each(|sample| add(&mut fold, sample))?;
         Ok(fold)

@@ -127,14 +127,7 @@ pub async fn of_range(
 fn mark_corrections(floor: &Floor, machine: &Machine<'_>, asked: &ReportQuery, range: &Range<Timestamp>) {
     let books = floor.plane.site.rows.corrections();
     for metric in machine.inputs() {
-        let query = Query {
-            device_id: machine.name.to_owned(),
-            metric: metric.to_owned(),
-            start: range.start,
-            end: range.end,
-            view: asked.view.clone(),
-            ..Query::default()
-        };
+        let query = Query { view: asked.view.clone(), ..Query::of(machine.name, metric, range.clone()) };
         corrected::select(books.own(), "", &query);
         corrected::adjustments(books.own(), "", machine.name, &query);
     }

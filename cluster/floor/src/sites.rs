@@ -43,6 +43,10 @@ struct Reporter<'a> {
     dates: RangeInclusive<Date>,
     sums: Sums<'a>,
     stops: Listing,
+    /// From the start of the first shift in the report to the end of the last one.
+    covered: Option<Range<Timestamp>>,
+    /// A border of the range lies within a shift, or after the last one that is stored.
+    is_cut: bool,
 }
 
 pub async fn report(floor: &Floor, site: &str, tenant: Option<&str>, asked: ReportQuery) -> Result<Report, ApiError> {
@@ -81,23 +85,34 @@ pub async fn report(floor: &Floor, site: &str, tenant: Option<&str>, asked: Repo
     let is_machine = !is_all && floor.plane.site.rows.ledger().stamps(site).contains_key(top);
     let sums = Sums::new(&asked, top, if top.is_empty() { "All" } else { top }, is_machine);
     let stops = Listing::new(asked.stops);
-    let mut reporter = Reporter { plane: &floor.plane, asked: &asked, range, dates, sums, stops };
+    let mut reporter =
+        Reporter { plane: &floor.plane, asked: &asked, range, dates, sums, stops, covered: None, is_cut: false };
     for name in &sites {
         reporter.add_site(name, is_all || name != site).await?;
     }
+    reporter.note_other_range();
     Ok(Report { stops: reporter.stops.finish(), ..reporter.sums.finish(reporter.range, str::to_owned) })
 }
 
 impl Reporter<'_> {
     async fn add_site(&mut self, site: &str, is_compared: bool) -> Result<(), ApiError> {
         self.sums.warnings.add(warning_of_lag(self.plane, site, self.range.end));
+        let mut stored_until = Timestamp::MIN;
         for machine in &machines_of(self.plane, site) {
             let meter = self.asked.meter.part();
             let days = days_of(self.plane, site, machine, self.dates.clone(), &meter).await?;
             let label = days.last().and_then(|stored| stored.day.label.as_ref()).unwrap_or(machine);
             let mut tally = Tally::new(machine, label, is_compared.then_some(site));
             for StoredDay { day, .. } in &days {
-                for worked in day.shifts.iter().filter(|worked| self.range.contains(&worked.start)) {
+                for worked in &day.shifts {
+                    let cuts = |border: Timestamp| worked.start < border && border < worked.end;
+                    self.is_cut |= cuts(self.range.start) || cuts(self.range.end);
+                    stored_until = stored_until.max(worked.end);
+                    if !self.range.contains(&worked.start) {
+                        continue;
+                    }
+                    let covered = self.covered.get_or_insert(worked.start..worked.end);
+                    *covered = covered.start.min(worked.start)..covered.end.max(worked.end);
                     self.sums.note(machine, day);
                     self.sums.add(&mut tally, day.date, worked, &day.standings[worked.standing], true)?;
                 }
@@ -105,7 +120,22 @@ impl Reporter<'_> {
             self.sums.end(tally)?;
             self.add_stops(site, machine, &days, &meter).await?;
         }
+        let is_recent = self.range.end >= self.plane.env.wall().saturating_sub(Span::from_secs(86_400));
+        self.is_cut |= stored_until < self.range.end && (is_recent || stored_until > Timestamp::MIN);
         Ok(())
+    }
+
+    /// Says which range the figures are of, if that is not the one that was asked for.
+    fn note_other_range(&mut self) {
+        let why = "a report of another site has the finished shifts that begin in its range";
+        let warning = match &self.covered {
+            _ if !self.is_cut => return,
+            Some(Range { start, end }) => {
+                Warning::new(String::new(), Missing::Events, format!("these figures are from {start} to {end}: {why}"))
+            }
+            None => Warning::new(String::new(), Missing::Events, format!("there are no figures: {why}")),
+        };
+        self.sums.warnings.add([warning]);
     }
 
     /// Reads the stops of a machine from the newest on, as long as the report may list them.

@@ -66,15 +66,7 @@ impl<'a> Survey<'a> {
     }
 
     pub fn query(&self, metric: &str, range: Range<Timestamp>) -> Query {
-        Query {
-            device_id: self.machine.name.to_owned(),
-            metric: metric.to_owned(),
-            start: range.start,
-            end: range.end,
-            view: self.view.unmarked(),
-            meter: self.meter.clone(),
-            ..Query::default()
-        }
+        Query { view: self.view.unmarked(), meter: self.meter.clone(), ..Query::of(self.machine.name, metric, range) }
     }
 
     /// The time of the machine's first reading in a range, and what the search may have missed.

@@ -5,23 +5,26 @@
 mod alerts;
 mod corrections;
 mod devices;
+mod gaps;
 mod hours;
 mod shifts;
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use millpond_actors::DataPlaneHandle;
-use millpond_api::{
-    alert_journal::JournalQuery, alerts::Alert, devices::DeviceApi, other_sites::OtherSiteApi, queries::QueryApi,
-};
+use millpond_api::{alert_journal::AlertJournalApi, other_sites::OtherSiteApi, queries::QueryApi};
 use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
-use millpond_core::{plant::clock::Date, time::Timestamp};
+use millpond_core::{
+    plant::clock::{Clock, Date},
+    time::Timestamp,
+};
 use millpond_macros::boxed_async;
 use millpond_query::{
-    ApiError, DEFAULT_TENANT, Json,
+    ApiError, DEFAULT_TENANT, Json, Query,
     budget::Meter,
     scope::Scope,
+    series::Selection,
     tables::{Cell, Part, PartQuery, Row, Table, Tables},
     warnings::Listed,
 };
@@ -29,10 +32,7 @@ use millpond_store::Reader;
 
 /// What the tables read through the node, which knows where the data is.
 #[boxed_async]
-pub trait TableSource: QueryApi + DeviceApi {
-    /// The alerts of the node's own site.
-    async fn own_alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError>;
-
+pub trait TableSource: QueryApi + AlertJournalApi {
     /// The replicas that have alerts of the node's peers from `start` on.
     async fn replicas_of_alerts(&self, start: Timestamp) -> Result<Listed<Reader>, ApiError>;
 }
@@ -65,6 +65,7 @@ impl Tables for PlantTables {
                 Table::Devices => devices::parts(&site, &asked).await?,
                 Table::Corrections => corrections::parts(&site),
                 Table::Hours => hours::parts(&site, &asked).await?,
+                Table::Gaps => gaps::parts(&site, &asked).await?,
             };
             all.items.extend(parts.noting(&mut all.warnings));
         }
@@ -80,6 +81,7 @@ impl Tables for PlantTables {
             Table::Devices => devices::rows(&site, &meter).await,
             Table::Corrections => Ok(corrections::rows(&site)),
             Table::Hours => hours::rows(&site, part.date, &meter).await,
+            Table::Gaps => gaps::rows(&site).await,
         }
     }
 }
@@ -115,6 +117,17 @@ impl Site<'_> {
     /// The cloud, if it has this site's records in its archive.
     fn cloud(&self) -> Option<&Cloud> {
         self.node.cloud.as_ref().filter(|_| !self.stored_as.is_empty())
+    }
+
+    /// The clocks of the site's plant.
+    fn clock(&self) -> Clock {
+        self.node.source.clocks(&self.scope).into_iter().next().unwrap_or_default()
+    }
+
+    /// A query of this site for some devices in a range.
+    fn query(&self, devices: Vec<String>, Range { start, end }: Range<Timestamp>, meter: &Meter) -> Query {
+        let query = Query { scope: self.scope.clone(), start, end, meter: meter.part(), ..Query::default() };
+        query.with_devices(Selection::each_of(devices), Vec::new())
     }
 
     fn part(&self, period: String, date: Date, version: u64) -> Part {

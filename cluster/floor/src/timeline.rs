@@ -18,7 +18,7 @@ pub async fn of(floor: &Floor, mut query: Query) -> Result<Timeline, ApiError> {
     let now = floor.plane.env.wall();
     query.end = query.end.min(now).max(query.start);
     let plant = floor.model();
-    let machine = plant.machine(&query.device_id).filter(|machine| machine.course_metric() == Some(&query.metric));
+    let machine = plant.machine(query.device()).filter(|machine| machine.course_metric() == Some(query.metric()));
     let mut readings = Readings::new(&*floor.queries, now);
     let course = match machine {
         Some(machine) => {
@@ -26,13 +26,14 @@ pub async fn of(floor: &Floor, mut query: Query) -> Result<Timeline, ApiError> {
             if machine.runs_by_pieces() {
                 let entries = entries::read(floor, &machine.name, query.start, query.end).await?;
                 if let Some(metric) = machine.product.clone() {
-                    products = readings.setting(&Query { metric, ..query.clone() }, Setting::Product, &entries).await?;
+                    products =
+                        readings.setting(&query.clone().with_metric(&metric), Setting::Product, &entries).await?;
                 }
                 products = Schedule::new(&entries, [products, Vec::new(), Vec::new()]).products;
             }
             readings.course_of(&query, machine, &products).await?
         }
-        None => readings.course(&query, plant.meaning(&query.device_id, &query.metric), None).await?,
+        None => readings.course(&query, plant.meaning(query.device(), query.metric()), None).await?,
     };
     let stays = &course.stays;
     let mut lengths = BTreeMap::<&str, i64>::new();

@@ -9,6 +9,7 @@
     reason = "it measures and prints"
 )]
 
+use millpond_query::{DeviceChoice, Form};
 use std::{path::Path, sync::Arc, time::Instant};
 
 use millpond_core::{
@@ -164,8 +165,8 @@ async fn fleet(folder: &Path, days: i64, devices: usize) {
 
 async fn queries(store: &Arc<dyn ObjectStore>, days: i64, devices: usize) {
     let series = |device: usize, from: i64, to: i64| Query {
-        device_id: format!("press-{:03}", device % devices),
-        metric: METRICS[device % METRICS.len()].0.into(),
+        devices: DeviceChoice::One(format!("press-{:03}", device % devices)),
+        metrics: vec![METRICS[device % METRICS.len()].0.into()],
         start: Timestamp::from_millis(START_MS + from * 1000),
         end: Timestamp::from_millis(START_MS + to * 1000),
         limit: 1_000_000,
@@ -190,7 +191,10 @@ async fn queries(store: &Arc<dyn ObjectStore>, days: i64, devices: usize) {
                 }
                 let from = (turn as i64 * 7919) % (whole - span + 1).max(1);
                 let (aggregate, step) = (step.and(Some(QueryAggregate::Mean)), step.map(Span::from_secs));
-                let query = Query { aggregate, step, ..series(turn, from, from + span) };
+                let query = Query {
+                    form: aggregate.map_or(Form::Points, |aggregate| Form::steps(aggregate, step)),
+                    ..series(turn, from, from + span)
+                };
                 let began = Instant::now();
                 let parts = lake.search(&lake.newest(), "acme", None, &query).await.expect("it is read");
                 found = parts.into_values().map(|part| millpond_query::answer(&query, part).points.len()).sum();

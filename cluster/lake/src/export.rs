@@ -22,15 +22,18 @@ use crate::avro;
 const PARQUET: &str = "message point {
     optional binary device (STRING); optional binary metric (STRING); optional int64 time (TIMESTAMP(MICROS, true));
     optional double value; optional binary text (STRING); optional binary quality (STRING);
+    optional binary unit (STRING); optional binary site (STRING);
 }";
 const AVRO: &str = r#"{"type":"record","name":"Point","namespace":"millpond.v1","fields":[
     {"name":"device","type":"string"},{"name":"metric","type":"string"},
     {"name":"time","type":{"type":"long","logicalType":"timestamp-micros"}},
     {"name":"value","type":["null","double"]},{"name":"text","type":["null","string"]},
-    {"name":"quality","type":["null","string"],"default":null}]}"#;
+    {"name":"quality","type":["null","string"],"default":null},
+    {"name":"unit","type":["null","string"],"default":null},{"name":"site","type":["null","string"],"default":null}]}"#;
 
 type Out = Box<dyn Write + Send>;
 
+#[derive(Clone)]
 pub struct Point {
     pub device: Arc<str>,
     pub metric: Arc<str>,
@@ -39,12 +42,30 @@ pub struct Point {
     pub text: Option<String>,
     /// Unless it is good.
     pub quality: Option<&'static str>,
+    pub unit: Option<Arc<str>>,
+    pub site: Option<Arc<str>>,
 }
 
 /// All functions fail when the output cannot be written.
 pub enum Export {
     Parquet(Box<SerializedFileWriter<Out>>),
     Avro(Out),
+}
+
+impl Point {
+    /// A row without a time and a value.
+    pub fn of_series(device: &str, metric: &str) -> Point {
+        Point {
+            device: device.into(),
+            metric: metric.into(),
+            time_us: 0,
+            value: None,
+            text: None,
+            quality: None,
+            unit: None,
+            site: None,
+        }
+    }
 }
 
 impl Export {
@@ -72,20 +93,22 @@ impl Export {
                 column::<DoubleType>(&mut group, points, |point| point.value)?;
                 column::<ByteArrayType>(&mut group, points, |point| point.text.as_deref().map(ByteArray::from))?;
                 column::<ByteArrayType>(&mut group, points, |point| point.quality.map(ByteArray::from))?;
+                column::<ByteArrayType>(&mut group, points, |point| point.unit.as_deref().map(ByteArray::from))?;
+                column::<ByteArrayType>(&mut group, points, |point| point.site.as_deref().map(ByteArray::from))?;
                 Ok(group.close().map(drop)?)
             }
             Export::Avro(out) => {
                 let (records, mut block) = (&mut Vec::new(), Vec::new());
-                for Point { device, metric, time_us, value, text, quality } in points {
+                for Point { device, metric, time_us, value, text, quality, unit, site } in points {
                     avro::bytes(&**device, records);
                     avro::bytes(&**metric, records);
                     avro::long(*time_us, records);
                     avro::long(value.is_some().into(), records);
                     records.extend(value.iter().flat_map(|value| value.to_le_bytes()));
-                    avro::long(text.is_some().into(), records);
-                    text.iter().for_each(|text| avro::bytes(text, records));
-                    avro::long(quality.is_some().into(), records);
-                    quality.iter().for_each(|quality| avro::bytes(quality, records));
+                    for text in [text.as_deref(), *quality, unit.as_deref(), site.as_deref()] {
+                        avro::long(text.is_some().into(), records);
+                        text.iter().for_each(|text| avro::bytes(text, records));
+                    }
                 }
                 avro::block(points.len(), records, &mut block);
                 out.write_all(&block)
@@ -124,6 +147,8 @@ pub fn read(file: bytes::Bytes) -> io::Result<Vec<Point>> {
             value: if let Some(Field::Double(value)) = cell("value") { Some(*value) } else { None },
             text: text("text").map(str::to_owned),
             quality: ["uncertain", "bad"].into_iter().find(|name| text("quality") == Some(name)),
+            unit: text("unit").map(Into::into),
+            site: text("site").map(Into::into),
         });
     }
     Ok(points)

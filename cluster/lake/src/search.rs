@@ -14,7 +14,7 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::Range, sync::Arc, task::Poll
 
 use futures_util::future::try_join_all;
 use millpond_core::ranges::RangeSet;
-use millpond_query::{ApiError, Collector, NEWEST_VALUES, PartialResult, Query, WHOLE_EVENTS};
+use millpond_query::{ApiError, Collector, Form, PartialResult, Query};
 
 use self::fetch::Group;
 use crate::{
@@ -181,19 +181,36 @@ impl Search<'_> {
         let is_needed = |metric| self.needs_metric(metric, file.max_time.0);
         self.reaches((file.min_time.0, file.max_time.0))
             && (self.is_of_events() || at_places(&file.metrics, metrics).any(is_needed))
+            && (self.query.form != Form::Newest || !self.query.is_scan() || self.has_newer(file))
     }
 
     fn is_of_events(&self) -> bool {
-        self.query.metric == WHOLE_EVENTS
+        self.query.form == Form::Events
     }
 
     /// Whether values of a metric up to the time `last` can change the result.
     fn needs_metric(&self, metric: &MetricOf, last: i64) -> bool {
-        match self.query.metric.as_str() {
-            WHOLE_EVENTS => true,
-            NEWEST_VALUES => self.collectors.iter().all(|found| found.newest_time(&metric.name) <= Some(last)),
-            wanted => metric.name == wanted,
+        match (&self.query.form, self.devices()) {
+            (Form::Newest, Some(devices)) => devices.iter().any(|device| self.may_be_newest(device, metric, last)),
+            _ => self.query.is_of_all_metrics() || self.query.metrics.contains(&metric.name),
         }
+    }
+
+    fn may_be_newest(&self, device: &str, metric: &MetricOf, last: i64) -> bool {
+        self.collectors.iter().all(|found| found.may_be_newest(device, &metric.name, last))
+    }
+
+    /// Whether a file can have a newer value of one of its own series.
+    fn has_newer(&self, file: &File) -> bool {
+        let Some(names) = file.devices.as_ref().filter(|_| !file.kinds.is_empty()) else { return true };
+        let names = Vec::from_iter(names.iter());
+        file.kinds.iter().any(|kind| {
+            let has_newer = |device: &str| {
+                at_places(&file.metrics, &kind.metrics)
+                    .any(|metric| self.may_be_newest(device, metric, file.max_time.0))
+            };
+            at_places(&names, &kind.devices).any(|device| self.wants(device) && has_newer(device))
+        })
     }
 
     fn reaches(&self, (first, last): (i64, i64)) -> bool {
@@ -218,7 +235,7 @@ impl Search<'_> {
     }
 
     fn is_reversed(&self) -> bool {
-        self.query.aggregate.is_none() && (self.query.newest_first || self.query.metric == NEWEST_VALUES)
+        self.query.aggregation().is_none() && (self.query.newest_first || self.query.form == Form::Newest)
     }
 
     /// Puts parts that are in order of time into the order in which they are read.

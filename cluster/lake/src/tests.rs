@@ -216,8 +216,7 @@ pub async fn files_by_day(lake: &Lake) -> BTreeMap<i32, usize> {
 
 /// All temperatures of `press-1`.
 pub fn temperatures() -> Query {
-    let (device_id, metric) = ("press-1".into(), "temperature".into());
-    Query { device_id, metric, start: Timestamp(0), end: Timestamp::MAX, limit: 1_000_000, ..Query::default() }
+    Query { limit: 1_000_000, ..Query::of("press-1", "temperature", Timestamp(0)..Timestamp::MAX) }
 }
 
 pub async fn find(lake: &Lake, site: Option<&str>, query: &Query) -> Result<PartialResult, ApiError> {

@@ -77,7 +77,7 @@ impl CorrectionApi for Corrector {
 
     async fn rename(&self, device: &str, Rename { to, reason }: Rename, by: &str) -> Result<Correction, ApiError> {
         // The clock of the device may be ahead.
-        let last_ms = self.own_device(device).await?.0.get("last_time").and_then(serde_json::Value::as_i64);
+        let last_ms = self.own_device(device).await?.last_time.flatten();
         let last = last_ms.map_or(Timestamp::MIN, Timestamp::from_millis).max(self.node.plane.env.wall());
         let made = self.place(Draft {
             id: None,
@@ -193,7 +193,7 @@ impl Corrector {
 
     async fn own_device(&self, device: &str) -> Result<Device, ApiError> {
         let known = self.node.device(device).await?;
-        match known.0.get("sites") {
+        match known.sites.as_ref().map(|sites| serde_json::json!(sites)) {
             None => Ok(known),
             Some(sites) => {
                 Err(ApiError::Invalid(format!("correct {device} at its site, one of {sites}; the cloud then follows")))

@@ -17,11 +17,12 @@ use millpond_cluster::identity::files::INVENTORY;
 use millpond_core::{
     disk::{BlockDevice, DiskSpace},
     losses::LossKind,
+    notice::{Notice, OF_EVENTS, Topic},
     record::Class,
     time::{Span, Timestamp},
 };
 use millpond_env::{Disk, Medium};
-use millpond_query::warnings::{Missing, Warning};
+
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -203,32 +204,25 @@ impl Inventory {
         self.state.lock().notices.insert(path, notice);
     }
 
-    /// For health.
-    pub fn problems(&self) -> Vec<String> {
+    /// Those about files for health, and those about lost events for answers.
+    pub fn notices(&self, node: &str) -> Vec<Notice> {
         let state = self.state.lock();
-        let notices = state.notices.iter().map(|(path, notice)| (path, notice.as_str()));
-        let all = notices.chain(state.missing.iter().map(|path| (path, "is missing")));
-        all.take(NAMED_MAX).map(|(path, notice)| format!("the file {path} {notice} ({CODE})")).collect()
-    }
-
-    /// For a response about the time from `start` to `end`.
-    pub fn warnings(&self, node: &str, missing: Missing, start: Timestamp, end: Timestamp) -> Vec<Warning> {
-        let warning = |&Loss { after, before }: &Loss| {
+        let files = state.notices.iter().map(|(path, notice)| (path, notice.as_str()));
+        let files = files.chain(state.missing.iter().map(|path| (path, "is missing"))).take(NAMED_MAX);
+        let of_file = |(path, notice)| Topic::Unreadable.notice(format!("the file {path} {notice} ({CODE})"));
+        let mut notices = Vec::from_iter(files.map(of_file));
+        for &Loss { after, before } in &state.losses {
             let [from, to] = [after, before].map(Timestamp::from_millis);
-            let message =
-                format!("events of {node} from {from} to {to} may be missing: its commit log was lost ({CODE})");
-            let warning =
-                Warning { after: Some(after), before: Some(before), ..Warning::new(node.to_owned(), missing, message) };
-            (start <= to && from <= end).then_some(warning)
-        };
-        let of_damage = |before: Timestamp| {
-            let message =
+            let text = format!("events of {node} from {from} to {to} may be missing: its commit log was lost ({CODE})");
+            notices.push(Notice::affecting(&OF_EVENTS, node, text).between(from, to));
+        }
+        if let Some(before) = state.damaged_before {
+            let text =
                 format!("events of {node} from before {before} may be missing: its journal was damaged (MP0402)");
-            Warning { before: Some(before.as_millis()), ..Warning::new(node.to_owned(), missing, message) }
-        };
-        let state = self.state.lock();
-        let damaged_before = state.damaged_before.filter(|before| start <= *before);
-        state.losses.iter().filter_map(warning).chain(damaged_before.map(of_damage)).collect()
+            notices
+                .push(Notice::affecting(&OF_EVENTS, node, text).accepted_before(Some(before.as_millis()), Span::ZERO));
+        }
+        notices
     }
 
     fn note(&self, path: &str) {

@@ -25,7 +25,7 @@ mod setup;
 mod standing;
 mod status;
 pub mod testing;
-mod undecodable;
+
 mod unheard;
 mod upgrade;
 
@@ -447,18 +447,15 @@ impl Parts {
 
         configuration.models.lock().clone_from(&config.models);
 
-        let undecodable = undecodable::Undecodable { plane: plane.clone(), other_sites: replicas.clone() };
-        let backups = Backups::open(plane, config.backup.clone(), Some(replicas)).await?;
+        let backups = Backups::open(plane, config.backup.clone(), Some(replicas.clone())).await?;
         let own = Arc::new(plane.clone());
         let combined = Arc::new(Combined {
             plane: plane.clone(),
             site: site.clone(),
             configuration: configuration.clone(),
             cloud: cloud.clone(),
-            undecodable: undecodable.clone(),
-            inventory: self.inventory.clone(),
         });
-        site.serve(services::handlers().with(combined.clone()));
+        site.serve(services::handlers().and(services::handlers_of_keeper()).with(combined.clone()));
         site.serve(configuration::handlers().with(configuration.clone()));
         let tables: Arc<dyn Tables> = Arc::new(PlantTables {
             plane: plane.clone(),
@@ -485,7 +482,7 @@ impl Parts {
         let following = tasks.clone().run_until_cancelled_owned(erasing.clone().follow());
         env.spawn(async { _ = following.await });
         let sinks = Arc::new(millpond_connectors::sinks::Board::default());
-        let status = Arc::new(Status {
+        let registered = status::Parts {
             plane: plane.clone(),
             cloud: self.cloud.clone(),
             intake: intake.clone(),
@@ -494,12 +491,18 @@ impl Parts {
             unheard,
             erasing: erasing.clone(),
             upgrades: upgrades.clone(),
-            undecodable,
+            other_sites: replicas,
             inventory: self.inventory.clone(),
             trail,
             configuration: configuration.clone(),
             renewal,
             sinks: sinks.clone(),
+        };
+        let status = Arc::new(Status {
+            plane: plane.clone(),
+            upgrades: upgrades.clone(),
+            configuration: configuration.clone(),
+            _registrations: registered.register(),
             examination,
         });
         let sources = Arc::new(millpond_connectors::sources::Board::default());

@@ -3,6 +3,7 @@
 mod new_type;
 mod table;
 
+use millpond_query::scope::Catalogue;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,10 +11,8 @@ use millpond_api::{
     audit::Author,
     calls::{Call, Handlers},
     configuration::{Applied, Changes, ConfigurationApi},
-    devices::DeviceApi,
     machines::{Described, Import, MachineApi, NewType, Trial, Trials},
     peers::PeerApi,
-    queries::QueryApi,
 };
 use millpond_core::description::Description;
 use millpond_macros::boxed_async;

@@ -1,7 +1,10 @@
-//! The services that combine parts of a node: its data plane, its site and, on a cloud node, the sites that deliver.
+//! The services that combine parts of a node: its data plane, its site and, on a cloud node, the sites that deliver. Each reads
+//! by one [plan].
 
 mod alert_journal;
+mod catalogue;
 mod devices;
+mod plan;
 mod preview;
 mod queries;
 #[cfg(test)]
@@ -13,7 +16,6 @@ use std::sync::Arc;
 use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     calls::{Call, Handlers},
-    other_sites::OtherSiteApi,
     peers::PeerApi,
     rules::Preview,
 };
@@ -21,7 +23,7 @@ use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
 use millpond_core::time::Span;
 use millpond_mesh::replication::JournalId;
-use millpond_query::{ApiError, DEFAULT_TENANT, scope::Scope};
+use millpond_query::DEFAULT_TENANT;
 
 use crate::configuration::Configuration;
 
@@ -30,16 +32,6 @@ pub struct Combined {
     pub site: Arc<MeshApi>,
     pub configuration: Arc<Configuration>,
     pub cloud: Option<Cloud>,
-    pub undecodable: crate::undecodable::Undecodable,
-    pub inventory: Option<Arc<crate::inventory::Inventory>>,
-}
-
-struct Stores<'a> {
-    /// The node's own site. It belongs to the default tenant.
-    has_own: bool,
-    cloud: Option<&'a Cloud>,
-    /// A site whose records some node of this one may have.
-    other: Option<&'a str>,
 }
 
 const SERVICES: &str = "question/services";
@@ -55,25 +47,16 @@ pub fn handlers() -> Handlers<Arc<Combined>> {
         .on(RELEASE, async |node, _, device| node.plane.quarantine_here(&device, false).await)
 }
 
+/// The calls of peers about the records of other sites.
+pub fn handlers_of_keeper() -> Handlers<Arc<Combined>> {
+    plan::handlers::<queries::Readings>()
+        .and(plan::handlers::<windows::Panes>())
+        .and(plan::handlers::<alert_journal::Alerts>())
+        .and(plan::handlers::<catalogue::Names>())
+        .and(plan::handlers::<catalogue::Metrics>())
+}
+
 impl Combined {
-    /// The mesh, unless the node is alone. Then its own journal has everything.
-    pub fn with_peers(&self) -> Option<&MeshApi> {
-        (!self.plane.progress.is_alone()).then_some(&self.site)
-    }
-
-    /// Where the data of a scope is.
-    fn stores<'a>(&'a self, scope: &'a Scope) -> Result<Stores<'a>, ApiError> {
-        let has_own = !is_of_another(scope.tenant.as_deref());
-        Ok(match (scope.site.as_deref(), &self.cloud) {
-            (None, cloud) => Stores { has_own, cloud: cloud.as_ref(), other: None },
-            (Some(site), _) if self.site.is_own_site(site) => Stores { has_own, cloud: None, other: None },
-            (Some(site), Some(cloud)) if cloud.knows(site)? => {
-                Stores { has_own: false, cloud: Some(cloud), other: None }
-            }
-            (other, _) => Stores { has_own: false, cloud: None, other },
-        })
-    }
-
     fn peers(&self) -> &(dyn PeerApi + 'static) {
         &*self.site
     }

@@ -2,32 +2,35 @@
 
 mod alerts;
 mod losses;
+mod parts;
+mod undecodable;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use millpond_actors::{DataPlaneHandle, audit::Trail, panes::skipped};
+use millpond_actors::{DataPlaneHandle, notices::Registration};
 use millpond_api::{
     actors::ActorState,
     calls::{Call, CallError, Handlers},
     fleet::{DIAGNOSTICS_BYTES_MAX, Diagnosis, NewDiagnostics},
     members::MemberApi,
-    overview::{Activity, Health, NodeHealth, StatusApi, Topic},
+    overview::{Activity, Health, NodeHealth, StatusApi},
     peers::PeerApi,
 };
 use millpond_cluster::identity::read_origin;
-use millpond_core::time::{Span, Timestamp};
+use millpond_core::{notice::Code, time::Span};
 use millpond_macros::boxed_async;
 use millpond_query::{
     ApiError,
     warnings::{Missing, Warning, Warnings},
 };
 
-use crate::{backup::Backups, configuration::Configuration, inventory::Inventory, listeners::Renewal};
+pub use self::parts::Parts;
+use crate::configuration::Configuration;
 
 const STATUS: &str = "status";
 /// The report of a site is small.
-const CAUTIONS_REPORTED: usize = 6;
+const NOTICES_REPORTED: usize = 12;
 const DIAGNOSING_MAX: Span = Span::from_secs(120);
 
 pub(crate) const HEALTH: Call<(), NodeHealth> = Call::json(STATUS).variant("health");
@@ -67,19 +70,10 @@ pub struct Examination {
 
 pub struct Status {
     pub plane: DataPlaneHandle,
-    pub cloud: Option<millpond_cloud::Cloud>,
-    pub intake: millpond_cluster::intake::Intake,
-    pub backups: Arc<Backups>,
-    pub trail: Trail,
-    pub floor: Arc<millpond_floor::Floor>,
-    pub unheard: Arc<crate::unheard::Unheard>,
-    pub erasing: Arc<crate::corrections::Erasing>,
-    pub undecodable: crate::undecodable::Undecodable,
-    pub inventory: Option<Arc<Inventory>>,
     pub upgrades: Arc<crate::upgrade::Upgrades>,
     pub configuration: Arc<Configuration>,
-    pub renewal: Arc<Renewal>,
-    pub sinks: Arc<millpond_connectors::sinks::Board>,
+    /// The node's parts are in its register of notices as long as this lives.
+    pub _registrations: Vec<Registration>,
     pub examination: Option<Examination>,
 }
 
@@ -88,16 +82,12 @@ impl Status {
         &*self.configuration.mesh
     }
 
-    async fn warnings_for_cloud(&self, name: &str) -> Result<Warnings, ApiError> {
-        let mut warnings = self.configuration.mesh.warnings_of_recoveries().await?;
-        let cautions =
-            Warning::of_cautions(name, &self.plane.env.cautions(), Missing::Events, [Timestamp::MIN, Timestamp::MAX]);
-        warnings.add(cautions.into_iter().take(CAUTIONS_REPORTED));
-        // The cloud may have events that this node has lost, but gets their panes from here.
-        let of_files = |files: &Arc<Inventory>| files.warnings(name, Missing::Panes, Timestamp::MIN, Timestamp::MAX);
-        warnings.add(self.inventory.iter().flat_map(of_files));
-        warnings.add(skipped::without_names(&self.plane.read(skipped::read).await?, name));
-        Ok(warnings)
+    /// A report has the notices as warnings, each of the first kind of answers that it affects.
+    async fn warnings_for_cloud(&self) -> Result<Warnings, ApiError> {
+        let mut notices = self.configuration.mesh.notices_for_receivers(false).await?;
+        notices.sort_by_key(|notice| notice.code == Code::Misdated);
+        let warnings = notices.iter().filter_map(|notice| Some(Warning::of_notice(notice, *notice.affects.first()?)));
+        Ok(warnings.take(NOTICES_REPORTED).collect())
     }
 
     fn examination(&self) -> Result<&Examination, ApiError> {
@@ -127,38 +117,12 @@ impl Status {
 #[boxed_async]
 impl StatusApi for Status {
     async fn health(&self) -> Health {
-        let health = Health { upgrade: self.upgrades.notice(), ..self.plane.health().await };
-        let entries = self.configuration.problems.lock().clone().into_iter();
-        let entries = entries.map(|problem| format!("an entry of the configuration is not in effect: {problem}"));
-        let losses = losses::reasons(&self.plane.env.losses.lock());
-        health
-            .degraded_by(Topic::Archive, self.cloud.iter().flat_map(millpond_cloud::Cloud::problems))
-            .degraded_by(Topic::Site, if self.cloud.is_some() { Vec::new() } else { self.intake.problems() })
-            .degraded_by(Topic::Configuration, self.configuration.formats.outages())
-            .degraded_by(Topic::Backup, self.backups.problem())
-            .degraded_by(Topic::Audit, self.trail.problem())
-            .degraded_by(Topic::Configuration, entries)
-            .degraded_by(Topic::Site, self.upgrades.problems())
-            .degraded_by(Topic::Site, self.configuration.address.problems())
-            .degraded_by(Topic::Configuration, self.configuration.opcua.problem())
-            .degraded_by(Topic::Configuration, self.configuration.auth.warnings())
-            .degraded_by(Topic::Certificate, self.renewal.problems())
-            .degraded_by(Topic::Loss, losses)
-            .degraded_by(Topic::Queue, self.configuration.broker.problems())
-            .degraded_by(Topic::Queue, self.lagging_sinks())
-            .degraded_by(Topic::Plant, self.floor.problems())
-            .degraded_by(Topic::Uplink, self.plane.site.rows.refusals())
-            .degraded_by(Topic::Configuration, self.unheard.problems.lock().clone())
-            .degraded_by(Topic::Unreadable, self.undecodable.problems())
-            .degraded_by(Topic::Unreadable, self.plane.sealing.problem())
-            .degraded_by(Topic::Unreadable, self.erasing.problems())
-            .degraded_by(Topic::Unreadable, self.inventory.iter().flat_map(|files| files.problems()))
-            .degraded_by(Topic::Unreadable, self.configuration.auth.damage().map(str::to_owned))
+        Health { upgrade: self.upgrades.notice(), ..self.plane.health().await }
     }
 
     async fn health_for_cloud(&self) -> NodeHealth {
         let name = self.plane.name();
-        let warnings = self.warnings_for_cloud(&name).await.unwrap_or_else(|error| {
+        let warnings = self.warnings_for_cloud().await.unwrap_or_else(|error| {
             let message = format!("results of {name} could not be checked: {error}");
             Warnings::from_iter([Warning::new(name, Missing::Panes, message)])
         });

@@ -15,9 +15,9 @@ use millpond_core::{
     plant::Plant,
     problem::did_you_mean,
     rule::{Condition, RuleSpec},
-    time::{Mono, Span, Timestamp},
+    time::{Mono, Span},
 };
-use millpond_query::{ApiError, NEWEST_VALUES, Query};
+use millpond_query::{ApiError, Query};
 use parking_lot::Mutex;
 
 use crate::configuration::Configuration;
@@ -192,14 +192,7 @@ impl Unheard {
             let (units, warnings) = self.queries.metric_units(&Default::default()).await?;
             return Ok(warnings.is_empty().then(|| units.into_keys().collect()));
         };
-        let query = Query {
-            device_id: device.to_owned(),
-            metric: NEWEST_VALUES.to_owned(),
-            start: Timestamp::MIN,
-            end: Timestamp::MAX,
-            limit: usize::from(u16::MAX),
-            ..Query::default()
-        };
+        let query = Query { limit: usize::from(u16::MAX), ..Query::of_newest(device) };
         let newest = self.queries.query(query).await?;
         let names = newest
             .points

@@ -18,6 +18,8 @@ pub struct Board {
     rows: BTreeMap<Place, Row>,
     /// The journals for whose numbers a peer or the archive has other records.
     pub(super) conflicts: BTreeSet<Place>,
+    /// In a cloud, the journals of which records are missing.
+    pub(super) shortfalls: BTreeMap<Place, super::shortfall::Shortfall>,
     /// The sites that work below the lowest format level.
     pub(super) too_old: BTreeSet<String>,
     /// Each row under the number of its last change.

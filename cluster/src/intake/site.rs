@@ -150,6 +150,7 @@ struct Entry {
     last_loss: Option<u64>,
     /// A node of version 0.5 trusts its acknowledgements until it reconnects, so the next delivery after a loss is refused.
     must_reconnect: bool,
+    shortfall: super::shortfall::Shortfall,
     open: Option<replicas::Open>,
     usage: Usage,
     intake: Intake<Sender>,
@@ -415,7 +416,8 @@ impl State {
 
     /// Shows sinks and peers what is on disk.
     fn post(&mut self, journal_id: JournalId) {
-        let Some(Entry { open: Some(open), intake, usage, theirs, .. }) = self.journals.get_mut(&journal_id) else {
+        let Some(Entry { open: Some(open), intake, usage, theirs, shortfall, .. }) = self.journals.get_mut(&journal_id)
+        else {
             return;
         };
         if let Some(theirs) = theirs {
@@ -426,7 +428,18 @@ impl State {
         holding.timeline =
             open.reader.timeline().map(|timeline| Told::new(&Timeline { ends, ..timeline }, Extent::Recent));
         let ready = [intake.account().applied, intake.forwardable()];
-        self.shared.board.lock().put((self.site.clone(), journal_id), open.reader.clone(), holding, ready);
+        let place = (self.site.clone(), journal_id);
+        // Only a cloud is told of every number.
+        if self.shared.replicas.is_of_cloud() {
+            shortfall.follow(self.shared.env.now(), intake, stored(usage));
+        }
+        let mut board = self.shared.board.lock();
+        if shortfall.is_empty() {
+            board.shortfalls.remove(&place);
+        } else {
+            board.shortfalls.insert(place.clone(), shortfall.clone());
+        }
+        board.put(place, open.reader.clone(), holding, ready);
     }
 
     /// Commits the waiting deliveries, unless a commit for this journal is running.
@@ -668,6 +681,7 @@ impl Entry {
             wanted: Default::default(),
             last_loss: None,
             must_reconnect: false,
+            shortfall: Default::default(),
             open: None,
             usage: Usage::default(),
             intake: Intake::new(journal_id, now),

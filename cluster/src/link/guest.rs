@@ -1,12 +1,14 @@
 //! Delivers to a node of another site that has [invited](millpond_link::sites::invitation) this one.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{convert::Infallible, sync::Arc};
 
 use bytes::Bytes;
 use millpond_actors::supervision::{Branch, Work};
 use millpond_core::{
-    caution::Cautions,
+    alert::Details,
     ids::{Origin, Seq},
+    notice::{Notice, cautions::Cautions},
+    record::{Class, Track},
     time::{Mono, Span},
     window::WindowSpec,
 };
@@ -40,7 +42,7 @@ const CURRENT_FOR: Span = Span::from_secs(10);
 /// How often a report has the state of the whole site.
 const SITE_EVERY: Span = Span::from_secs(5);
 /// A peer that does not respond must not hold up another site.
-const CAUTIONS_WITHIN: Span = Span::from_millis(500);
+const NOTICES_WITHIN: Span = Span::from_millis(500);
 
 struct Guest {
     line: Line,
@@ -54,6 +56,7 @@ struct Reporter {
     catch_up: CatchUp,
     windows: Option<Vec<WindowSpec>>,
     nodes: Option<CloudNodes>,
+    alerts: Option<Details>,
     site_due: Mono,
 }
 
@@ -149,11 +152,15 @@ impl Reporter {
             let known = offered.entry(part.journal_id).or_default();
             known.iter_mut().zip(&offer.ranges).for_each(|(known, more)| known.merge(more));
         }
+        let firsts =
+            offered.iter().filter_map(|(journal_id, of)| Some((*journal_id, of[Track::Raw as usize].first()?)));
+        let kept_from = firsts.filter(|(_, first)| *first > 1).collect();
         let lag = self.catch_up.look(now, sites.own.journal_id.origin, offered, ledger);
         let written = placed.iter().filter(|placed| !placed.offer.is_branch() && placed.part.last == Seq::END);
         Standing {
             caught_up_ms: self.catch_up.age(now).and_then(|age| u32::try_from(age.as_millis()).ok()),
             lag,
+            kept_from,
             live: written.map(|placed| placed.part.journal_id).collect(),
             ..Standing::default()
         }
@@ -166,7 +173,12 @@ impl Reporter {
             self.site_due = sites.env.now().after(SITE_EVERY);
             let nodes = sites.ask_mesh(|mesh, reply| drop(reply.send(mesh.addresses_of_members()))).await;
             report.nodes = news(&mut self.nodes, nodes);
-            report.cautions = cautions(sites).await;
+            report.notices = notices(sites).await;
+            report.cautions = report.notices.as_deref().map(Cautions::by_node);
+            if trusted.terms.has(Class::Alert) && trusted.terms.has_texts() {
+                let details = sites.env.timeout(NOTICES_WITHIN, sites.own.node.alert_details()).await;
+                report.alerts = news(&mut self.alerts, details.ok().and_then(Result::ok));
+            }
             report.revoked = sites.revoked();
         }
         report
@@ -179,7 +191,7 @@ fn news<T: Clone + PartialEq>(told: &mut Option<T>, present: Option<T>) -> Optio
     Some(told.insert(news).clone())
 }
 
-async fn cautions(sites: &Inner) -> Option<BTreeMap<String, Cautions>> {
+async fn notices(sites: &Inner) -> Option<Vec<Notice>> {
     let api = sites.ask_mesh(|mesh, reply| _ = reply.send(mesh.api())).await?;
-    sites.env.timeout(CAUTIONS_WITHIN, api.cautions_of_site()).await.ok()?.ok()
+    sites.env.timeout(NOTICES_WITHIN, api.notices_for_receivers(true)).await.ok()?.ok()
 }

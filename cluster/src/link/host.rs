@@ -203,7 +203,7 @@ impl Host {
         let mut unsaved = None;
         let mut told_windows = None;
         while let Ok(Some(frame)) = frames.next().await {
-            let Report { standing, windows, nodes, cautions, revoked } = match wire::decode(&frame) {
+            let Report { standing, windows, nodes, notices, alerts, cautions, revoked } = match wire::decode(&frame) {
                 Ok(Answer::Report(report)) => *report,
                 Ok(Answer::Unknown) => {
                     intake.note_too_old(site);
@@ -212,9 +212,9 @@ impl Host {
                 _ => break,
             };
             self.with_contact(|contact| contact.hear(sites.env.now(), node, standing));
-            if let Some(cautions) = cautions {
-                sites.state.lock().cautions.insert(site.clone(), cautions);
-            }
+            let earlier = cautions.map(|all| all.iter().flat_map(|(node, of)| of.notices(node)).collect());
+            sites.state.lock().notices.extend(notices.or(earlier).map(|notices| (site.clone(), notices)));
+            sites.state.lock().alerts.extend(alerts.map(|details| (site.clone(), details.into())));
             sites.told_of_revocations(site, &revoked);
             // They are announced again until they are on disk.
             told_windows = windows.or(told_windows).filter(|told| !intake.follow_windows(site, told));

@@ -5,10 +5,7 @@
 
 use std::sync::Arc;
 
-use millpond_api::{
-    calls::{Handler, Handlers},
-    other_sites,
-};
+use millpond_api::calls::{Handler, Handlers};
 use millpond_core::{ids::Origin, record::Class};
 use millpond_link::{
     sites::{Answer, Question},
@@ -16,7 +13,7 @@ use millpond_link::{
 };
 use millpond_macros::boxed_async;
 use millpond_mesh::wire;
-use millpond_query::{ApiError, Json};
+use millpond_query::ApiError;
 use prometheus::IntCounter;
 
 use super::{calls, guest, respond, shelves};
@@ -50,9 +47,6 @@ pub trait CloudPart: Send + Sync {
 
     /// What the cloud wants for a device. It fails while that could overtake an instruction.
     async fn wishes(&self, site: &str, device: &str) -> Result<Wishes, ApiError>;
-
-    /// Runs a query on what a site has delivered, archived or not. `None` if the site is unknown.
-    async fn answer(&self, site: &str, question: other_sites::Question) -> Option<Result<Json, ApiError>>;
 }
 
 /// What a cloud gives its node's end of the link.

@@ -9,7 +9,11 @@ use millpond_api::{
 };
 use millpond_core::ids::Origin;
 use millpond_macros::boxed_async;
-use millpond_mesh::{documents::Kind, joined, mesh::query_plan::Cause};
+use millpond_mesh::{
+    documents::Kind,
+    joined,
+    mesh::query_plan::{Cause, Gap, StoreId},
+};
 use millpond_query::{
     ApiError, Json,
     warnings::{Listed, Missing, Warning, Warnings},
@@ -23,7 +27,6 @@ use super::{
     calls,
     journal_writer::{Job, Reply},
     peer_requests::concurrently,
-    survey::warning,
 };
 use crate::transport::Link;
 
@@ -58,11 +61,10 @@ pub(super) fn handlers() -> Handlers<MeshApi> {
     Handlers::<MeshApi>::default().on(DEVICES, async |api, _, wanted| match wanted {
         Wanted::One { device } => Ok(vec![api.node.device_here(&device).await?]),
         Wanted::Page { after, limit, only_names: true, .. } => {
-            let mut names = api.node.device_names_here().await?;
-            names.extend(api.read(|mesh| Vec::from_iter(mesh.orphaned_names().map(str::to_owned))).await?);
+            let names = api.sender_names_here().await?;
             let later = BTreeSet::from_iter(names.into_iter().filter(|name| Some(name) > after.as_ref()));
-            let device = |name: String| Device(Fields::from_iter([("device_id".into(), name.into())]));
-            Ok(later.into_iter().take(limit.min(DEVICES_MAX)).map(device).collect())
+
+            Ok(later.into_iter().take(limit.min(DEVICES_MAX)).map(|name| Device::named(&name)).collect())
         }
         Wanted::Page { after, limit, only, .. } => {
             let asked = DeviceQuery { after, only, limit: limit.min(DEVICES_MAX), ..DeviceQuery::default() };
@@ -81,28 +83,29 @@ impl MeshApi {
         self.call(move |mesh, reply| mesh.delete_device(&device, reply)).await
     }
 
-    /// Adds the devices of the registry and of other nodes to `here`, those that this node has received events from.
-    /// Deleted ones are omitted.
-    pub async fn merge_devices(&self, asked: DeviceQuery, mut here: Vec<Json>) -> Result<Listed<Json>, ApiError> {
+    /// The devices of the registry and of all nodes. Deleted ones are omitted.
+    pub async fn list_devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        let mut known = self.node.devices_here(asked.clone()).await?;
         let DeviceQuery { after, limit, only, .. } = asked.clone();
         let wanted = Wanted::Page { after, limit, only, only_names: false };
         let mut responded = BTreeSet::new();
         for (peer, found) in self.ask_all(DEVICES, &wanted).await?.given {
             responded.insert(peer.origin);
-            here.extend(found.into_iter().map(json_of));
+            known.extend(found);
         }
         self.read(move |mesh| {
-            here.extend(mesh.orphaned_devices(&asked).into_iter().map(json_of));
-            Listed {
-                items: mesh.list_devices(mesh.registered_devices(&asked), here, asked.limit),
-                warnings: mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0),
-            }
+            known.extend(mesh.orphaned_devices(&asked));
+            let items = mesh.list_devices(mesh.registered_devices(&asked), known, asked.limit);
+            let mut warnings = mesh.device_warnings(&responded, |node| mesh.core.devices().count_at(node) > 0);
+            warnings.add(warning_of_lost_state(&items).filter(|_| warnings.is_empty()));
+            Listed { items, warnings }
         })
         .await
     }
 
-    /// The same for the names of all devices. They are in any order, and can repeat.
-    pub async fn merge_device_names(&self, mut names: Vec<String>) -> Result<Listed<String>, ApiError> {
+    /// The names of these devices, in any order and with repeats.
+    pub async fn device_names(&self) -> Result<Listed<String>, ApiError> {
+        let mut names = self.sender_names_here().await?;
         let mut after = None;
         let mut always_responded: Option<BTreeSet<Origin>> = None;
         loop {
@@ -110,16 +113,14 @@ impl MeshApi {
             let given = self.ask_all(DEVICES, &wanted).await?.given;
             let responded = BTreeSet::from_iter(given.iter().map(|(peer, _)| peer.origin));
             always_responded.get_or_insert_with(|| responded.clone()).retain(|peer| responded.contains(peer));
-            let pages = given.iter().map(|(_, found)| BTreeSet::from_iter(found.iter().map(Device::name)));
-            after = pages.filter_map(|page| page.into_iter().nth(DEVICES_MAX - 1)).min().map(str::to_owned);
-            names.extend(given.iter().flat_map(|(_, found)| found).map(|device| device.name().to_owned()));
+            let pages = given.iter().map(|(_, found)| BTreeSet::from_iter(found.iter().map(|of| &of.device_id)));
+            after = pages.filter_map(|page| page.into_iter().nth(DEVICES_MAX - 1)).min().cloned();
+            names.extend(given.into_iter().flat_map(|(_, found)| found).map(|device| device.device_id));
             if after.is_none() {
                 break;
             }
         }
         self.read(move |mesh| {
-            names.extend(mesh.orphaned_names().map(str::to_owned));
-            names.retain(|name| !mesh.core.documents().is_deleted(name));
             names.extend(mesh.registered_names());
             let responded = always_responded.unwrap_or_default();
             Listed { items: names, warnings: mesh.device_warnings(&responded, |_| false) }
@@ -127,34 +128,76 @@ impl MeshApi {
         .await
     }
 
-    /// The same for one device, with a field `warnings` if nodes did not respond.
-    pub async fn merge_device(&self, device: &str, mut known: Option<Json>) -> Result<Json, ApiError> {
+    /// The names of the devices that have sent to the site, as far as this node knows without asking. They can repeat.
+    pub async fn sender_names(&self) -> Result<Vec<String>, ApiError> {
+        let mut names = self.sender_names_here().await?;
+        let with_home = |mesh: &Mesh| {
+            let names = mesh.core.devices().homes().map(|(name, _)| name);
+            Vec::from_iter(names.filter(|name| !mesh.core.documents().is_deleted(name)).map(str::to_owned))
+        };
+        names.extend(self.read(with_home).await?);
+        Ok(names)
+    }
+
+    /// The devices in this node's journal, and in its replicas of journals without a node. Deleted ones are omitted.
+    async fn sender_names_here(&self) -> Result<Vec<String>, ApiError> {
+        let mut names = self.node.device_names_here().await?;
+        let (mut names, forgotten) = self
+            .read(move |mesh| {
+                let deleted = names.extract_if(.., |name| mesh.core.documents().is_deleted(name));
+                let forgotten = Vec::from_iter(deleted.filter_map(|name| Some((mesh.forgotten_until(&name)?, name))));
+                let orphans =
+                    mesh.core.orphaned_activity().filter(|(name, seen, _)| !mesh.hides(name, seen.as_millis()));
+                names.extend(orphans.map(|(name, ..)| name.to_owned()));
+                (names, forgotten)
+            })
+            .await?;
+        for (until, name) in forgotten {
+            if self.node.device_here(&name).await.is_ok_and(|device| device.last_seen > Some(until)) {
+                names.push(name);
+            }
+        }
+        Ok(names)
+    }
+
+    /// What the site knows of one device, with `warnings` if nodes did not respond.
+    pub async fn device(&self, device: &str) -> Result<Device, ApiError> {
+        let mut known = match self.node.device_here(device).await {
+            Err(ApiError::NotFound(_)) => Vec::new(),
+            here => vec![here?],
+        };
         let name = device.to_owned();
         let (links, home) = self.read(move |mesh| (mesh.reachable(), mesh.core.devices().home(&name))).await?;
         let mut responded: BTreeSet<Origin> = links.iter().map(Link::peer).collect();
-        if let Some(link) = links.iter().find(|link| Some(link.peer()) == home) {
-            match calls::ask(&self.env, link, DEVICES, &Wanted::One { device: device.to_owned() }).await {
-                Ok(there) => known = merged_lists(known.into_iter().chain(there.into_iter().map(json_of)), 1).pop(),
+        // A node that the device has left may have its newest event.
+        let wanted = Wanted::One { device: device.to_owned() };
+        let ask = |link: Link| {
+            let asked = calls::ask(&self.env, &link, DEVICES, &wanted);
+            async move { (link.peer(), asked.await) }
+        };
+        for (peer, response) in concurrently(&self.env, links, ask).await {
+            match response {
+                Ok(there) => known.extend(there),
                 Err(CallError::Refused(ApiError::NotFound(_))) => {}
-                Err(_) => _ = responded.remove(&link.peer()),
+                Err(_) => _ = responded.remove(&peer),
             }
         }
         // A node that was alone has recorded no homes, so only the replicas of its journal show its devices.
-        if known.is_none() || home.is_some_and(|home| home != self.me.origin && !responded.contains(&home)) {
-            known = merged_lists(known.into_iter().chain(self.find_orphan(device).await?), 1).pop();
+        if known.is_empty() || home.is_some_and(|home| home != self.me.origin && !responded.contains(&home)) {
+            known.extend(self.find_orphan(device).await?);
         }
         let name = device.to_owned();
-        self.read(move |mesh| mesh.one_device(&name, known, &responded)).await?
+        self.read(move |mesh| mesh.one_device(&name, known.into_iter().reduce(Device::merged), &responded)).await?
     }
 
     /// What the replicas of the site show of a device whose node is down or has lost its disk.
-    async fn find_orphan(&self, device: &str) -> Result<Vec<Json>, ApiError> {
+    async fn find_orphan(&self, device: &str) -> Result<Vec<Device>, ApiError> {
         let name = device.to_owned();
         let look = move |mesh: &Mesh| (Vec::from_iter(mesh.orphaned(|orphan| orphan == name)), mesh.reachable());
         let (here, links) = self.read(look).await?;
         let wanted = Wanted::Orphan { orphan: device.to_owned() };
         let there = concurrently(&self.env, links, |link| calls::ask(&self.env, &link, DEVICES, &wanted)).await;
-        Ok(here.into_iter().chain(there.into_iter().flatten().flatten()).map(json_of).collect())
+        Ok(here.into_iter().chain(there.into_iter().flatten().flatten()).collect())
     }
 }
 
@@ -222,33 +265,35 @@ impl Mesh {
         }
     }
 
-    /// The fields of a device from the registry and its home. `registry` contains what people entered, unchanged.
-    pub(super) fn device_fields(&self, device: &str) -> Fields {
+    /// What the registry and the homes have of a device. `registry` contains what people entered, unchanged.
+    fn as_registered(&self, name: &str) -> Device {
         let documents = self.core.documents();
-        let registered = documents.device(device);
-        let mut fields = Fields::new();
-        fields.insert("device_id".into(), device.into());
-        fields.insert("registered".into(), registered.is_some().into());
-        if documents.is_deleted(device) {
-            fields.insert("deleted".into(), true.into());
-        }
-        if let Some(home) = self.core.devices().home(device) {
-            fields.insert("home".into(), self.core.name_of(home).into());
-        }
-        if let Some(Json::Object(mut registry)) = registered {
-            let login = registry.remove(LOGIN).and_then(|login| login.as_str()?.parse::<Json>().ok());
-            fields.extend(login.map(|login| ("login_expires".into(), login["expires"].clone())));
-            fields.insert("registry".into(), registry.clone().into());
-            for (key, value) in registry {
-                fields.entry(key).or_insert(value);
-            }
-        }
-        fields
+        let entry = documents.device(name);
+        let device = Device {
+            registered: Some(entry.is_some()),
+            deleted: documents.is_deleted(name).then_some(true),
+            home: self.core.devices().home(name).map(|home| self.core.name_of(home)),
+            ..Device::named(name)
+        };
+        let Some(Json::Object(mut registry)) = entry else { return device };
+        let login = registry.remove(LOGIN).and_then(|login| login.as_str()?.parse::<Json>().ok());
+        let login_expires = login.map(|login| login["expires"].as_i64());
+        Device { login_expires, registry: Some(registry.clone()), ..device }.or(Device::of_entry(registry))
+    }
+
+    /// When a device was forgotten, in epoch milliseconds.
+    fn forgotten_until(&self, name: &str) -> Option<i64> {
+        self.context.node.site.rows.corrections().own().forgotten().get(name).map(|stone| stone.until.as_millis())
+    }
+
+    /// Whether lists omit a device. One that sends after it was forgotten is a new one.
+    fn hides(&self, name: &str, last_seen: i64) -> bool {
+        self.core.documents().is_deleted(name) && self.forgotten_until(name).is_none_or(|until| last_seen <= until)
     }
 
     pub(super) fn register_device(&mut self, device: &str, fields: Fields, reply: Reply<Device>) {
         let edited = self.edit(|core, time, effects| core.register(time, device, &fields.into(), effects));
-        let answer = edited.map(|()| Device(self.device_fields(device)));
+        let answer = edited.map(|()| self.as_registered(device));
         self.answer_when_saved((Kind::Registry, device), answer, reply);
     }
 
@@ -266,22 +311,14 @@ impl Mesh {
     /// When devices last sent to a node that is down or has lost its disk, as far as the replicas here show.
     fn orphaned(&self, is_wanted: impl Fn(&str) -> bool) -> impl Iterator<Item = Device> {
         self.core.orphaned_activity().filter(move |(name, ..)| is_wanted(name)).map(|(name, seen, newest)| {
-            let mut fields = self.device_fields(name);
-            fields.insert("last_seen".into(), seen.as_millis().into());
-            fields.insert("last_time".into(), newest.as_millis().into());
-            Device(fields)
+            let last_time = Some(Some(newest.as_millis()));
+            Device { last_seen: Some(seen.as_millis()), last_time, ..self.as_registered(name) }
         })
     }
 
     fn orphaned_devices(&self, DeviceQuery { after, only, limit, .. }: &DeviceQuery) -> Vec<Device> {
         let later = self.orphaned(|name| name > after.as_deref().unwrap_or_default());
-        let matching = later.map(json_of).filter(|device| only.matches_json(device));
-        let first = merged_lists(matching, *limit).into_iter();
-        first.filter_map(|device| serde_json::from_value(device).ok()).collect()
-    }
-
-    fn orphaned_names(&self) -> impl Iterator<Item = &str> {
-        self.core.orphaned_activity().map(|(name, ..)| name)
+        merged_lists(later.filter(|device| only.matches_device(device)), *limit)
     }
 
     /// The devices of the registry, and those of absent nodes.
@@ -295,79 +332,82 @@ impl Mesh {
         names
     }
 
-    fn registered_devices(&self, DeviceQuery { after, only, limit, .. }: &DeviceQuery) -> Vec<Json> {
+    fn registered_devices(&self, DeviceQuery { after, only, limit, .. }: &DeviceQuery) -> Vec<Device> {
         let from = after.as_deref().unwrap_or_default();
         let names = self.registered_names().into_iter().filter(|name| name.as_str() > from);
-        let fields = names.map(|name| Json::from(self.device_fields(&name)));
-        fields.filter(|device| only.matches_json(device)).take(*limit).collect()
+        names.map(|name| self.as_registered(&name)).filter(|device| only.matches_device(device)).take(*limit).collect()
     }
 
-    fn list_devices(&self, registry: Vec<Json>, lists: Vec<Json>, limit: usize) -> Vec<Json> {
-        let deleted =
-            |device: &Json| device["device_id"].as_str().is_none_or(|name| self.core.documents().is_deleted(name));
-        let known = lists.into_iter().filter(|device| !deleted(device)).map(|device| {
-            let fields = self.device_fields(device["device_id"].as_str().unwrap_or_default());
-            merged(device, &fields.into())
+    fn list_devices(&self, registered: Vec<Device>, mut known: Vec<Device>, limit: usize) -> Vec<Device> {
+        known.retain(|device| !self.hides(&device.device_id, device.last_seen.unwrap_or(i64::MIN)));
+        let known = known.into_iter().map(|device| {
+            let registered = self.as_registered(&device.device_id);
+            device.or(registered)
         });
-        merged_lists(registry.into_iter().chain(known), limit)
+        merged_lists(registered.into_iter().chain(known), limit).into_iter().map(|device| self.typed(device)).collect()
+    }
+
+    /// A device whose node is lost still has the type of its name.
+    fn typed(&self, device: Device) -> Device {
+        if device.has_state() || device.last_seen.is_none() {
+            return device;
+        }
+        let plant = self.context.node.settings.now().plant.now();
+        Device { device_type: Some(plant.description(&device.device_id).device_type.clone()), ..device }
     }
 
     /// What is missing because only some nodes have `responded`. `is_home` tells whether the devices concerned publish
     /// to a node.
     fn device_warnings(&self, responded: &BTreeSet<Origin>, is_home: impl Fn(Origin) -> bool) -> Warnings {
+        let of_gap = |origin, cause| {
+            let gap = Gap { store: StoreId { origin, founding: 0 }, cause };
+            Warning::of_notice(&self.notice_of_gap(gap, Missing::Devices), Missing::Devices)
+        };
         let absent = self.core.absent_nodes(responded).into_iter().filter_map(|(origin, may_have_more)| {
             let node = self.core.name_of(origin);
             if may_have_more {
-                return Some(warning(node, Missing::Devices, Cause::Unreachable { after_ms: None }));
+                return Some(of_gap(origin, Cause::Unreachable { after_ms: None }));
             }
             let message = format!("the state of devices that publish to {node} is missing: it does not respond");
             is_home(origin).then(|| Warning::new(node, Missing::DeviceState, message))
         });
-        let me = self.core.name_of(self.context.me.origin);
-        absent.chain(self.core.is_isolated().then(|| warning(me, Missing::Devices, Cause::Isolated))).collect()
+
+        absent.chain(self.core.is_isolated().then(|| of_gap(self.context.me.origin, Cause::Isolated))).collect()
     }
 
     /// Adds the registry to what the nodes that have `responded` know of a device.
-    fn one_device(&self, device: &str, known: Option<Json>, responded: &BTreeSet<Origin>) -> Result<Json, ApiError> {
-        let (mut fields, home) = (self.device_fields(device), self.core.devices().home(device));
-        let warnings = self.device_warnings(responded, |node| home == Some(node));
-        let is_bare = fields["registered"] == false && !fields.contains_key("deleted");
+    fn one_device(&self, name: &str, known: Option<Device>, responded: &BTreeSet<Origin>) -> Result<Device, ApiError> {
+        let registered = self.as_registered(name);
+        let home = self.core.devices().home(name);
+        let is_bare = registered.registered == Some(false) && registered.deleted.is_none();
         let is_away = home.is_some_and(|home| home != self.context.me.origin && !responded.contains(&home));
         if known.is_none() && is_bare && !is_away {
-            return Err(ApiError::NotFound(format!("no device is named `{device}`")));
+            return Err(ApiError::NotFound(format!("no device is named `{name}`")));
         }
-        if !warnings.is_empty() {
-            fields.insert("warnings".into(), json!(warnings));
-        }
-        Ok(merged(known.unwrap_or_default(), &fields.into()))
+        let device = self.typed(known.unwrap_or_else(|| Device::named(name)).or(registered));
+        let mut warnings = self.device_warnings(responded, |node| home == Some(node));
+        warnings.add(warning_of_lost_state(std::slice::from_ref(&device)).filter(|_| warnings.is_empty()));
+        Ok(Device { warnings: Some(warnings).filter(|warnings| !warnings.is_empty()), ..device })
     }
 }
 
-fn json_of(device: Device) -> Json {
-    device.0.into()
+/// For devices that have sent events, although no node has told their state.
+fn warning_of_lost_state(devices: &[Device]) -> Option<Warning> {
+    let has_sent = |device: &Device| device.last_seen.is_some() || device.home.is_some();
+    let is_lost = |device: &Device| has_sent(device) && !device.has_state() && device.deleted.is_none();
+    let message = "the state of some devices is missing until they send again: their node or its disk is lost";
+    devices.iter().any(is_lost).then(|| Warning::new(String::new(), Missing::DeviceState, message.to_owned()))
 }
 
-/// Adds to `json` the fields that it does not have.
-fn merged(json: Json, fields: &Json) -> Json {
-    let mut all = fields.clone();
-    for (key, value) in json.as_object().into_iter().flatten() {
-        all[key] = value.clone();
-    }
-    all
-}
-
-/// Merges lists of devices, sorted by name. If several nodes know a device, the fields of the node that saw it last
-/// win.
-fn merged_lists(lists: impl IntoIterator<Item = Json>, limit: usize) -> Vec<Json> {
-    let mut all: BTreeMap<String, Json> = BTreeMap::new();
+/// Merges what several nodes know of each device, and returns the first ones by name.
+fn merged_lists(lists: impl IntoIterator<Item = Device>, limit: usize) -> Vec<Device> {
+    let mut all: BTreeMap<String, Device> = BTreeMap::new();
     for device in lists {
-        let Some(name) = device["device_id"].as_str().map(str::to_owned) else { continue };
-        let seen = |device: &Json| device["last_seen"].as_i64().unwrap_or(i64::MIN);
-        match all.remove(&name) {
-            Some(other) if seen(&other) > seen(&device) => drop(all.insert(name, merged(other, &device))),
-            Some(other) => drop(all.insert(name, merged(device, &other))),
-            None => drop(all.insert(name, device)),
-        }
+        let merged = match all.remove(&device.device_id) {
+            Some(other) => other.merged(device),
+            None => device,
+        };
+        all.insert(merged.device_id.clone(), merged);
     }
     all.into_values().take(limit).collect()
 }
@@ -378,21 +418,29 @@ mod tests {
 
     #[test]
     fn of_several_nodes_the_one_that_saw_a_device_last_speaks() {
-        let lists = [
-            json!({"device_id": "b", "home": "north"}),
-            json!({"device_id": "a", "last_seen": 5, "accepted": 50}),
-            json!({"device_id": "a", "last_seen": 9, "accepted": 1}),
-            json!({"device_id": "a", "last_seen": 7, "accepted": 7, "skew": 1}),
-            json!({"no": "device"}),
-        ];
-        let all = merged_lists(lists, 10);
-        assert_eq!(
-            all,
-            [
-                json!({"device_id": "a", "last_seen": 9, "accepted": 1, "skew": 1}),
-                json!({"device_id": "b", "home": "north"}),
-            ]
-        );
+        let seen =
+            |last_seen, accepted| Device { last_seen: Some(last_seen), accepted: Some(accepted), ..Device::named("a") };
+        let with_clock = |device| Device { has_clock: Some(true), ..device };
+        let all = merged_lists([Device::named("b"), seen(5, 50), seen(9, 1), with_clock(seen(7, 7))], 10);
+        assert_eq!(all, [with_clock(seen(9, 1)), Device::named("b")]);
         assert_eq!(merged_lists(all, 1).len(), 1);
+    }
+
+    #[test]
+    fn a_node_that_wakes_up_with_old_messages_does_not_set_the_last_time_back() {
+        let seen = |last_seen, last_time| Device {
+            last_seen: Some(last_seen),
+            last_time: Some(Some(last_time)),
+            accepted: Some(last_seen as u64),
+            ..Device::named("press")
+        };
+        let merged = seen(9, 1).merged(seen(5, 5));
+        assert_eq!((merged.accepted, merged.last_time), (Some(9), Some(Some(5))));
+    }
+
+    #[test]
+    fn null_reaches_a_peer_as_null() {
+        let device = Device { device_type: Some(None), ..Device::named("press") };
+        assert_eq!(serde_json::from_str::<Device>(&serde_json::json!(device).to_string()).unwrap(), device);
     }
 }

@@ -1,11 +1,12 @@
 //! The nodes of the site, and which records this node has, for operators.
 
+use millpond_core::notice::{ALWAYS, Subject};
 use std::collections::BTreeSet;
 
 use millpond_api::members::{
     Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress, Removal,
 };
-use millpond_core::{ids::Origin, time::Timestamp};
+use millpond_core::ids::Origin;
 use millpond_macros::boxed_async;
 use millpond_mesh::{
     membership::Health,
@@ -29,7 +30,11 @@ impl MemberApi for MeshApi {
         let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
         let judge = move |mesh: &Mesh| Removal {
             member,
-            loses: mesh.warnings(&mesh.core.losses_without(&survey, origin), Missing::Events, Timestamp::MIN),
+            loses: mesh.warnings(
+                &Default::default(),
+                &mesh.core.losses_without(&survey, origin),
+                &Subject::of(Missing::Events, ALWAYS),
+            ),
             may_lose_more: !mesh.core.has_always_waited(origin),
         };
         let removal = self.read(judge).await?;

@@ -3,16 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use millpond_actors::panes::{
-    site_windows::{self, Selected},
-    skipped::{self, Skipped},
-};
+use millpond_actors::panes::site_windows::{self, Selected};
 use millpond_api::{
     calls::{Call, Handlers},
     windows::PaneQuery,
 };
 use millpond_core::{
     ids::Origin,
+    notice::Subject,
     record::{RecordKind, Track},
     time::{Span, Timestamp},
     window::{Pane, WindowSpec},
@@ -30,16 +28,12 @@ use super::{
     actor::Mesh,
     api::MeshApi,
     calls,
-    peer_requests::concurrently,
     query_plan::{CATCH_UP, TIMEOUT},
-    survey::noun,
 };
 use crate::transport::Link;
 
 /// A peer lists the panes of a window, if it has and can read all results.
 pub(super) const PANES: Call<Elsewhere, Vec<Pane>> = Call::message_pack("panes").within(TIMEOUT);
-/// The events that the windows of a peer skip.
-pub(super) const SKIPPED: Call<(), Vec<Skipped>> = Call::json("skipped").within(CATCH_UP);
 /// Older panes of peers, which a node gets when it catches up, go to no rule and no subscriber.
 const MERGED_AGE_MAX: Span = Span::from_secs(300);
 const POLL: Span = Span::from_millis(10);
@@ -52,8 +46,7 @@ pub(super) struct Elsewhere {
 }
 
 pub(super) fn handlers() -> Handlers<MeshApi> {
-    let handlers = Handlers::<MeshApi>::default().on(SKIPPED, async |api, _, ()| api.node.read(skipped::read).await);
-    handlers.on(PANES, async |api, _, Elsewhere { asked, needed }| {
+    Handlers::<MeshApi>::default().on(PANES, async |api, _, Elsewhere { asked, needed }| {
         let spec = api.node.settings.now().windows.iter().find(|spec| spec.name == asked.window).cloned();
         let select = move |mesh: &Mesh| {
             let spec = spec.filter(|_| mesh.core.lagging_behind(Track::Results, &needed).is_empty())?;
@@ -75,20 +68,19 @@ struct Compared {
 }
 
 impl MeshApi {
-    pub fn list_panes(&self, spec: WindowSpec, asked: PaneQuery) -> Boxed<'_, Result<Listed<Pane>, ApiError>> {
+    pub fn list_panes(
+        &self,
+        spec: WindowSpec,
+        asked: PaneQuery,
+        subject: Subject,
+    ) -> Boxed<'_, Result<Listed<Pane>, ApiError>> {
         Box::pin(async move {
-            let start = asked.start.unwrap_or(Timestamp::MIN);
-            let Compared { mut warnings, needed, lagging, peers } =
-                self.compare(Track::Results, Missing::Panes, start).await?;
+            let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, subject).await?;
             let question = asked.clone();
-            let by = spec.by;
-            let of_peers = concurrently(&self.env, peers.clone(), |link| calls::ask(&self.env, &link, SKIPPED, &()));
             let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
             if let Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_))) = here {
                 return Err(refusal);
             }
-            let of_peers = Vec::from_iter(of_peers.await.into_iter().flatten().flatten());
-            warnings.add(skipped::warnings(&of_peers, by, &asked, here.as_ref().map_or(&[], |here| &here.panes)));
             if !lagging.is_empty() || !here.as_ref().is_ok_and(|here| here.unreadable.is_empty()) {
                 let request = Elsewhere { asked, needed };
                 for link in peers {
@@ -113,7 +105,8 @@ impl MeshApi {
         start: Timestamp,
     ) -> Boxed<'_, Result<(Warnings, Vec<JournalId>), ApiError>> {
         Box::pin(async move {
-            let Compared { mut warnings, mut lagging, .. } = self.compare(track, missing_of(track), start).await?;
+            let Compared { mut warnings, mut lagging, .. } =
+                self.compare(track, Subject::of(missing_of(track), [start, Timestamp::MAX])).await?;
             let writers = self.read(|mesh| Vec::from_iter(mesh.core.writers())).await?;
             lagging.retain(|node| writers.iter().all(|writer| writer.origin != *node));
             warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
@@ -121,23 +114,23 @@ impl MeshApi {
         })
     }
 
-    /// The replicas on this node, for reading the alerts of its peers, and what they lack.
-    pub fn replicas_of_alerts(&self, start: Timestamp) -> Boxed<'_, Result<Listed<Reader>, ApiError>> {
+    /// The replicas on this node, for reading the results of its peers, and what they lack.
+    pub fn replicas_of_results(&self, subject: Subject) -> Boxed<'_, Result<Listed<Reader>, ApiError>> {
         Box::pin(async move {
-            let Compared { mut warnings, lagging, .. } = self.compare(Track::Results, Missing::Alerts, start).await?;
-            warnings.add(self.lacking(lagging, Missing::Alerts, "they have not reached this node yet").await?);
+            let missing = subject.missing;
+            let Compared { mut warnings, lagging, .. } = self.compare(Track::Results, subject).await?;
+            warnings.add(self.lacking(lagging, missing, "they have not reached this node yet").await?);
             let items = self.read(|mesh| mesh.replicas.readers().map(|(_, reader)| reader.clone()).collect()).await?;
             Ok(Listed { items, warnings })
         })
     }
 
-    async fn compare(&self, track: Track, missing: Missing, start: Timestamp) -> Result<Compared, ApiError> {
+    async fn compare(&self, track: Track, subject: Subject) -> Result<Compared, ApiError> {
         let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
         let needed = survey.needed(track);
         let (warnings, peers) = self
             .read(move |mesh| {
-                let mut warnings = mesh.warnings(&mesh.core.plan_query(&survey).gaps, missing, start);
-                warnings.add(mesh.cautions(&survey, missing, [start, Timestamp::MAX]));
+                let warnings = mesh.warnings(&survey, &mesh.core.plan_query(&survey).gaps, &subject);
                 let peers = survey.responses.keys().copied();
                 (warnings, mesh.connections.links_to(&peers.collect::<Vec<_>>()))
             })
@@ -161,7 +154,7 @@ impl MeshApi {
     ) -> Result<Warnings, ApiError> {
         self.read(move |mesh| {
             let warning = |node: String| {
-                let message = format!("{} of {node} may be missing: {why}", noun(missing));
+                let message = format!("{} of {node} may be missing: {why}", missing.noun());
                 Warning::new(node, missing, message)
             };
             nodes.into_iter().map(|node| warning(mesh.core.name_of(node))).collect()

@@ -11,7 +11,7 @@ use millpond_actors::journal::{
     units::metric_units,
 };
 use millpond_api::calls::{Call, CallError, Codec, Handlers};
-use millpond_core::{ids::Origin, ranges::RangeSet, time::Span};
+use millpond_core::{ids::Origin, notice::Subject, ranges::RangeSet, time::Span};
 use millpond_env::{Boxed, Env};
 use millpond_mesh::{
     mesh::query_plan::{Cause, Gap, QueryPlan, Read, Records, StoreId, Stores},
@@ -95,14 +95,13 @@ impl MeshApi {
                 for holdings in survey.responses.values_mut() {
                     holdings.last = *first_seen.entry(holdings.journal_id).or_insert(holdings.last);
                 }
-                let Query { start, end, .. } = *query;
+                let subject = Subject::of(Missing::Events, [query.start, query.end]);
                 let (me, plan, places, warnings) = self
                     .read(move |mesh| {
                         let mut plan = mesh.core.plan_query(&survey);
-                        plan.gaps.retain(|gap| mesh.reaches(gap, start));
+                        plan.gaps.retain(|gap| mesh.notice_of_gap(*gap, Missing::Events).concerns(&subject));
                         let places: Vec<Place> = plan.reads.iter().map(|read| mesh.place_of(read)).collect();
-                        let mut warnings = mesh.warnings(&plan.gaps, Missing::Events, start);
-                        warnings.add(mesh.cautions(&survey, Missing::Events, [start, end]));
+                        let warnings = mesh.warnings(&survey, &plan.gaps, &subject);
                         (StoreId::of(mesh.context.me), plan, places, warnings)
                     })
                     .await?;
@@ -127,6 +126,8 @@ impl MeshApi {
                 for (search, read) in running.collect::<Vec<_>>() {
                     match search.await.unwrap_or(Err(ApiError::Unavailable)) {
                         Ok(more) => _ = found.insert(read, more),
+                        // A peer of version 0.5 refuses every scan, and its replicas do not.
+                        Err(ApiError::Invalid(_)) if query.is_scan() && read.node != me.origin => {}
                         // Other copies would refuse the query too.
                         Err(error @ (ApiError::Invalid(_) | ApiError::TooLarge(_))) => return Err(error),
                         // A retry gets a complete result, which other copies may not have.

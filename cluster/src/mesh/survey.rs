@@ -3,19 +3,14 @@
 //! In every plan, a node that responds searches its own store. So these searches begin with the survey, and a query in
 //! a healthy site takes one round trip.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-    pin::pin,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, ops::ControlFlow, pin::pin, sync::Arc};
 
 use bytes::Bytes;
-use millpond_actors::journal::{losses, read::search};
+use millpond_actors::journal::read::search;
 use millpond_api::calls::{Call, CallError, Codec, Handlers};
 use millpond_core::{
-    caution::Cautions,
     ids::{Origin, Seq},
+    notice::{Missing, Notice, OF_EVENTS, Subject, cautions::Cautions},
     ranges::RangeSet,
     record::{Class, Track},
     time::{Span, Timestamp},
@@ -27,11 +22,7 @@ use millpond_mesh::{
     wire,
     wire::HELD_RANGES_MAX,
 };
-use millpond_query::{
-    ApiError, Query,
-    budget::Meter,
-    warnings::{Missing, Warning, Warnings},
-};
+use millpond_query::{ApiError, Query, budget::Meter, warnings::Warnings};
 use millpond_store::{ReadError, Reader};
 use serde::{Deserialize, Serialize};
 
@@ -67,28 +58,30 @@ pub(super) struct Search {
 }
 
 pub(super) fn handlers() -> Handlers<MeshApi> {
-    Handlers::<MeshApi>::default()
-        .on(HOLDINGS, async |api, _, live| Ok(api.read(move |mesh| mesh.holdings(&live)).await?.await))
+    Handlers::<MeshApi>::default().on(HOLDINGS, async |api, _, live| {
+        Ok(api.read(move |mesh| mesh.holdings(&live, Some(Missing::Panes))).await?.await)
+    })
 }
 
 impl MeshApi {
-    /// What restores and lost disks have done to the records that a cloud gets from this node.
+    /// What the records that a receiver gets from this site may lack, besides those that have not reached it. A cloud asks
+    /// each node, so it gets no notices of peers. No notice names a device, because the sharing policy may hide it.
     ///
     /// # Errors
     /// When the mesh has stopped.
-    pub async fn warnings_of_recoveries(&self) -> Result<Warnings, ApiError> {
-        let mut warnings = Warnings::default();
-        if self.read(|mesh| mesh.core.keeps_recalled() || mesh.core.knows_an_ended_journal()).await? {
+    pub async fn notices_for_receivers(&self, includes_peers: bool) -> Result<Vec<Notice>, ApiError> {
+        let mut notices = self.node.notices_for(Missing::Panes);
+        notices.retain(|notice| notice.site.is_none());
+        if includes_peers || self.read(|mesh| mesh.core.may_have_gaps()).await? {
             let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
-            warnings.add(self.read(move |mesh| mesh.warnings_for_cloud(&survey)).await?);
+            let of_site = self.read(move |mesh| {
+                let mut notices = mesh.gaps_for_receivers(&survey);
+                notices.extend(mesh.notices_of_peers(&survey).into_iter().filter(|_| includes_peers));
+                notices
+            });
+            notices.extend(of_site.await?);
         }
-        Ok(warnings)
-    }
-
-    /// By the name of their node.
-    pub(crate) async fn cautions_of_site(&self) -> Result<BTreeMap<String, Cautions>, ApiError> {
-        let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
-        self.read(move |mesh| mesh.cautions_for_other_sites(survey)).await
+        Ok(without_devices(notices))
     }
 
     /// Asks all linked peers what they have, except for those in `silent`. Adds those that do not respond to it.
@@ -106,7 +99,7 @@ impl MeshApi {
             let (live, peers, here, (own, place)) = self
                 .read(move |mesh| {
                     let (live, peers) = mesh.respondents(&without, &unreadable);
-                    let (here, own) = (mesh.holdings(&live), Read::own(mesh.context.me));
+                    let (here, own) = (mesh.holdings(&live, None), Read::own(mesh.context.me));
                     let place = mesh.place_of(&own);
                     (live, peers, here, (own, place))
                 })
@@ -185,10 +178,16 @@ impl Mesh {
         (stores.filter(|store| !failed.contains(&(store.origin, *store))).collect(), peers)
     }
 
-    /// What this node has now.
-    fn holdings(&self, live: &BTreeSet<StoreId>) -> impl Future<Output = Holdings> + Send + use<> {
+    /// What this node has now, with its notices for a peer that asks about its answers of a kind.
+    fn holdings(
+        &self,
+        live: &BTreeSet<StoreId>,
+        missing: Option<Missing>,
+    ) -> impl Future<Output = Holdings> + Send + use<> {
         let env = self.context.env.clone();
-        let holdings = Holdings { cautions: env.cautions(), ..self.core.holdings(live) };
+        let mut notices = missing.map(|missing| self.context.node.notices_for(missing)).unwrap_or_default();
+        notices.retain(|notice| notice.site.is_none());
+        let holdings = Holdings { cautions: Cautions::of(&notices), notices, ..self.core.holdings(live) };
         let readers: Vec<_> = holdings.journals.iter().map(|of| self.replicas.reader(of.journal_id).cloned()).collect();
         async move {
             if readers.iter().all(Option::is_none) {
@@ -212,7 +211,7 @@ impl Mesh {
         let Some(Search { live, mut query, login }) = SEARCH.decode_request(body) else {
             return self.context.reject(replies);
         };
-        let (holdings, env) = (self.holdings(&live), self.context.env.clone());
+        let (holdings, env) = (self.holdings(&live, Some(Missing::Events)), self.context.env.clone());
         let journals = self.journals_of(&Read::own(self.context.me));
         let meter = self.context.budgets.queries.meter(&login);
         self.context.env.spawn(async move {
@@ -233,65 +232,56 @@ impl Mesh {
         });
     }
 
-    fn warnings_for_cloud(&self, survey: &Survey) -> Warnings {
-        let mut warnings =
-            if self.core.keeps_recalled() { self.warnings_of_branches(survey) } else { Warnings::default() };
-        for (node, before) in self.core.uncompared(survey) {
-            let cautions = Cautions { uncompared_before: Some(before), ..Cautions::default() };
-            let times = [Timestamp::MIN, Timestamp::MAX];
-            warnings.add(Warning::of_cautions(&self.name_of(node), &cautions, Missing::Panes, times));
-        }
-        warnings
-    }
-
-    /// A cloud may have the events of a branch that the site lacks. But only the site can add them to panes.
-    fn warnings_of_branches(&self, survey: &Survey) -> Warnings {
-        let of_gap = |gap: Gap| {
-            let missing = match gap.cause {
-                Cause::Rearranging => Missing::Events,
-                Cause::NoCopy { .. } if gap.store.is_branch() => Missing::Panes,
-                _ => return None,
-            };
-            Some(warning(self.core.name_of(gap.store.origin), missing, gap.cause))
-        };
-        self.core.plan_query(survey).gaps.into_iter().filter_map(of_gap).collect()
-    }
-
-    fn cautions_for_other_sites(&self, survey: Survey) -> BTreeMap<String, Cautions> {
-        let gaps = self.core.plan_query(&survey).gaps;
-        let mut all = self.cautions_by_node(&survey);
+    /// A receiver knows which records have not reached it, and may have some that the site lacks. But it cannot know where a
+    /// journal ends, and only the site can add events to panes.
+    fn gaps_for_receivers(&self, survey: &Survey) -> Vec<Notice> {
         let me = self.context.me.origin;
         // A repair leaves the older part of the journal as a replica.
         let has_own_replica = self.replicas.readers().any(|(journal_id, _)| journal_id.origin == me);
-        for Gap { store, cause } in gaps {
-            if let Cause::NoCopy { before_ms: before @ Some(_) } = cause
-                && (store.is_branch() || has_own_replica && store.origin == me)
-            {
-                let cautions = all.entry(self.core.name_of(store.origin)).or_default();
-                cautions.unread_before = cautions.unread_before.max(before);
+        let mut notices = self.notices_of_uncompared(survey);
+        for gap in self.core.plan_query(survey).gaps {
+            let is_unread = gap.store.is_branch() || has_own_replica && gap.store.origin == me;
+            match gap.cause {
+                Cause::Unreachable { .. } | Cause::Unconfirmed { .. } | Cause::Rearranging => {
+                    notices.push(Notice { affects: OF_EVENTS.into(), ..self.notice_of_gap(gap, Missing::Events) });
+                }
+                Cause::NoCopy { .. } if is_unread => notices.push(self.notice_of_gap(gap, Missing::Panes)),
+                Cause::NoCopy { .. } | Cause::Deleted { .. } | Cause::Isolated => {}
             }
         }
-        // A journal that cannot be read fails its deliveries too.
-        if let Ok(Some(damaged)) = losses::last_damage(&self.context.env, &self.context.node.reader) {
-            let cautions = all.entry(self.core.name_of(me)).or_default();
-            cautions.unread_before = cautions.unread_before.max(Some(damaged.as_millis()));
-        }
-        all
+        notices
     }
 
-    pub(super) fn cautions(&self, survey: &Survey, missing: Missing, times: [Timestamp; 2]) -> Vec<Warning> {
-        let all = self.cautions_by_node(survey);
-        all.iter().flat_map(|(node, cautions)| Warning::of_cautions(node, cautions, missing, times)).collect()
+    /// What an answer from these nodes lacks: the gaps of its plan, and what the peers have told.
+    pub(super) fn warnings(&self, survey: &Survey, gaps: &[Gap], subject: &Subject) -> Warnings {
+        let matters = |gap: &&Gap| subject.missing == Missing::Events || !matches!(gap.cause, Cause::Deleted { .. });
+        let mut notices =
+            Vec::from_iter(gaps.iter().filter(matters).map(|gap| self.notice_of_gap(*gap, subject.missing)));
+        notices.extend(self.notices_of_peers(survey));
+        if subject.missing == Missing::Panes {
+            notices.extend(self.notices_of_uncompared(survey));
+        }
+        Warnings::of_notices(&notices, subject)
     }
 
-    fn cautions_by_node(&self, survey: &Survey) -> BTreeMap<String, Cautions> {
-        let cautious = survey.responses.iter().filter(|(_, of)| !of.cautions.is_empty());
-        let mut all = BTreeMap::from_iter(cautious.map(|(node, of)| (self.core.name_of(*node), of.cautions.clone())));
-        for (node, before) in self.core.uncompared(survey) {
-            let cautions = all.entry(self.name_of(node)).or_default();
-            cautions.uncompared_before = cautions.uncompared_before.max(Some(before));
-        }
-        all
+    fn notices_of_peers(&self, survey: &Survey) -> Vec<Notice> {
+        let of_peer = |(peer, told): (&Origin, &Holdings)| match told.notices.is_empty() {
+            true => told.cautions.notices(&self.core.name_of(*peer)),
+            false => told.notices.clone(),
+        };
+        survey.responses.iter().flat_map(of_peer).collect()
+    }
+
+    fn notices_of_uncompared(&self, survey: &Survey) -> Vec<Notice> {
+        let notice = |(node, before): (Origin, i64)| {
+            let node = self.name_of(node);
+            let text = format!(
+                "results of {node} from before {} may count resent events twice: it was lost before they were compared",
+                Timestamp::from_millis(before)
+            );
+            Notice::affecting(&[Missing::Panes], &node, text).accepted_before(Some(before), self.future_limit())
+        };
+        self.core.uncompared(survey).into_iter().map(notice).collect()
     }
 
     /// A node that has joined after another one was removed has its name only from the authority's list.
@@ -302,59 +292,47 @@ impl Mesh {
         }
     }
 
-    /// Whether a gap may have events from `start` on. An event may be of any time before it was accepted.
-    pub(super) fn reaches(&self, gap: &Gap, start: Timestamp) -> bool {
-        let Some(before) = gap.cause.before_ms() else { return true };
-        start
-            <= Timestamp::from_millis(before.saturating_add(1))
-                .saturating_add(self.context.node.settings.now().ingest.future_limit)
+    fn future_limit(&self) -> Span {
+        self.context.node.settings.now().ingest.future_limit
     }
 
-    /// The gaps that matter from `start` on, for a response with events or panes.
-    pub(super) fn warnings(&self, gaps: &[Gap], missing: Missing, start: Timestamp) -> Warnings {
-        let is_wanted = |gap: &&Gap| missing == Missing::Events || !matches!(gap.cause, Cause::Deleted { .. });
-        let gaps = gaps.iter().filter(is_wanted).filter(|gap| self.reaches(gap, start));
-        gaps.map(|gap| warning(self.name_of(gap.store.origin), missing, gap.cause)).collect()
+    /// The notice of a gap for answers of one kind.
+    pub(super) fn notice_of_gap(&self, Gap { store, cause }: Gap, missing: Missing) -> Notice {
+        let node = self.name_of(store.origin);
+        let noun = missing.noun();
+        let after = if let Cause::Unreachable { after_ms } = cause { after_ms } else { None };
+        let when = |word: &str, ms: Option<i64>| ms.map(|ms| format!(" from {word} {}", Timestamp::from_millis(ms)));
+        let when = when("after", after).or(when("before", cause.before_ms())).unwrap_or_default();
+        let because = |why: &str| format!("{noun} of {node}{when} may be missing: {why}");
+        let text = match cause {
+            Cause::Unreachable { .. } => because("it does not respond"),
+            Cause::NoCopy { .. } => because("no node that responds can read all its records"),
+            Cause::Deleted { .. } => because("its replicas were at capacity"),
+            Cause::Unconfirmed { .. } => {
+                because("it acknowledged without its peers, so its last ones may be lost with its disk")
+            }
+            Cause::Rearranging => format!(
+                "{noun} may be missing or count twice: {node} is sorting the records of a restored, lost or returning node"
+            ),
+            Cause::Isolated => format!("{noun} of other nodes may be missing: {node} has not reached its site yet"),
+        };
+        let notice = Notice::affecting(&[missing], &node, text).accepted_before(cause.before_ms(), self.future_limit());
+        Notice { after, ..notice }
     }
 }
 
-/// The subject of a warning's message.
-pub(super) fn noun(missing: Missing) -> &'static str {
-    match missing {
-        Missing::NodeState => "state",
-        Missing::Alerts => "alerts",
-        Missing::Events => "events",
-        Missing::Panes => "results",
-        Missing::Devices | Missing::DeviceState => "devices",
-        Missing::Audit => "records of the audit trail",
+/// Joins the notices that name devices into one for each node.
+fn without_devices(notices: Vec<Notice>) -> Vec<Notice> {
+    let (mut named, mut others): (Vec<Notice>, Vec<Notice>) = notices.into_iter().partition(|of| of.device.is_some());
+    named.sort_by(|a, b| a.node.cmp(&b.node));
+    for of_node in named.chunk_by(|a, b| a.node == b.node) {
+        let Notice { node, affects, .. } = &of_node[0];
+        let first = of_node.iter().map(|notice| notice.times[0]).fold(Timestamp::MAX, Timestamp::min);
+        let last = of_node.iter().map(|notice| notice.times[1]).fold(Timestamp::MIN, Timestamp::max);
+        let text = format!("{} of {node} may lack events of some devices from {first} to {last}", affects[0].noun());
+        others.push(Notice::affecting(affects, node, text).between(first, last));
     }
-}
-
-pub(super) fn warning(node: String, missing: Missing, cause: Cause) -> Warning {
-    let (after, before, why) = match cause {
-        Cause::Unreachable { after_ms } => (after_ms, None, "it does not respond"),
-        Cause::NoCopy { before_ms } => (None, before_ms, "no node that responds can read all its records"),
-        Cause::Deleted { before_ms } => (None, before_ms, "its replicas were at capacity"),
-        Cause::Unconfirmed { before_ms } => {
-            (None, before_ms, "it acknowledged without its peers, so its last ones may be lost with its disk")
-        }
-        Cause::Rearranging => {
-            let message = format!(
-                "{} may be missing or count twice: {node} is sorting the records of a restored, lost or returning node",
-                noun(missing)
-            );
-            return Warning::new(node, missing, message);
-        }
-        Cause::Isolated => {
-            let message =
-                format!("{} of other nodes may be missing: {node} has not reached its site yet", noun(missing));
-            return Warning::new(node, missing, message);
-        }
-    };
-    let when = |word: &str, ms: Option<i64>| ms.map(|ms| format!(" from {word} {}", Timestamp::from_millis(ms)));
-    let when = when("after", after).or(when("before", before)).unwrap_or_default();
-    let message = format!("{} of {node}{when} may be missing: {why}", noun(missing));
-    Warning { node, missing, after, before, message, doubt: None }
+    others
 }
 
 /// Adds what only the file of a replica shows.

@@ -66,9 +66,9 @@ impl Mesh {
         .into_iter()
         .flatten();
         let topic = |trouble: &Trouble| trouble.kind.alert().map_or(Topic::Site, |(rule, _)| Topic::OfMesh(rule));
-        let reasons = shown().map(|trouble| topic(trouble).reason(&trouble.text));
+        let reasons = shown().map(|trouble| topic(trouble).notice(&trouble.text));
         node.health
-            .set_site_problems(reasons.chain(of_node.map(|text| Topic::Site.reason(text))).collect(), is_held_up);
+            .set_site_problems(reasons.chain(of_node.map(|text| Topic::Site.notice(text))).collect(), is_held_up);
         self.update_alerts(time.now, condition.troubles);
     }
 
@@ -81,7 +81,13 @@ impl Mesh {
         let why = "they are only on its disk, until it joins as a node of its own";
         for Cloned { identity: (site, origin), .. } in clones {
             let name = self.core.name_of(*origin);
-            if site.is_none() && !env.cautions().cloned.contains(&name) {
+            if site.is_none()
+                && !env
+                    .losses
+                    .lock()
+                    .open()
+                    .any(|entry| entry.cause.what == LossKind::Clones && entry.cause.whose == name)
+            {
                 env.lose(LossKind::Clones.of(&name, why), 1);
             }
         }

@@ -92,12 +92,6 @@ impl api::TwinApi for MeshApi {
 }
 
 impl MeshApi {
-    /// # Errors
-    /// When the node is stopping.
-    pub async fn devices_with_home(&self) -> Result<Vec<String>, ApiError> {
-        self.read(|mesh| mesh.core.devices().homes().map(|(device, _)| device.to_owned()).collect()).await
-    }
-
     /// The desired state and the registry entry of each device that has one, but has never sent to this site.
     ///
     /// # Errors

@@ -109,6 +109,12 @@ fn the_faults_that_made_places_differ_do_no_harm() {
     do_no_harm("company");
 }
 
+#[test]
+#[ignore = "slow: a long simulation"]
+fn each_place_gives_the_same_answer_or_says_what_it_lacks() {
+    do_no_harm("answers");
+}
+
 /// The swarm finds a bug within its first 100 seeds, in a run that is sound without it. To save time, the seeds whose
 /// scenarios have the `words` come first.
 fn finds(bug: Bug, words: &[&str]) {

@@ -147,13 +147,7 @@ async fn of_files(env: &Env, files: u64, each_day: u64) -> Result<Costs> {
     let commit = Cost::of_each(COMMITS, async || add_files(&lake, now, 1).await).await?;
 
     let start = Timestamp(now.0 - now.0 % DAY.0 - DAY.0);
-    let yesterday = Query {
-        device_id: "press".into(),
-        metric: "m0".into(),
-        start,
-        end: start.saturating_add(DAY),
-        ..Query::default()
-    };
+    let yesterday = Query::of("press", "m0", start..start.saturating_add(DAY));
     let search = async || {
         // A new handle has nothing in its caches.
         let found = Lake::unread(store.clone(), options.clone())

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use millpond_api::{
     corrections::Correction,
-    devices::{DeviceResponse, Fields},
+    devices::{Device, Fields},
     twins::Twin,
 };
 use millpond_client::{http::HttpError, node::HttpClient};
@@ -25,7 +25,7 @@ pub async fn run(remote: &Remote, device: &str, name: &str, with_events: bool) -
         return Err(UserError::new(format!("the device already has the name `{device}`")).into());
     }
     let client = remote.client()?;
-    let known: DeviceResponse = typed(&client.get(&path(device, "")).await.map_err(|error| remote.told(error))?)?;
+    let known: Device = typed(&client.get(&path(device, "")).await.map_err(|error| remote.told(error))?)?;
     copy_settings(&client, known.registry, device, name).await.map_err(|error| remote.told(error))?;
     let mut events = 0;
     let mut correction = None;
@@ -49,7 +49,7 @@ async fn copy_settings(
     device: &str,
     name: &str,
 ) -> Result<(), HttpError> {
-    let is_new = find::<DeviceResponse>(client, &path(name, "")).await?.is_none_or(|other| other.registry.is_none());
+    let is_new = find::<Device>(client, &path(name, "")).await?.is_none_or(|other| other.registry.is_none());
     if let (true, Some(fields)) = (is_new, registry) {
         client.ask("PUT", &path(name, ""), Some(json!(fields).to_string().into())).await?;
     }

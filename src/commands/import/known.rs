@@ -1,32 +1,33 @@
 //! Finds the values that the node already has, so that an import can be repeated, and replaces those that differ.
 //!
-//! An import queries each series once for the time range of the file and, if it has values there, again for the range of
-//! each batch.
+//! An import scans its series once for their newest values in the time range of the file. For each batch, it then scans those
+//! that have any.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Once,
 };
 
-use hyper::StatusCode;
 use millpond_api::{
     corrections::{Correction, NewCorrection, Time, ValueAction},
-    devices::Latest,
-    queries::response::QueryResponse,
+    queries::scan::{ScanPage, ScanRequest},
 };
 use millpond_client::{
-    http::{HttpError, escape, query_string},
+    http::{HttpError, escape},
     node::HttpClient,
 };
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Quality};
-use millpond_query::json_of;
+use millpond_core::{time::Timestamp, value::Quality};
+use millpond_query::{corrected::LISTED_MAX, historian::unmark, json_of};
 use serde_json::{Value as Json, json};
 
 use super::{
-    comparison::{AtNode, Comparison, Conflict, InFile, Place, Stored, compare},
+    comparison::{AtNode, Comparison, Conflict, InFile, Place, compare},
     events::{Event, Metrics},
 };
 use crate::commands::{remote::warn, table::show};
+
+/// A device, and the number of a metric.
+type Series = (String, usize);
 
 pub struct Known<'a> {
     client: &'a HttpClient,
@@ -34,7 +35,7 @@ pub struct Known<'a> {
     /// Times of the first and the last event of the file.
     range: (Timestamp, Timestamp),
     /// By device and metric: what the node had in that range at the first query.
-    series: BTreeMap<(String, usize), Presence>,
+    series: BTreeMap<Series, Presence>,
     warned: Once,
 }
 
@@ -68,36 +69,33 @@ impl<'a> Known<'a> {
 
     /// Compares the series of a batch of which the node has values.
     pub async fn compare(&mut self, events: &[Event], against: Against) -> Result<Vec<Compared>, HttpError> {
-        let mut all = Vec::new();
-        for ((device, metric), file) in by_series(events) {
-            let presence = match self.series.get(&(device.clone(), metric)) {
-                Some(presence) => *presence,
-                None => self.presence(&device, metric).await?,
-            };
-            self.series.insert((device.clone(), metric), presence);
-            if presence == Presence::Nothing {
-                continue;
-            }
-            let mut node = self.read(&device, metric, &file, None).await?;
-            let mut comparison = compare(&file, &node);
-            if against == Against::Both && !comparison.conflicts.is_empty() {
-                node.as_sent = self.read(&device, metric, &file, Some("false")).await?.corrected;
-                comparison = compare(&file, &node);
-            }
-            if presence == Presence::OtherUnit {
+        let mut in_file = by_series(events);
+        let new = Vec::from_iter(in_file.keys().filter(|series| !self.series.contains_key(*series)).cloned());
+        self.learn_presence(new).await?;
+        in_file.retain(|series, _| self.series[series] != Presence::Nothing);
+        let mut at_node = self.read(&in_file, None).await?;
+        let mut comparisons =
+            BTreeMap::from_iter(in_file.iter().map(|(series, file)| (series.clone(), compare(file, &at_node[series]))));
+        in_file.retain(|series, _| against == Against::Both && !comparisons[series].conflicts.is_empty());
+        for (series, as_sent) in self.read(&in_file, Some(false)).await? {
+            let node = AtNode { as_sent: as_sent.corrected, ..at_node.remove(&series).unwrap_or_default() };
+            comparisons.insert(series.clone(), compare(&in_file[&series], &node));
+        }
+        let compared = |(series, mut comparison): (Series, Comparison)| {
+            if self.series[&series] == Presence::OtherUnit {
                 comparison = Comparison { known: comparison.known, ..Comparison::default() };
             }
-            all.push(Compared { device, metric, comparison });
-        }
-        Ok(all)
+            Compared { device: series.0, metric: series.1, comparison }
+        };
+        Ok(comparisons.into_iter().map(compared).collect())
     }
 
     /// The events of a sent batch of which the node has no value.
     pub async fn missing<'e>(&self, events: &'e [Event]) -> Result<Vec<&'e Event>, HttpError> {
+        let in_file = by_series(events);
         let mut known = BTreeSet::new();
-        for ((device, metric), file) in by_series(events) {
-            let node = self.read(&device, metric, &file, None).await?;
-            known.extend(compare(&file, &node).known.into_iter().map(|(event, _)| event));
+        for (series, node) in self.read(&in_file, None).await? {
+            known.extend(compare(&in_file[&series], &node).known.into_iter().map(|(event, _)| event));
         }
         Ok(events.iter().enumerate().filter(|(at, _)| !known.contains(at)).map(|(_, event)| event).collect())
     }
@@ -141,95 +139,127 @@ impl<'a> Known<'a> {
         format!("{line}: `{metric}` of {} at {time} is {value}, and the node has {other}", series.device)
     }
 
-    async fn presence(&self, device: &str, metric: usize) -> Result<Presence, HttpError> {
-        let answer = self.query(device, metric, self.range, 1, None).await?;
-        if answer.points.is_empty() && answer.corrections.is_empty() {
-            return Ok(Presence::Nothing);
+    async fn learn_presence(&mut self, new: Vec<Series>) -> Result<(), HttpError> {
+        if new.is_empty() {
+            return Ok(());
         }
-        let name = &self.metrics.all[metric].0;
-        let unit = &self.metrics.units[metric];
-        if unit.is_empty() {
-            return Ok(Presence::Values);
+        let page = self.page(&ScanRequest { newest: true, ..self.request(&new, self.range) }).await?;
+        let has_traces = !page.corrections.is_empty() || !page.summarized.is_empty();
+        let found =
+            BTreeMap::from_iter(page.blocks.iter().map(|block| ((&*block.device_id, &*block.metric), &block.unit)));
+        for (device, metric) in new {
+            let name = &*self.metrics.all[metric].0;
+            let unit = &self.metrics.units[metric];
+            let presence = match found.get(&(&*device, name)) {
+                Some(Some(other)) if !unit.is_empty() && other != unit => {
+                    warn(&format!(
+                        "`{name}` of {device} is in {unit} here and in {other} at the node: values are not compared"
+                    ));
+                    Presence::OtherUnit
+                }
+                None if !has_traces => Presence::Nothing,
+                _ => Presence::Values,
+            };
+            self.series.insert((device, metric), presence);
         }
-        let newest = match self.client.get_as::<Latest>(&format!("/v1/devices/{}/values", escape(device))).await {
-            Err(HttpError::Refused { status: StatusCode::NOT_FOUND, .. }) => Vec::new(),
-            newest => newest?.values,
-        };
-        let newest = newest.into_iter().find(|value| value.metric == **name);
-        match newest.and_then(|value| value.unit).filter(|other| other != unit) {
-            Some(other) => {
-                warn(&format!(
-                    "`{name}` of {device} is in {unit} here and in {other} at the node: values are not compared"
-                ));
-                Ok(Presence::OtherUnit)
-            }
-            None => Ok(Presence::Values),
-        }
+        Ok(())
     }
 
-    /// What the node has from the first time of the file's values to the last.
+    /// What the node has of each series, from the first time of the file's values to the last.
     async fn read(
         &self,
-        device: &str,
-        metric: usize,
-        file: &InFile<'_>,
-        corrected: Option<&str>,
-    ) -> Result<AtNode, HttpError> {
-        let time = |us: Option<&i64>| Timestamp(us.copied().unwrap_or_default() * 1000);
-        let mut range = (Timestamp(time(file.keys().next()).0 - 1000), time(file.keys().next_back()));
-        let mut node = AtNode::default();
+        in_file: &BTreeMap<Series, InFile<'_>>,
+        corrected: Option<bool>,
+    ) -> Result<BTreeMap<Series, AtNode>, HttpError> {
+        let mut all = BTreeMap::new();
+        let mut waiting = vec![Vec::from_iter(in_file.keys().cloned())];
+        while let Some(mut some) = waiting.pop() {
+            match self.scan(&some, in_file, corrected).await? {
+                Some(found) => all.extend(found),
+                None => waiting.extend([some.split_off(some.len() / 2), some]),
+            }
+        }
+        Ok(all)
+    }
+
+    /// `None` if the series have more corrections together than a response lists.
+    async fn scan(
+        &self,
+        some: &[Series],
+        in_file: &BTreeMap<Series, InFile<'_>>,
+        corrected: Option<bool>,
+    ) -> Result<Option<BTreeMap<Series, AtNode>>, HttpError> {
+        let mut all = BTreeMap::from_iter(some.iter().map(|series| (series.clone(), AtNode::default())));
+        let times = || some.iter().flat_map(|series| in_file[series].keys());
+        let Some((first, last)) = times().min().zip(times().max()) else { return Ok(Some(all)) };
+        let range = (Timestamp((first - 1) * 1000), Timestamp(last * 1000));
+        let mut request = ScanRequest { corrected, ..self.request(some, range) };
+        let numbers = BTreeMap::from_iter(some.iter().map(|(_, metric)| (&*self.metrics.all[*metric].0, *metric)));
+        let span = |start: i64, end: i64| start.saturating_mul(1000)..=end.saturating_mul(1000);
         loop {
-            let answer = self.query(device, metric, range, QUERY_POINTS_MAX, corrected).await?;
-            let us = |ms: f64| (ms * 1e3).round() as i64;
-            let span = |start: i64, end: i64| start.saturating_mul(1000)..=end.saturating_mul(1000);
-            let marks = answer.corrections.iter().filter(|mark| mark.action == "replace");
-            node.replaced.extend(marks.map(|mark| span(mark.start, mark.end)));
+            let page = self.page(&request).await?;
+            if page.corrections.len() >= LISTED_MAX && some.len() > 1 {
+                return Ok(None);
+            }
+            for mark in page.corrections.iter().filter(|mark| mark.action == "replace") {
+                // A correction of a renamed device has its former name.
+                let is_renamed = !request.devices.contains(&mark.device_id);
+                let is_its = |(device, metric): &Series| {
+                    (is_renamed || *device == mark.device_id) && numbers.get(&*mark.metric) == Some(metric)
+                };
+                all.iter_mut()
+                    .filter(|(series, _)| is_its(series))
+                    .for_each(|(_, node)| node.replaced.push(span(mark.start, mark.end)));
+            }
             // The means that remain of deleted events are no readings.
-            let summaries = Vec::from_iter(answer.summarized.iter().map(|range| span(range.start, range.end)));
-            let last = answer.points.last().map(|(ms, _)| us(*ms));
-            let mut page = Stored::new();
-            for (ms, stored) in answer.points {
-                let time = us(ms);
-                let is_of_file = |values: &Vec<(Place, _)>| values.iter().any(|(_, value)| json_of(*value) == stored);
-                if !summaries.iter().any(|range| range.contains(&time)) || file.get(&time).is_some_and(is_of_file) {
-                    page.entry(time).or_default().push(stored);
+            let summaries = Vec::from_iter(page.summarized.iter().map(|range| span(range.start, range.end)));
+            for block in page.blocks {
+                let Some(series) = numbers.get(&*block.metric).map(|metric| (block.device_id, *metric)) else {
+                    continue;
+                };
+                let Some((node, file)) = all.get_mut(&series).zip(in_file.get(&series)) else { continue };
+                for (ms, mut stored) in block.points {
+                    unmark(&mut stored);
+                    let time = (ms * 1e3).round() as i64;
+                    let is_within =
+                        file.range(..=time + 1000).next().is_some() && file.range(time - 1000..).next().is_some();
+                    let is_of_file =
+                        |values: &Vec<(Place, _)>| values.iter().any(|(_, value)| json_of(*value) == stored);
+                    let is_reading =
+                        !summaries.iter().any(|range| range.contains(&time)) || file.get(&time).is_some_and(is_of_file);
+                    if is_within && is_reading {
+                        node.corrected.entry(time).or_default().push(stored);
+                    }
                 }
             }
-            node.corrected.append(&mut page);
-            let Some(last) = last.filter(|_| answer.truncated) else { return Ok(node) };
-            // The next page begins with the last millisecond again, which may be incomplete.
-            let last = Timestamp::from_millis(last.div_euclid(1000));
-            range.0 = if last > range.0 { last } else { Timestamp::from_millis(range.0.as_millis() + 1) };
+            let Some(next) = page.next else { return Ok(Some(all)) };
+            request.start = Time::Text(next);
         }
     }
 
-    async fn query(
-        &self,
-        device: &str,
-        metric: usize,
-        range: (Timestamp, Timestamp),
-        limit: usize,
-        corrected: Option<&str>,
-    ) -> Result<QueryResponse, HttpError> {
-        let end = Timestamp::from_millis(range.1.as_millis().saturating_add(1));
-        let query = query_string(&[
-            ("device_id", Some(device.to_owned())),
-            ("metric", Some(self.metrics.all[metric].0.clone())),
-            ("start", Some(Timestamp::from_millis(range.0.as_millis()).to_string())),
-            ("end", Some(end.to_string())),
-            ("limit", Some(limit.to_string())),
-            ("corrected", corrected.map(str::to_owned)),
-        ]);
-        let answer: QueryResponse = self.client.get_as(&format!("/v1/query{query}")).await?;
-        if let Some(warning) = answer.warnings.iter().next() {
+    fn request(&self, series: &[Series], (first, last): (Timestamp, Timestamp)) -> ScanRequest {
+        let devices = BTreeSet::from_iter(series.iter().map(|(device, _)| device.clone()));
+        let metrics = BTreeSet::from_iter(series.iter().map(|(_, metric)| self.metrics.all[*metric].0.to_string()));
+        ScanRequest {
+            devices: devices.into_iter().collect(),
+            metrics: metrics.into_iter().collect(),
+            start: Timestamp::from_millis(first.as_millis()).into(),
+            end: Timestamp::from_millis(last.as_millis().saturating_add(1)).into(),
+            ..ScanRequest::default()
+        }
+    }
+
+    async fn page(&self, request: &ScanRequest) -> Result<ScanPage, HttpError> {
+        let page: ScanPage = serde_json::from_value(self.client.post("/v1/scan", &json!(request)).await?)?;
+        if let Some(warning) = page.warnings.iter().next() {
             self.warned.call_once(|| warn(&format!("{}; values among them are imported again", warning.message)));
         }
-        Ok(answer)
+        Ok(page)
     }
 }
 
-fn by_series(events: &[Event]) -> BTreeMap<(String, usize), InFile<'_>> {
-    let mut series: BTreeMap<(String, usize), InFile<'_>> = BTreeMap::new();
+fn by_series(events: &[Event]) -> BTreeMap<Series, InFile<'_>> {
+    let mut series: BTreeMap<Series, InFile<'_>> = BTreeMap::new();
     for (at, event) in events.iter().enumerate() {
         for (number, (metric, datum)) in event.values.iter().enumerate() {
             let own = series.entry((event.device.clone(), *metric)).or_default();

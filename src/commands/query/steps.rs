@@ -33,6 +33,11 @@ pub struct Steps {
 }
 
 impl Steps {
+    /// Whether the values have the unit of the readings.
+    pub fn keeps_unit(&self) -> bool {
+        !matches!(self.aggregate.as_deref(), Some("count" | "changes" | "integral" | "time_in_state"))
+    }
+
     /// The parameters of `/v1/query`.
     pub fn parameters(&self) -> Vec<(&'static str, Option<String>)> {
         vec![

@@ -11,7 +11,7 @@ use std::{
 use anyhow::Context;
 use indicatif::ProgressBar;
 use millpond_api::{
-    devices::DeviceResponse,
+    devices::Device,
     journal::{Restart, Restarts},
     queries::response::QueryResponse,
 };
@@ -154,7 +154,7 @@ impl Past {
         let mut devices = crate::commands::export::devices(&args.remote, None, &mut warnings).await?;
         devices.retain(|device| pattern.matches(&device.device_id));
         let progress = ProgressBar::new(devices.len() as u64);
-        for DeviceResponse { device_id, home, .. } in devices {
+        for Device { device_id, home, .. } in devices {
             let node = home.filter(|home| self.nodes.contains(home)).unwrap_or_else(|| self.nodes[0].clone());
             let mut cursor = None;
             loop {

@@ -86,7 +86,7 @@ fn json(value: Value<'_>) -> Option<Json> {
 /// The values of a device with one time and quality are an event. A metric that is there again begins another one.
 fn of_points(points: Vec<Point>) -> Vec<RecordedEvent> {
     let mut grouped = BTreeMap::<_, Vec<Vec<(Arc<str>, Json)>>>::new();
-    for Point { device, metric, time_us, value, text, quality } in points {
+    for Point { device, metric, time_us, value, text, quality, .. } in points {
         let value = match (value, text) {
             (Some(_), Some(digits)) => digits.parse::<i64>().map_or(value.into(), Json::from),
             (None, text) => text.into(),
@@ -127,6 +127,8 @@ mod tests {
         let point = |metric: &str, time_us| Point {
             device: "a".into(),
             metric: metric.into(),
+            unit: None,
+            site: None,
             time_us,
             value: Some(1.0),
             text: None,

@@ -85,7 +85,7 @@ fn number(value: &Json) -> Option<f32> {
 pub async fn remove_done(node: &Services, rows: &mut Vec<Row>) {
     let mut newest = BTreeMap::from_iter(rows.iter().map(|row| (row.device.clone(), None)));
     for (device, time) in &mut newest {
-        *time = node.devices.device(device).await.ok().and_then(|known| known.0.get("last_time")?.as_i64());
+        *time = node.devices.device(device).await.ok().and_then(|known| known.last_time.flatten());
     }
     rows.retain(|row| Some(row.time.as_millis()) > newest[&row.device]);
 }

@@ -23,8 +23,22 @@ pub enum Cause {
 impl Cause {
     /// `None` for other conditions, and when the rule has changed since it raised the alert.
     pub fn of(alert: &Alert, rules: &[RuleSpec]) -> Option<Cause> {
-        let spec = rules.iter().find(|spec| *spec.name == *alert.rule && spec.message.is_none())?;
+        RuleCause::of(rules.iter().find(|spec| *spec.name == *alert.rule)?)?.of_alert(alert)
+    }
+}
+
+/// The cause of the alerts that a rule raises now.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct RuleCause {
+    cause: Cause,
+    /// How their messages end.
+    end: String,
+}
+
+impl RuleCause {
+    pub(super) fn of(spec: &RuleSpec) -> Option<RuleCause> {
         let cause = match spec.when {
+            _ if spec.message.is_some() => return None,
             Condition::Threshold { op: Operator::Above | Operator::AtLeast, value, .. } => {
                 Cause::Above { limit: value }
             }
@@ -35,6 +49,10 @@ impl Cause {
         };
         let template = default_text(spec);
         let (_, end) = template.rsplit_once('}')?;
-        alert.message.ends_with(end).then_some(cause)
+        Some(RuleCause { cause, end: end.to_owned() })
+    }
+
+    pub(super) fn of_alert(&self, alert: &Alert) -> Option<Cause> {
+        alert.message.ends_with(&self.end).then_some(self.cause)
     }
 }

@@ -6,6 +6,7 @@
 //! g device 0 metric        a guess about digits in quotes
 //! m site 0 device          the description of a machine
 //! t site 0 type            that of the other devices of a type
+//! t site 0 (site)          the time zone of the site
 //! ```
 //!
 //! The site is empty for the node's own. Of two versions of a row, the one with the greater [`Row::rank`] counts. A row
@@ -33,6 +34,8 @@ use crate::{
 pub const OF_SITE_MAX: usize = 65_536;
 /// The size of one of them.
 pub const BYTES_MAX: usize = 256 << 10;
+/// The attribute of the [site's own row](Subject::of_site) with the name of its time zone.
+const TIME_ZONE: &str = "time_zone";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -168,6 +171,11 @@ impl Row {
 }
 
 impl Subject {
+    /// The row about the site itself. Version 0.5 takes it for a type without devices.
+    pub fn of_site() -> Subject {
+        Subject::Type("(site)".to_owned())
+    }
+
     pub fn name(&self) -> &str {
         match self {
             Subject::Machine(name) | Subject::Type(name) => name,
@@ -219,9 +227,14 @@ impl Catalog {
         }
     }
 
+    pub fn other_sites(&self) -> impl Iterator<Item = (&str, &OfSite)> {
+        self.sites.iter().filter(|(site, _)| !site.is_empty()).map(|(site, known)| (site.as_str(), known))
+    }
+
     /// Whether any other site has described a device.
     pub fn has_other_sites(&self) -> bool {
-        self.sites.keys().next_back().is_some_and(|last| !last.is_empty())
+        let of_site = Subject::of_site();
+        self.other_sites().any(|(_, known)| known.rows.keys().any(|subject| *subject != of_site))
     }
 
     /// The rows that a node must write for its plant. Nodes with different files do not take turns, because a node
@@ -283,6 +296,17 @@ impl OfSite {
         own.or_else(|| self.types.get(self.index.position(device)?))
     }
 
+    /// The time zone of the site's plant. `None` for UTC, and for a site that does not share its events.
+    pub fn time_zone(&self) -> Option<&str> {
+        let description = self.rows.get(&Subject::of_site())?.content.description.as_ref()?;
+        description.attributes.get(TIME_ZONE).map(String::as_str)
+    }
+
+    /// The names of the types that it has described.
+    pub fn type_names(&self) -> impl Iterator<Item = &str> {
+        self.rows.values().filter_map(|row| row.content.description.as_ref()?.device_type.as_deref())
+    }
+
     pub fn rows(&self) -> &BTreeMap<Subject, Described> {
         &self.rows
     }
@@ -294,13 +318,23 @@ impl OfSite {
 }
 
 impl Plant {
-    /// What other sites can learn of it. Contacts, limits and labels of metrics stay at home.
+    /// What other sites can learn of it. Contacts, and the limits by which screens mark values, stay at home.
     pub fn shared_descriptions(&self) -> BTreeMap<Subject, Content> {
         let shared = |whole: &Description| {
-            let metrics = whole.only_meanings().metrics;
+            let mut metrics = whole.metrics.clone();
+            for metric in metrics.values_mut() {
+                metric.low = None;
+                metric.high = None;
+            }
+            metrics.retain(|_, metric| *metric != Default::default());
             Some(Arc::new(Description { contacts: Vec::new(), metrics, ..whole.clone() }))
         };
         let mut all = BTreeMap::new();
+        if let Some(zone) = self.clock.zone_name() {
+            let attributes = BTreeMap::from([(TIME_ZONE.to_owned(), zone)]);
+            let description = Some(Arc::new(Description { attributes, ..Description::default() }));
+            all.insert(Subject::of_site(), Content { description, position: u32::MAX, devices: Vec::new() });
+        }
         for machine in &self.spec.machines {
             let content = Content { description: shared(self.description(&machine.name)), ..Content::default() };
             all.insert(Subject::Machine(machine.name.clone()), content);

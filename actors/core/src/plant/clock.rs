@@ -96,6 +96,27 @@ impl Clock {
         zone.and_then(Zone::named).map(|zone| Clock(zone.rules().clone())).unwrap_or_default()
     }
 
+    pub fn zone(&self) -> &TimeZone {
+        &self.0
+    }
+
+    /// A name from which [`new`](Self::new) makes this clock. `None` for UTC.
+    pub fn zone_name(&self) -> Option<String> {
+        let offset = || {
+            Some(format!(
+                "{:+03}:{:02}",
+                self.offset_s(Timestamp(0)) / 3600,
+                self.offset_s(Timestamp(0)).abs() % 3600 / 60
+            ))
+        };
+        (self.0 != TimeZone::UTC).then(|| self.0.iana_name().map(str::to_owned).or_else(offset)).flatten()
+    }
+
+    /// How many seconds clocks in the plant are ahead of UTC.
+    pub fn offset_s(&self, at: Timestamp) -> i32 {
+        self.0.to_offset(jiff::Timestamp::from_nanosecond(at.0.into()).unwrap_or_default()).seconds()
+    }
+
     /// What clocks in the plant show.
     pub fn local(&self, at: Timestamp) -> DateTime {
         self.0.to_datetime(jiff::Timestamp::from_nanosecond(at.0.into()).unwrap_or_default())

@@ -503,6 +503,14 @@ pub enum EnergyUnit {
 }
 
 impl EnergyUnit {
+    pub fn name(self) -> &'static str {
+        match self {
+            EnergyUnit::WattHours => "Wh",
+            EnergyUnit::KilowattHours => "kWh",
+            EnergyUnit::MegawattHours => "MWh",
+        }
+    }
+
     pub fn in_kwh(self) -> f64 {
         match self {
             EnergyUnit::WattHours => 0.001,

@@ -60,10 +60,12 @@ impl Devices {
 
     pub async fn all(asking: &Asking<'_>, with_sites: bool) -> Result<Devices, Refused> {
         let types = asking.server.node.queries.device_types();
-        let (directory, warnings) = asking.server.node.devices.directory(&asking.scope(None), None).await?;
+        let (directory, warnings) = asking.server.node.queries.directory(&asking.scope(None), None).await?;
         asking.warn(warnings);
-        let type_names = types.iter().map(|of| of.name.clone()).collect();
-        let types_at_sites = types_at_sites(asking, &directory).await?;
+        let of_sites = asking.server.node.queries.types_of_sites(&asking.scope(None));
+        let types_at_sites =
+            if of_sites.is_some() { types_at_sites(asking, &directory).await? } else { BTreeMap::new() };
+        let type_names = types.iter().map(|of| of.name.clone()).chain(of_sites.into_iter().flatten()).collect();
         Ok(Devices { types: DeviceTypes::new(&types), type_names, types_at_sites, directory, with_sites })
     }
 
@@ -160,9 +162,6 @@ impl Devices {
 /// The types of the devices of a cloud's sites.
 async fn types_at_sites(asking: &Asking<'_>, directory: &Directory) -> Result<BTreeMap<DeviceId, String>, ApiError> {
     let queries = &asking.server.node.queries;
-    if !queries.has_descriptions_of_sites() {
-        return Ok(BTreeMap::new());
-    }
     let devices = Vec::from_iter(directory.sites.keys().flat_map(|name| directory.at_each_site(name)));
     let descriptions = queries.descriptions(&asking.scope(None), &devices).await?;
     let typed = devices.into_iter().zip(descriptions);
@@ -203,7 +202,7 @@ pub async fn metrics(asking: &Asking<'_>, selector: &Selector, devices: &[Device
 
 /// The names of all devices, in order.
 pub async fn all_devices(asking: &Asking<'_>, site: Option<&str>) -> Result<Vec<String>, ApiError> {
-    let all = asking.server.node.devices.device_names(&asking.scope(site)).await?;
+    let all = asking.server.node.queries.device_names(&asking.scope(site)).await?;
     asking.warn(all.warnings);
     Ok(all.items)
 }
@@ -212,7 +211,7 @@ pub async fn all_devices(asking: &Asking<'_>, site: Option<&str>) -> Result<Vec<
 async fn of_named_sites(asking: &Asking<'_>, selector: &Selector) -> Result<Vec<DeviceId>, ApiError> {
     let sites = selector.matchers.iter().find_map(|matcher| names_in(matcher, SITE)).unwrap_or_default();
     let mut devices = Vec::new();
-    for site in sites.iter().filter(|site| !site.is_empty() && !asking.is_of_tenant) {
+    for site in sites.iter().filter(|site| !site.is_empty() && asking.named.tenant.is_none()) {
         match all_devices(asking, Some(site)).await {
             Ok(names) => devices.extend(names.into_iter().map(|name| DeviceId { name, site: Some(site.clone()) })),
             Err(ApiError::NotFound(why)) => {

@@ -14,7 +14,8 @@ use millpond_query::{
         tree::{ALERT_NAME, ALERT_STATE, ALERTS, Leaf, NAME, Plan, SEVERITY, Selector},
         window::{ABSENT, Function},
     },
-    scope::{DeviceId, Scope},
+    scope::DeviceId,
+    warnings::{Missing, Warning, Warnings},
 };
 use serde_json::json;
 
@@ -22,7 +23,6 @@ use super::{
     Asking, Refused, bad,
     devices::{Chosen, Devices, Sought, by_query},
 };
-use crate::query::source::NodeSource;
 
 /// How many values are read at once for many devices.
 pub const VALUES: usize = 1 << 18;
@@ -152,7 +152,7 @@ pub async fn values(
     meter: &Meter,
 ) -> Result<Values, Refused> {
     let (window, mut charged) = (Window::of(leaf, all, part), 0);
-    let source = NodeSource::new(asking.server);
+    let source = &*asking.server.node.queries;
     let mut values = Values { range: window.range, are_results: window.has_results(), part, ..Values::default() };
     for metric in sought.metrics.iter().filter(|_| part.count > 0) {
         if let Chosen::Combined(lines) = &sought.devices {
@@ -165,9 +165,14 @@ pub async fn values(
             values.combined = lines.iter().map(line).collect();
         } else if metric == ALERTS {
             // An alert that has been open for long must not give way to newer ones that are over.
-            let (tenant, order) = (Some(asking.tenant.to_owned()), AlertOrder::Urgent);
+            let (tenant, order) = (Some(asking.tenant().to_owned()), AlertOrder::Urgent);
             let asked = AlertQuery { tenant, order, limit: LIST_LINES_MAX, ..AlertQuery::default() };
-            values.alerts = asking.server.node.alerts.alerts(asked).await?;
+            let found = asking.server.node.alerts.counted_alerts(asked).await?;
+            if found.total > Some(found.alerts.len()) {
+                let message = format!("ALERTS has only the {LIST_LINES_MAX} most urgent and newest alerts");
+                asking.warn(Warnings::from_iter([Warning::new(String::new(), Missing::Alerts, message)]));
+            }
+            values.alerts = found.alerts;
         } else {
             let (queries, only) = match &sought.devices {
                 Chosen::Few(devices) | Chosen::Many(devices) => (by_query(asking, devices), Some(devices)),
@@ -175,16 +180,14 @@ pub async fn values(
             };
             let among = if let Chosen::Among(among) = &sought.devices { among } else { &NameRange::default() };
             for (site, names) in queries {
-                let Scope { tenant, site } = asking.scope(site);
                 let like = Query {
-                    tenant,
-                    site,
-                    metric: metric.clone(),
+                    scope: asking.scope(site),
+                    metrics: vec![metric.clone()],
                     view: asking.view.clone(),
                     meter: asking.meter.clone(),
                     ..Query::default()
                 };
-                let mut found = window.read(&source, &like, Named { names: &names, among }, values_max).await?;
+                let mut found = window.read(source, &like, Named { names: &names, among }, values_max).await?;
                 asking.warn(found.warnings);
                 // A name also selects its namesakes.
                 found.items.retain(|(device, _)| only.is_none_or(|only| only.binary_search(device).is_ok()));

@@ -1,11 +1,11 @@
 //! The devices that a request selects.
 
-use millpond_api::devices::DeviceQuery;
+use millpond_api::devices::{DeviceFilter, DeviceQuery};
 use millpond_core::{description::Grouping, schema::Pattern};
 use millpond_query::{
-    ApiError, DEFAULT_TENANT,
+    ApiError, Form, Query,
     read::{Devices, Plan, Wanted},
-    scope::Scope,
+    scope::{Scope, ambiguity},
     series::{By, Selection},
     warnings::Warnings,
 };
@@ -29,36 +29,35 @@ pub(super) async fn selected(
     Ok(within(named, server, who, asked)?.described(plan, &wanted, warnings).await?)
 }
 
-/// A login with all tenants need not name the one that has a device. The default tenant comes first.
-pub(super) async fn scope_of(server: &Server, scope: Scope, device: Option<&str>) -> Result<Scope, Problem> {
-    let (Scope { tenant: None, site: None }, Some(cloud), Some(device)) = (&scope, &server.node.cloud, device) else {
-        return Ok(scope);
-    };
-    let tenants = cloud.other_tenants_with(device).await?;
-    if tenants.is_empty() || has_own_events(server, device).await? {
-        return Ok(scope);
+/// Limits a query for one name to the site whose device has events in its range.
+///
+/// # Errors
+/// When the devices of several sites have, because their readings must not mix.
+pub(super) async fn choose_site(server: &Server, devices: &Devices, plan: &mut Plan) -> Result<(), ApiError> {
+    let Devices::One(name) = devices else { return Ok(()) };
+    let (directory, _) = server.node.queries.directory(&plan.query.scope, Some(std::slice::from_ref(name))).await?;
+    let mut sites = Vec::new();
+    for device in directory.at_each_site(name).iter().filter(|_| directory.is_ambiguous(name)) {
+        let view = plan.query.view.unmarked();
+        let first =
+            Query { form: Form::Events, limit: 1, view, meter: plan.query.meter.part(), ..device.query(&plan.query) };
+        let answer = server.node.queries.query(first).await?;
+        if !answer.points.is_empty() || !answer.summarized.is_empty() || !answer.warnings.is_empty() {
+            sites.extend(device.site.clone());
+        }
+        if let Some(why) = ambiguity(name, &sites) {
+            return Err(ApiError::Invalid(why));
+        }
     }
-    if let [first, second, ..] = &tenants[..] {
-        let why = format!("several tenants have `{device}`, such as {first} and {second}; add ?tenant={first}");
-        return Err(ApiError::Invalid(why).into());
-    }
-    Ok(Scope { tenant: tenants.into_iter().next(), site: None })
-}
-
-/// Whether a device has published to the cloud's own nodes. Their registry also has the devices of sites.
-async fn has_own_events(server: &Server, device: &str) -> Result<bool, Problem> {
-    let scope = Scope { tenant: Some(DEFAULT_TENANT.to_owned()), site: None };
-    let mut asked = DeviceQuery { scope, limit: 1, ..DeviceQuery::default() };
-    asked.only.among = Some([device.to_owned()].into());
-    let found = server.node.devices.devices(asked).await?.items;
-    Ok(found.iter().any(|device| device.0.contains_key("last_time") || device.0.contains_key("home")))
+    plan.query.scope.site = sites.pop().or(plan.query.scope.site.take());
+    Ok(())
 }
 
 /// The node's own types and places are those of its site. In a cloud they also apply to the sites, if it has them.
 fn take_wanted(server: &Server, asked: &mut Parameters) -> Result<Wanted, Problem> {
     let node = &server.node;
     let is_other_site = node.cloud.is_none() && asked.scope.site.is_some();
-    let has_sites = node.cloud.is_some() && node.queries.has_descriptions_of_sites();
+    let has_sites = node.cloud.is_some() && node.queries.types_of_sites(&asked.scope).is_some();
     let types = node.queries.device_types();
     let is_foreign_type = |name: &mut String| is_other_site || has_sites && types.iter().all(|own| own.name != *name);
     let is_foreign_place =
@@ -121,7 +120,7 @@ async fn selection(
 
 async fn is_known(server: &Server, scope: &Scope, device: &str) -> Result<bool, Problem> {
     // A device of another tenant or site must not decide what the name means.
-    let mut asked = DeviceQuery { scope: scope.clone(), limit: 1, ..DeviceQuery::default() };
-    asked.only.among = Some([device.to_owned()].into());
+    let asked =
+        DeviceQuery { scope: scope.clone(), only: DeviceFilter::named(device), limit: 1, ..DeviceQuery::default() };
     Ok(!server.node.devices.devices(asked).await?.items.is_empty())
 }

@@ -1,6 +1,6 @@
 //! The parameters of a query, and what they mean together.
 
-use std::{str::FromStr, sync::Arc};
+use std::str::FromStr;
 
 use hyper::Uri;
 use jiff::{civil::Time, tz::TimeZone};
@@ -12,17 +12,18 @@ use millpond_core::{
     zone::Zone,
 };
 use millpond_query::{
-    Query, WHOLE_EVENTS,
+    Form, Query, WHOLE_EVENTS,
     budget::Meter,
     corrected::View,
     historian::{Fill, Grid, Interpolation, Length, Origin, Statistic, Steps},
-    read::{Chart, Downsample, PAGE_BYTES, Plan, SERIES_MAX, is_of_events},
+    read::{Chart, Downsample, PAGE_BYTES, Plan, SERIES_MAX},
     scope::Scope,
     series::By,
+    warnings::{Missing, Warning},
 };
 use serde::{Deserialize, Deserializer, de::Error};
 
-use super::{bookmark::Bookmark, csv::Format, source::NodeSource};
+use super::{bookmark::Bookmark, csv::Format};
 use crate::{
     Server,
     params::At,
@@ -142,11 +143,11 @@ pub fn plan(
         may_aggregate: asked.limit.is_none(),
     });
     let limit = (asked.limit.unwrap_or(QUERY_POINTS_DEFAULT).min(QUERY_POINTS_MAX) / metrics).max(1);
-    let Scope { tenant, site } = asked.scope.clone();
+    let form = if asked.metric.as_deref() == Some(WHOLE_EVENTS) { Form::Events } else { Form::Points };
     let view = if asked.corrected == Some(false) { View::as_sent() } else { View::marking() };
     Ok(Plan {
-        source: Arc::new(NodeSource::new(server)),
-        query: Query { tenant, site, start, end, limit, view, meter, ..Query::default() },
+        source: server.node.queries.clone(),
+        query: Query { scope: asked.scope.clone(), form, start, end, limit, view, meter, ..Query::default() },
         page_bytes: PAGE_BYTES / metrics,
         newest_first: asked.order == Some(Order::Desc),
         with_previous: asked.previous,
@@ -155,6 +156,7 @@ pub fn plan(
         fill: asked.fill,
         chart,
         resumed: resumed.map(|bookmark| bookmark.unfinished),
+        series_max: SERIES_MAX,
     })
 }
 
@@ -168,7 +170,7 @@ impl Parameters {
         };
         let mut names = Vec::new();
         for name in list.split(',').map(|name| name.trim().to_owned()) {
-            if name.is_empty() || is_of_events(&name) || names.contains(&name) || names.len() == SERIES_MAX {
+            if name.is_empty() || name == WHOLE_EVENTS || names.contains(&name) || names.len() == SERIES_MAX {
                 return Err(bad(format!(
                     "`metrics` must be up to {SERIES_MAX} different names with commas between them"
                 )));
@@ -198,6 +200,22 @@ impl Parameters {
         let zone = Zone::named(&name.replacen(' ', "+", 1));
         let zone = zone.ok_or_else(|| bad("`tz` must be a name such as Europe/Berlin, or an offset such as +01:00"))?;
         Ok(zone.rules().clone())
+    }
+
+    /// Says that days are those of UTC, where a plant has other ones.
+    pub fn warning_of_zone(&self, server: &Server, plan: &Plan) -> Option<Warning> {
+        let has_days = match self.step? {
+            Length::Span(span) => span.0 % Span::from_secs(86_400).0 == 0,
+            _ => true,
+        };
+        if !has_days || self.tz.is_some() || self.origin == Some(Origin::Start) {
+            return None;
+        }
+        let Query { scope, start, end, .. } = &plan.query;
+        let clocks = server.node.queries.clocks(scope);
+        let zone = clocks.iter().find(|clock| clock.offset_s(*start) != 0 || clock.offset_s(*end) != 0)?.zone_name()?;
+        let message = format!("these steps are days of UTC, and the plant's are those of {zone}: add tz={zone}");
+        Some(Warning::new(String::new(), Missing::Events, message))
     }
 
     fn range(&self, now: Timestamp) -> (Timestamp, Timestamp) {
@@ -238,6 +256,7 @@ impl Parameters {
             (has_steps && is_of_events, "`metric=*` returns whole events, which have no aggregate"),
             (self.downsample.is_some() && !is_chart, "`downsample` needs `points`"),
             (is_chart && has_steps, "`points` and `aggregate` exclude each other"),
+            (self.metric.as_deref() == Some("**"), "the newest values are at /v1/devices/{device}/values"),
             (is_chart && is_of_events, "`points` needs a single metric"),
             (
                 self.points.is_some_and(|count| !(2..=CHART_POINTS_MAX).contains(&count)),

@@ -83,7 +83,7 @@ async fn as_csv(call: Call) -> Result<Response, Problem> {
     let mut text = titles(Table::Alerts, decimal);
     for alert in alerts {
         let site = alert.site.clone().unwrap_or_else(|| own.clone());
-        put_row(&mut text, &alert.into_row(&site), decimal);
+        put_row(&mut text, &alert.into_row(&site, &call.node().plant.model().clock), decimal);
     }
     if !text.is_ascii() {
         text.insert(0, '\u{feff}');

@@ -4,10 +4,9 @@ use millpond_api::{
     alerts::{About, Alert, AlertAction, AlertOrder, AlertQuery, Alerts, OF_SITE},
     instructions::{Action, WithInstruction},
     notifications::{Mute, Mutes, NewMute, Shelving},
-    other_sites::{OfSite, Question},
 };
 use millpond_core::alert::{AlertState, Status};
-use millpond_query::{ApiError, scope::Scope};
+use millpond_query::{ApiError, scope::Scope, warnings::Listed};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -65,7 +64,7 @@ fn status_named(name: &str) -> Result<Status, Problem> {
     })
 }
 
-async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
+async fn list(call: Call) -> Result<Alerts, Problem> {
     let AlertsOf { state, place, rule, device, search, acknowledged, status, about, sort, limit: lines } =
         call.params()?;
     let Scope { tenant, site } = call.scope.clone();
@@ -95,8 +94,9 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
         if let Some((name, _)) = only_here.iter().find(|(_, is_set)| *is_set) {
             return Err(Problem::new(Code::BadParameter).because(format!("`{name}` cannot be combined with `site`")));
         }
-        let question = Question::Alerts { state, rule, limit };
-        return Ok(OfSite::Other(call.site().query_other_site(site, question).await?));
+        let asked = AlertQuery { state, rule, limit, ..AlertQuery::default() };
+        let Listed { items: alerts, warnings } = call.node().alert_journal.alerts_of_site(site, asked).await?;
+        return Ok(Alerts { alerts, warnings, ..Alerts::default() });
     }
     let asked = AlertQuery {
         state,
@@ -120,7 +120,7 @@ async fn list(call: Call) -> Result<OfSite<Alerts>, Problem> {
         found.total = found.total.map(|total| total.saturating_sub(listed - found.alerts.len()));
         found.unacknowledged = None;
     }
-    Ok(OfSite::Own(found))
+    Ok(found)
 }
 
 async fn one(call: Call) -> Result<Alert, Problem> {

@@ -4,7 +4,7 @@ pub(super) mod latest;
 
 use millpond_api::{
     Services,
-    devices::{Deleted, Device, DeviceFilter, DeviceQuery, DeviceResponse, Devices, Fields},
+    devices::{Deleted, Device, DeviceFilter, DeviceQuery, Devices, Fields},
     instructions::{Action, WithInstruction},
     sources::SourceState,
 };
@@ -56,7 +56,7 @@ pub(super) fn routes() -> Vec<Route> {
         .of_tenants()
         .of_places(),
         endpoint("get", "/v1/devices/{device}", Viewer, "Returns the state of a device.", |call| async move {
-            Ok(DeviceResponse::from(find(call.node(), call.scope.site.as_deref(), call.path("device")).await?))
+            Ok(find(call.node(), call.scope.site.as_deref(), call.path("device")).await?)
         })
         .params(const { &[SITE] })
         .of_other_sites(),
@@ -126,8 +126,8 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn list(call: Call) -> Result<Devices, Problem> {
     let DevicesOf { after, search, device_type, silent, place, sources, limit: lines } = call.params()?;
-    if call.scope.site.is_some() && (device_type.is_some() || silent.is_some() || place.is_some()) {
-        return Err(ApiError::Invalid("`type`, `silent` and `place` cannot be combined with `site`".into()).into());
+    if call.scope.site.is_some() && place.is_some() {
+        return Err(ApiError::Invalid("`place` cannot be combined with `site`".into()).into());
     }
     let (silent_since, plant) = (silent.map(|silent| call.wall().saturating_sub(silent)), call.node().plant.model());
     let mut only = DeviceFilter::new(search.as_deref(), device_type, silent_since);
@@ -137,11 +137,15 @@ async fn list(call: Call) -> Result<Devices, Problem> {
     let mut asked = DeviceQuery { after, only, scope: call.scope.clone(), limit: limit(lines) };
     let mut listed = call.node().devices.devices(asked.clone()).await?;
     // What only the registry has found lacks its state.
-    if listed.items.iter().any(|device| !asked.only.finds(device.name()) && !asked.only.found.contains(device.name())) {
-        asked.only.found.extend(listed.items.iter().map(|device| device.name().to_owned()));
+    if listed
+        .items
+        .iter()
+        .any(|device| !asked.only.finds(&device.device_id) && !asked.only.found.contains(&device.device_id))
+    {
+        asked.only.found.extend(listed.items.iter().map(|device| device.device_id.clone()));
         listed = call.node().devices.devices(asked).await?;
     }
-    let mut devices = Vec::from_iter(listed.items.into_iter().map(DeviceResponse::from));
+    let mut devices = listed.items;
     if sources && call.scope.site.is_none() {
         for source in
             super::sources::list(call).await?.sources.iter().filter(|source| source.state == SourceState::Down)
@@ -154,17 +158,17 @@ async fn list(call: Call) -> Result<Devices, Problem> {
     Ok(Devices { devices, warnings: listed.warnings })
 }
 
-async fn register(call: Call, JsonBody(fields): JsonBody<Fields>) -> Result<WithInstruction<DeviceResponse>, Problem> {
-    let response = call.site().register_device(call.path("device"), fields.clone()).await?.into();
+async fn register(call: Call, JsonBody(fields): JsonBody<Fields>) -> Result<WithInstruction<Device>, Problem> {
+    let response = call.site().register_device(call.path("device"), fields.clone()).await?;
     Ok(pass_on(&call, Action::Register { device: call.path("device").to_owned(), fields }, response).await)
 }
 
-async fn set_quarantine(call: Call, is_on: bool) -> Result<WithInstruction<DeviceResponse>, Problem> {
+async fn set_quarantine(call: Call, is_on: bool) -> Result<WithInstruction<Device>, Problem> {
     let (devices, device) = (&call.node().devices, call.path("device"));
     let Some(target) = Target::of(&call, device)? else {
-        return Ok(WithInstruction { response: devices.quarantine(device, is_on).await?.into(), instruction: None });
+        return Ok(WithInstruction { response: devices.quarantine(device, is_on).await?, instruction: None });
     };
-    let response = devices.device(device).await?.into();
+    let response = devices.device(device).await?;
     Ok(WithInstruction {
         response,
         instruction: Some(target.instruct(Action::Quarantine { device: device.to_owned(), is_on }).await?),
@@ -178,7 +182,7 @@ async fn entry(call: Call, _: Value) -> Result<Value, ApiError> {
 }
 
 async fn quarantine(call: Call, _: Value) -> Result<Value, ApiError> {
-    Ok(only(call.node().devices.device(call.path("device")).await?.0.into(), &["quarantined"]))
+    Ok(only(serde_json::json!(call.node().devices.device(call.path("device")).await?), &["quarantined"]))
 }
 
 async fn delete(node: &Services, device: &str) -> Result<Deleted, ApiError> {
@@ -191,9 +195,8 @@ async fn delete(node: &Services, device: &str) -> Result<Deleted, ApiError> {
 
 async fn find(node: &Services, site: Option<&str>, device: &str) -> Result<Device, ApiError> {
     let Some(site) = site else { return node.devices.device(device).await };
-    let mut asked = DeviceQuery { limit: 1, ..DeviceQuery::default() };
+    let mut asked = DeviceQuery { only: DeviceFilter::named(device), limit: 1, ..DeviceQuery::default() };
     asked.scope.site = Some(site.to_owned());
-    asked.only.among = Some([device.to_owned()].into());
     let Listed { mut items, warnings } = node.devices.devices(asked).await?;
     items.pop().ok_or_else(|| match warnings.into_iter().next() {
         Some(warning) => ApiError::Busy(format!("`{device}` is not known here, but {}", warning.message)),

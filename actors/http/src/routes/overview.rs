@@ -8,7 +8,10 @@ use millpond_api::{
     overview::{AlertCount, ClockSynchronization, ClockVerdict, DeviceCount, DiskUse, Overview},
 };
 use millpond_core::{alert::Status, ids::device_hash};
-use millpond_query::ApiError;
+use millpond_query::{
+    ApiError,
+    warnings::{Missing, Warning},
+};
 
 use crate::{
     Access::{Admin, Viewer},
@@ -45,7 +48,16 @@ pub(super) fn routes() -> Vec<Route> {
                 let journal = node.journal.journal().await?;
                 let mut counted = vec![counts(call.server()).await?];
                 let answers = call.server().ask_peers(peers::COUNTS, &()).await?;
-                let warnings = answers.warnings("dead letters and unread topics");
+                let mut warnings = answers.warnings("dead letters and unread topics");
+                let known = match node.devices.senders(&Default::default(), None).await {
+                    Ok(senders) => senders.noting(&mut warnings).len() as u64,
+                    // The page must also show a node whose archive cannot be read.
+                    Err(error) => {
+                        let message = format!("the devices of sites are not counted: {error}");
+                        warnings.add([Warning::new(String::new(), Missing::Devices, message)]);
+                        activity.devices
+                    }
+                };
                 counted.extend(answers.given.into_iter().map(|(_, counts)| counts));
                 // Every node has all alerts of the site, so the peers are not asked for theirs.
                 let count = async |state: &str| {
@@ -64,7 +76,7 @@ pub(super) fn routes() -> Vec<Route> {
                     name: node.status.name(),
                     version: env!("CARGO_PKG_VERSION").to_owned(),
                     events: activity.events,
-                    devices: DeviceCount { known: activity.devices, connected: call.broker().connected() },
+                    devices: DeviceCount { known, connected: call.broker().connected() },
                     alerts: AlertCount { firing: count("firing").await?, pending: count("pending").await?, listed },
                     dead_letters: counted.iter().map(|(letters, _)| letters).sum(),
                     unread_topics: counted.iter().flat_map(|(_, topics)| topics).collect::<BTreeSet<_>>().len(),

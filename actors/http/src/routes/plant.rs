@@ -154,15 +154,7 @@ async fn timeline(call: Call) -> Result<Timeline, Problem> {
     Ok(call
         .node()
         .plant
-        .timeline(Query {
-            device_id,
-            metric,
-            start,
-            end,
-            view: View::marking(),
-            meter: call.meter()?,
-            ..Query::default()
-        })
+        .timeline(Query { view: View::marking(), meter: call.meter()?, ..Query::of(&device_id, &metric, start..end) })
         .await?)
 }
 

@@ -62,7 +62,7 @@ async fn preview(call: Call) -> Result<TopicPreview, Problem> {
         return Err(ApiError::Invalid(problem.to_string()).into());
     }
     let Topics { topics, mut warnings } = untaken_topics(&call).await?;
-    let known = BTreeSet::from_iter(call.node().devices.device_names(&call.scope).await?.noting(&mut warnings));
+    let known = BTreeSet::from_iter(call.node().queries.device_names(&call.scope).await?.noting(&mut warnings));
     let devices = devices_of(&entry, topics.iter().map(|seen| seen.topic.as_str()), &known);
     Ok(TopicPreview { devices, warnings })
 }

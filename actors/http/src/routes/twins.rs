@@ -1,7 +1,7 @@
 //! Routes: desired and reported state of devices.
 
 use millpond_api::{
-    devices::{DeviceResponse, Fields},
+    devices::Fields,
     instructions::{Action, WithInstruction},
     twins::Twin,
 };
@@ -33,7 +33,7 @@ async fn twin_here(call: &Call, device: &str) -> Result<Twin, ApiError> {
     if !matches!(found, Err(ApiError::NotFound(_))) || !call.who.may(Viewer) {
         return found;
     }
-    let known = DeviceResponse::from(call.node().devices.device(device).await?);
+    let known = call.node().devices.device(device).await?;
     if known.deleted == Some(true) {
         return found;
     }

@@ -1,9 +1,6 @@
 //! Routes: results of windows, and events that came too late for them.
 
-use millpond_api::{
-    other_sites::{OfSite, Question},
-    windows::{LateEvents, PaneQuery, Panes},
-};
+use millpond_api::windows::{LateEvents, PaneQuery, Panes};
 use millpond_core::time::Timestamp;
 use millpond_query::{scope::Scope, warnings::Listed};
 use serde::Deserialize;
@@ -33,13 +30,9 @@ pub(super) fn routes() -> Vec<Route> {
                 let Scope { tenant, site } = call.scope.clone();
                 let (start, end): (Option<Timestamp>, _) = (start.map(|start| start.0), end.map(|end| end.0));
                 let (window, limit) = (call.path("window").to_owned(), limit(lines));
-                if let Some(site) = &site {
-                    let question = Question::Panes { window, key, start, end, limit };
-                    return Ok(OfSite::Other(call.site().query_other_site(site, question).await?));
-                }
                 let asked = PaneQuery { window: window.clone(), key, tenant, start, end, limit, meter: call.meter()? };
-                let Listed { items: panes, warnings } = call.node().windows.window(asked).await?;
-                Ok(OfSite::Own(Panes { panes, warnings, window }))
+                let Listed { items: panes, warnings } = call.node().windows.window(site.as_deref(), asked).await?;
+                Ok(Panes { panes, warnings, window })
             },
         )
         .params(const { &[KEY, START, END, LIMIT, SITE, TENANT] })
@@ -53,7 +46,8 @@ pub(super) fn routes() -> Vec<Route> {
             |call| async move {
                 let asked: Limited = call.params()?;
                 let window = call.path("window").to_owned();
-                Ok(LateEvents { late: call.node().windows.late(&window, asked.limit()).await?, window })
+                let Listed { items: late, warnings } = call.node().windows.late(&window, asked.limit()).await?;
+                Ok(LateEvents { late, warnings, window })
             },
         )
         .params(const { &[LIMIT] }),

@@ -23,8 +23,8 @@ use millpond_macros::boxed_async;
 use millpond_payload::Conventions;
 use millpond_query::{
     ApiError, MetricUnits, Query, QueryAggregate, QueryAnswer,
-    read::Pages,
-    scope::{DeviceId, Directory, Scope},
+    read::{Pages, Source},
+    scope::{Catalogue, Catalogued, DeviceId, Directory, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
 };
@@ -96,11 +96,6 @@ impl MemoryBackend {
     fn called(&self, call: impl Into<String>) {
         self.seen().calls.push(call.into());
     }
-}
-
-fn named(device: &str) -> Device {
-    let name = ("device_id".to_owned(), json!(device));
-    Device([name].into_iter().collect())
 }
 
 fn alert(id: &str) -> alert::Alert {
@@ -193,18 +188,18 @@ impl IngestApi for MemoryBackend {
 #[boxed_async]
 impl Pages for MemoryBackend {
     async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
-        let (device_id, metric) = (query.device_id.clone(), query.metric.clone());
+        let (device_id, metric) = (query.device().to_owned(), query.metric().to_owned());
         let truncated = query.limit < 2;
         self.seen().queries.push(query);
         match device_id.as_str() {
             "nobody" => Err(ApiError::NotFound("no device is named `nobody`".into())),
             "steady" => {
                 let query = self.seen().queries.last().cloned().ok_or(ApiError::Unavailable)?;
-                let step = query.step.map_or(i64::MAX, |step| step.0);
+                let step = query.step().map_or(i64::MAX, |step| step.0);
                 let times = (0..)
                     .map(|n| query.start.0.saturating_add(step.saturating_mul(n)))
                     .take_while(|at| *at < query.end.0);
-                let value = if query.aggregate == Some(QueryAggregate::Count) { 2.0 } else { 3.0 };
+                let value = if query.aggregate() == Some(QueryAggregate::Count) { 2.0 } else { 3.0 };
                 let points = times.take(1000).map(|at| (at as f64 / 1e6, json!(value))).collect();
                 Ok(QueryAnswer { device_id, metric, points, truncated, next: None, ..QueryAnswer::default() })
             }
@@ -223,29 +218,46 @@ impl Pages for MemoryBackend {
 }
 
 #[boxed_async]
-impl QueryApi for MemoryBackend {
-    async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
-        let mut all = Vec::new();
-        for name in asked.selection.devices.into_iter().filter(|name| name != "nobody") {
-            let answer = self.query(Query { device_id: name.clone(), ..asked.query.clone() }).await?;
-            let points = answer.points.iter().filter_map(|(ms, value)| Some((*ms as i64 * 1_000_000, value.as_f64()?)));
-            all.push(Series { name, site: None, points: points.collect(), truncated: false });
-        }
-        if all.is_empty() { Err(ApiError::Unavailable) } else { Ok(Listed::complete(all)) }
-    }
-
+impl Catalogue for MemoryBackend {
     async fn descriptions(&self, _: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
         Ok(vec![Arc::default(); devices.len()])
-    }
-
-    fn has_descriptions_of_sites(&self) -> bool {
-        false
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
         Vec::new()
     }
 
+    async fn directory(&self, _: &Scope, _: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
+        Ok(Default::default())
+    }
+
+    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
+        self.called(format!("device names of {:?}", scope.tenant));
+        Ok(Listed::complete(vec!["a".into()]))
+    }
+}
+
+#[boxed_async]
+impl Source for MemoryBackend {
+    async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
+        let mut all = Vec::new();
+        for name in asked.selection.devices.into_iter().filter(|name| name != "nobody") {
+            let answer = self.query(asked.query.clone().with_device(&name)).await?;
+            let points = answer.points.iter().filter_map(|(ms, value)| Some((*ms as i64 * 1_000_000, value.as_f64()?)));
+            all.push(Series { name, site: None, points: points.collect(), truncated: false });
+        }
+        if all.is_empty() { Err(ApiError::Unavailable) } else { Ok(Listed::complete(all)) }
+    }
+
+    async fn scan(&self, _: Query) -> Result<millpond_query::scan::Page, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn sleep(&self, _: millpond_core::time::Span) {}
+}
+
+#[boxed_async]
+impl QueryApi for MemoryBackend {
     async fn metric_units(&self, _: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
         Ok((BTreeMap::from([("temperature".into(), ["Cel".into()].into())]), Warnings::default()))
     }
@@ -257,26 +269,21 @@ impl QueryApi for MemoryBackend {
 
 #[boxed_async]
 impl DeviceApi for MemoryBackend {
+    async fn senders(&self, _: &Scope, _: Option<&[String]>) -> Result<Listed<Catalogued>, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
         let DeviceQuery { after, scope: Scope { tenant, .. }, limit, .. } = asked;
         self.called(match tenant {
             None => format!("devices {after:?} {limit}"),
             Some(tenant) => format!("devices {after:?} {limit} of {tenant}"),
         });
-        Ok(Listed::complete(vec![named("a")]))
-    }
-
-    async fn directory(&self, _: &Scope, _: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
-        Ok(Default::default())
-    }
-
-    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
-        self.called(format!("device names of {:?}", scope.tenant));
-        Ok(Listed::complete(vec!["a".into()]))
+        Ok(Listed::complete(vec![Device::named("a")]))
     }
 
     async fn device(&self, device: &str) -> Result<Device, ApiError> {
-        Ok(named(device))
+        Ok(Device::named(device))
     }
 
     async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
@@ -286,13 +293,13 @@ impl DeviceApi for MemoryBackend {
 
     async fn quarantine(&self, device: &str, on: bool) -> Result<Device, ApiError> {
         self.called(format!("quarantine {device} {on}"));
-        Ok(named(device))
+        Ok(Device::named(device))
     }
 }
 
 #[boxed_async]
 impl WindowApi for MemoryBackend {
-    async fn window(&self, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
+    async fn window(&self, _: Option<&str>, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
         let PaneQuery { window, key, tenant, start, end, limit, .. } = asked;
         let tenant = tenant.map_or(String::new(), |tenant| format!(" of {tenant}"));
         let (start, end) = (start.map(|at| at.0), end.map(|at| at.0));
@@ -300,9 +307,9 @@ impl WindowApi for MemoryBackend {
         Ok(Listed::complete(vec![]))
     }
 
-    async fn late(&self, name: &str, limit: usize) -> Result<Vec<LateEvent>, ApiError> {
+    async fn late(&self, name: &str, limit: usize) -> Result<Listed<LateEvent>, ApiError> {
         self.called(format!("late {name} {limit}"));
-        Ok(vec![])
+        Ok(Listed::complete(vec![]))
     }
 }
 
@@ -380,7 +387,7 @@ impl JournalApi for MemoryBackend {
 impl StatusApi for MemoryBackend {
     async fn health(&self) -> Health {
         let ready = !self.seen().not_ready;
-        let reasons = if ready { Vec::new() } else { vec![Topic::Work.reason("the source oven is stuck")] };
+        let reasons = if ready { Vec::new() } else { vec![Topic::Work.notice("the source oven is stuck")] };
         Health { status: if ready { "ok" } else { "failing" }, ready, reasons, upgrade: None }
     }
 

@@ -34,6 +34,6 @@ async fn the_user_of_a_tenant_names_only_its_own_sites() {
     let status =
         async |site: &str| server.get(&format!("/v1/query?device_id=a&metric=t&site={site}"), "anna").await.status;
     assert_eq!([status("forge").await, status("mill").await], [200, 403]);
-    let sites = Vec::from_iter(server.node.seen().queries.iter().map(|query| query.site.clone()));
+    let sites = Vec::from_iter(server.node.seen().queries.iter().map(|query| query.scope.site.clone()));
     assert_eq!(sites, [Some("forge".to_owned())]);
 }

@@ -9,12 +9,12 @@ use millpond_api::{
     definitions::{Changed, Choice, ConflictApi, Conflicts, Definition, DefinitionApi, Definitions, Resolved},
     devices::{Device, Fields, RegistryApi, Revocation},
     members::{Ledger, MemberApi, Members, Removal},
-    other_sites::{OtherSiteApi, Question, Uplinks},
+    other_sites::{OtherSiteApi, Uplinks},
     rollouts::{DefinitionSets, NewRollout, Planned, Rollout, RolloutApi, Rollouts},
     twins::{Reported, Twin, TwinApi},
 };
 use millpond_macros::boxed_async;
-use millpond_query::{ApiError, Json, scope::Scope, sql::SqlAnswer};
+use millpond_query::{ApiError, scope::Scope, sql::SqlAnswer};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -124,10 +124,6 @@ impl OtherSiteApi for MemorySite {
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
         Err(ApiError::Unavailable)
     }
-
-    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
-        Err(ApiError::Unavailable)
-    }
 }
 
 #[boxed_async]
@@ -177,8 +173,8 @@ impl CloudApi for MemorySite {
         if site == "forge" { "acme" } else { "default" }.to_owned()
     }
 
-    async fn other_tenants_with(&self, _: &str) -> Result<Vec<String>, ApiError> {
-        Ok(Vec::new())
+    fn has_tenants(&self) -> bool {
+        false
     }
 
     async fn sites(&self, tenant: Option<&str>) -> Result<Sites, ApiError> {

@@ -59,7 +59,7 @@ fn metrics_of((_, event): &(f64, Json)) -> impl Iterator<Item = &String> {
 
 #[cfg(test)]
 mod tests {
-    use millpond_core::{caution::Cautions, clock::datings::Period};
+    use millpond_core::{clock::datings::Period, notice::Notice};
     use serde_json::json;
 
     use super::*;
@@ -72,14 +72,8 @@ mod tests {
     /// At 100 ms, with a limit of 50 ms.
     fn end_ms(newest: f64, misdated_until: Option<Timestamp>) -> Option<i64> {
         let mut answer = answer(&[(newest, "heat")]);
-        let misdated = Vec::from_iter(misdated_until.map(|last| Period { first: Timestamp(0), last }));
-        let cautions = Cautions { misdated, ..Cautions::default() };
-        answer.warnings.add(Warning::of_cautions(
-            "north",
-            &cautions,
-            Missing::Events,
-            [Timestamp::MIN, Timestamp::MAX],
-        ));
+        let notice = misdated_until.map(|last| Notice::of_clock("north", Period { first: Timestamp(0), last }));
+        answer.warnings.add(notice.map(|notice| Warning::of_notice(&notice, Missing::Events)));
         answer.end_of_present(Timestamp::from_millis(100), Span::from_millis(50)).map(Timestamp::as_millis)
     }
 

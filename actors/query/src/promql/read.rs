@@ -1,15 +1,15 @@
 //! Reads the values that a selector needs.
 
 use millpond_core::{
-    correction::Added,
+    correction::Adjustments,
     readings::NameRange,
-    signal::{Counter, Kind, Meaning, Sample},
+    signal::{Counter, Doubts, Kind, Meaning, Sample},
     time::{Span, Timestamp},
 };
 
 use super::{times::Times, tree::Leaf, window::Function};
 use crate::{
-    ApiError, Query, QueryAggregate,
+    Aggregation, ApiError, Form, Query, QueryAggregate,
     read::Source,
     scope::DeviceId,
     series::{By, Selection, SeriesQuery},
@@ -93,47 +93,35 @@ impl Window {
         }
         if matches!(self.function, Function::Increase | Function::Rate | Function::LastRate) {
             let devices = Vec::from_iter(all.items.iter().map(|(device, _)| device.clone()));
-            let descriptions = source.descriptions(&like.scope(), &devices).await?;
-            let meanings = descriptions.iter().map(|description| description.meaning(&like.metric));
-            let mut series = all.items.iter().zip(meanings);
-            if let Some(((device, _), meaning)) =
-                series.find(|((_, parts), meaning)| is_miscounted(&parts[0], *meaning))
-            {
-                let cause = match meaning.kind {
-                    Some(kind) if kind.is_amount() => "is an amount, which PromQL takes for a counter",
-                    Some(Kind::NetCounter | Kind::DownCounter) => "counts backward, which PromQL takes for a restart",
-                    _ => "has a glitch, a wrap or a dip, which PromQL takes for a restart",
-                };
-                let message =
-                    format!("`{}` of {device} {cause}: aggregate=increase of /v1/query counts otherwise", like.metric);
-                all.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
-            }
-            let query = Query { view: like.view.unmarked(), ..self.query(like, QueryAggregate::Last) };
-            let is_within = |added: &Added| (query.start..query.end).contains(&added.time);
-            let mut devices = all.items.iter().map(|(device, _)| device);
-            if let Some(device) = devices
-                .find(|device| source.adjustments(&device.name, &device.query(&query)).added.iter().any(is_within))
-            {
-                let message = format!(
-                    "a correction adds an amount to `{}` of {device}, and PromQL sees only readings: \
-                     aggregate=increase of /v1/query counts it",
-                    like.metric
-                );
-                all.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
+            let descriptions = source.descriptions(&like.scope, &devices).await?;
+            let query = self.query(like, QueryAggregate::Last);
+            for ((device, parts), description) in all.items.iter_mut().zip(descriptions) {
+                let adjustments = source.adjustments(&device.name, &device.query(&query));
+                let meaning = description.meaning(like.metric());
+                let doubts = as_counted(&mut parts[0], meaning, &adjustments);
+                all.warnings.add_doubts(&device.to_string(), like.metric(), &doubts);
+                let may_fall =
+                    meaning.kind == Some(Kind::NetCounter) || adjustments.added.iter().any(|added| added.amount < 0.0);
+                if may_fall && !parts[0].is_sorted_by(|a, b| a.1 <= b.1) {
+                    let message = format!(
+                        "`{}` of {device} counts backward, which PromQL takes for a restart: aggregate=increase of \
+                         /v1/query counts otherwise",
+                        like.metric()
+                    );
+                    all.warnings.add([Warning::new(String::new(), Missing::Events, message)]);
+                }
             }
         }
         Ok(all)
     }
 
     fn query(&self, like: &Query, aggregate: QueryAggregate) -> Query {
+        let counts_repeats = matches!(self.function, Function::Avg | Function::Present);
         Query {
             start: self.first.saturating_sub(self.range).saturating_add(TICK),
             end: self.last.saturating_add(TICK),
-            aggregate: Some(aggregate),
-            step: self.part,
+            form: Form::Steps(Aggregation { aggregate, step: self.part, includes_end: true, counts_repeats }),
             limit: VALUES_MAX,
-            includes_end: true,
-            counts_repeats: matches!(self.function, Function::Avg | Function::Present),
             meter: like.meter.part(),
             ..like.clone()
         }
@@ -151,7 +139,7 @@ impl Window {
         let has_stars = names.iter().any(|name| name.contains('*'));
         let selection =
             Selection { devices: names.to_vec(), by: By::Device, among: among.clone(), ..Selection::default() };
-        let site = query.site.clone();
+        let site = query.scope.site.clone();
         let asked = SeriesQuery { selection, query, series_max: usize::MAX, values_max };
         let mut found = Vec::new();
         let all = source.series(asked).await?;
@@ -186,23 +174,38 @@ impl Window {
     }
 }
 
-/// Whether the rules of Prometheus count otherwise than those of the node.
-fn is_miscounted(points: &[(i64, f64)], meaning: Meaning) -> bool {
-    if meaning.kind != Some(Kind::DownCounter) && points.is_sorted_by(|a, b| a.1 <= b.1) {
-        return false;
+/// Where the rules of Prometheus would count otherwise than the node, replaces the readings by the running total of what the
+/// node counts. Returns the doubts of that total.
+fn as_counted(points: &mut [(i64, f64)], meaning: Meaning, adjustments: &Adjustments) -> Doubts {
+    let mut doubts = Doubts::default();
+    let is_counter = meaning.kind.is_none_or(|kind| !kind.is_amount() && kind != Kind::DownCounter);
+    let is_plain = is_counter && adjustments.added.is_empty() && points.is_sorted_by(|a, b| a.1 <= b.1);
+    let Some(&(first_time, first)) = points.first().filter(|_| !is_plain) else { return doubts };
+    let mut counter = Counter::new(meaning).adjusted(adjustments);
+    let mut steps = Vec::new();
+    for (time, value) in &*points {
+        counter.add(&Sample::of_number(Timestamp(*time), *value), &mut steps);
+    }
+    counter.finish(&mut steps);
+    let mut amounts = Vec::from_iter(steps.iter().map(|step| (step.end.0, step.amount)));
+    amounts.extend(adjustments.added.iter().map(|added| (added.counts_at().0, added.amount)));
+    amounts.sort_by_key(|(time, _)| *time);
+    let mut later = amounts.into_iter().filter(|(time, _)| *time > first_time).peekable();
+    let mut total = first;
+    let mut totals = Vec::new();
+    for (time, _) in &*points {
+        while let Some((_, amount)) = later.next_if(|(counted, _)| counted <= time) {
+            total += amount;
+        }
+        totals.push(total);
     }
     let rise = |pair: &[(i64, f64)]| if pair[1].1 < pair[0].1 { pair[1].1 } else { pair[1].1 - pair[0].1 };
     let of_prometheus: f64 = points.windows(2).map(rise).sum();
-    let mut counter = Counter::new(meaning);
-    let mut steps = Vec::new();
-    let mut own = 0.0;
-    for (time, value) in points {
-        counter.add(&Sample::of_number(Timestamp(*time), *value), &mut steps);
-        own += steps.drain(..).map(|step| step.amount).sum::<f64>();
+    if (total - first - of_prometheus).abs() > 1e-6 * of_prometheus.abs() {
+        points.iter_mut().zip(totals).for_each(|((_, value), total)| *value = total);
+        steps.iter().for_each(|step| doubts.add_all(&step.doubts));
     }
-    counter.finish(&mut steps);
-    own += steps.iter().map(|step| step.amount).sum::<f64>();
-    (own - of_prometheus).abs() > 1e-6 * of_prometheus.abs()
+    doubts
 }
 
 /// The greatest common divisor.
@@ -228,11 +231,14 @@ mod tests {
     }
 
     #[test]
-    fn a_glitch_is_miscounted_and_a_restart_is_not() {
-        let check =
-            |values: &[f64]| is_miscounted(&Vec::from_iter((0..).zip(values.iter().copied())), Meaning::default());
-        assert!(check(&[482_000.0, 482_001.0, 0.0, 482_003.0]));
-        assert!(!check(&[98.0, 99.0, 100.0, 1.0, 2.0]));
+    fn a_glitch_is_smoothed_and_a_restart_stays() {
+        let counted = |values: &[f64]| {
+            let mut points = Vec::from_iter((0..).zip(values.iter().copied()));
+            as_counted(&mut points, Meaning::default(), &Adjustments::default());
+            Vec::from_iter(points.into_iter().map(|(_, value)| value))
+        };
+        assert_eq!(counted(&[482_000.0, 482_001.0, 0.0, 482_003.0]), [482_000.0, 482_001.0, 482_001.0, 482_003.0]);
+        assert_eq!(counted(&[98.0, 99.0, 100.0, 1.0, 2.0]), [98.0, 99.0, 100.0, 1.0, 2.0]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{Source, cursor::Cursor};
 use crate::{
-    ApiError, Query, QueryAggregate,
+    Aggregation, ApiError, Form, Query, QueryAggregate,
     budget::{Meter, bytes_of},
     historian::{Grid, ms_of, round_step, time_of, unmark},
 };
@@ -81,7 +81,7 @@ impl Chart {
         };
         // The range need not begin with a step, so it touches one more.
         let step = round_step(from, to, count - 1);
-        let mut series = Cursor::of(query.device_id.clone(), Vec::new());
+        let mut series = Cursor::of(query.device().to_owned(), Vec::new());
         let mut extremes = Vec::new();
         for aggregate in [QueryAggregate::Min, QueryAggregate::Max] {
             extremes.extend(aggregated(source, query, aggregate, step, &mut series).await?);
@@ -104,7 +104,6 @@ impl Chart {
 
 /// Roughly the part of the range that has values; `None` when they are few, and none is from a summary.
 async fn crowded_part(source: &Arc<dyn Source>, mut query: Query) -> Result<Option<(Timestamp, Timestamp)>, ApiError> {
-    query.counts_repeats = true;
     loop {
         let (step, mut notes) = (round_step(query.start, query.end, SURVEY_STEPS), Cursor::default());
         let counts = aggregated(source, &query, QueryAggregate::Count, step, &mut notes).await?;
@@ -131,8 +130,8 @@ async fn aggregated(
     step: Span,
     notes: &mut Cursor,
 ) -> Result<Vec<(Timestamp, f64)>, ApiError> {
-    let mut steps =
-        Cursor::all(source, Query { aggregate: Some(aggregate), step: Some(step), ..query.clone() }).await?;
+    let aggregation = Aggregation { counts_repeats: true, ..Aggregation::of(aggregate, Some(step)) };
+    let mut steps = Cursor::all(source, Query { form: Form::Steps(aggregation), ..query.clone() }).await?;
     steps.load(&query.meter).await?;
     query.meter.add(steps.points.len() * OTHER_BYTES)?;
     notes.note(steps.warnings, steps.summarized);

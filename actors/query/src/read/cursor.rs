@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    ApiError, Query, Summarized,
+    ApiError, Form, Query, Summarized,
     budget::Meter,
     historian::{Certainty, POINT_BYTES, Point, ms_of, time_of},
     warnings::Warnings,
@@ -204,7 +204,7 @@ impl Cursor {
         self.warnings.add(ahead.warnings);
         match (&mut self.rest, last) {
             // An earlier end would cut the last step, or add a part of the next one.
-            (Some((_, rest)), _) if rest.step.is_some() => {}
+            (Some((_, rest)), _) if rest.step().is_some() => {}
             (Some((_, rest)), Some(_)) if rest.newest_first => {}
             (Some((_, rest)), Some(ms)) => rest.end = rest.end.min(Timestamp::from_millis(ms.floor() as i64 + 1)),
             (rest, _) => *rest = None,
@@ -213,9 +213,9 @@ impl Cursor {
     }
 
     async fn begin(mut self, source: &Arc<dyn Source>, query: Query) -> Result<Cursor, ApiError> {
-        (self.newest_first, self.is_marked) = (query.newest_first, query.marks_quality);
+        (self.newest_first, self.is_marked) = (query.newest_first, query.form == Form::MarkedPoints);
         self.read(source, &query).await?;
-        self.name = query.device_id;
+        query.device().clone_into(&mut self.name);
         self.fill().await?;
         Ok(self)
     }

@@ -44,8 +44,12 @@ impl Devices {
         }
         let title = wanted.device_type.clone().or(wanted.place.clone()).unwrap_or_else(|| self.title());
         let by = if wanted.grouping.is_some() { By::Type } else { self.by() };
-        let members = self.summands(plan).await?.noting(warnings);
-        let descriptions = plan.source.descriptions(&plan.query.scope(), &members).await?;
+        let named = match self {
+            Devices::One(name) => Devices::Many(Selection::each_of(vec![name])),
+            many => many,
+        };
+        let members = named.members(plan).await?.noting(warnings);
+        let descriptions = plan.source.descriptions(&plan.query.scope, &members).await?;
         let withheld = members.iter().zip(&descriptions).find(|(_, description)| description.withheld);
         if let Some((device, _)) = withheld {
             let message = format!(

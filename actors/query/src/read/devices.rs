@@ -7,7 +7,7 @@ use millpond_core::schema::Pattern;
 use super::Plan;
 use crate::{
     ApiError,
-    scope::{DeviceId, warning_of_namesakes},
+    scope::DeviceId,
     series::{By, DeviceTypes, Selection},
     warnings::Listed,
 };
@@ -49,7 +49,7 @@ impl Devices {
         }
     }
 
-    /// The selected devices. A single name stays whole, because it has one series.
+    /// The selected devices. Namesakes are apart, unless the query has a single name.
     pub async fn members(&self, plan: &Plan) -> Result<Listed<DeviceId>, ApiError> {
         let selection = match self {
             Devices::One(device) => return Ok(Listed::complete(vec![DeviceId::bare(device.clone())])),
@@ -59,21 +59,11 @@ impl Devices {
             Devices::Many(selection) => selection,
         };
         let Listed { items: names, mut warnings } = selected(plan, selection).await?;
-        let (directory, more) = plan.source.directory(&plan.query.scope(), &names).await?;
+        let (directory, more) = plan.source.directory(&plan.query.scope, Some(&names)).await?;
         warnings.add(more);
         let devices =
             |name: String| if self.by() == By::Site { directory.at_each_site(&name) } else { directory.devices(name) };
         Ok(Listed { items: names.into_iter().flat_map(devices).collect(), warnings })
-    }
-
-    /// The same for figures that add up devices, in which the counters of namesakes must not mix.
-    pub async fn summands(&self, plan: &Plan) -> Result<Listed<DeviceId>, ApiError> {
-        let Devices::One(name) = self else { return self.members(plan).await };
-        let (directory, mut warnings) = plan.source.directory(&plan.query.scope(), std::slice::from_ref(name)).await?;
-        if directory.is_ambiguous(name) {
-            warnings.add(warning_of_namesakes(name, directory.sites_of(name)));
-        }
-        Ok(Listed { items: directory.devices(name.clone()), warnings })
     }
 
     /// The devices of each series.
@@ -120,7 +110,7 @@ async fn selected(plan: &Plan, selection: &Selection) -> Result<Listed<String>, 
         let is_named = patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(name));
         is_named && device_type.as_ref().is_none_or(|wanted| types.of(name) == Some(wanted))
     };
-    let mut all = plan.source.devices(&plan.query.scope()).await?;
+    let mut all = plan.source.device_names(&plan.query.scope).await?;
     all.items.retain(|name| is_selected(name));
     Ok(all)
 }

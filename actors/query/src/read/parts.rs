@@ -11,7 +11,7 @@ use super::{
     devices::{Devices, SERIES_MAX},
 };
 use crate::{
-    ApiError, Query, QueryAggregate,
+    Aggregation, ApiError, Form, Query, QueryAggregate,
     budget::Gauge,
     historian::{POINT_BYTES, Steps, Total, time_of},
     warnings::Listed,
@@ -35,19 +35,28 @@ struct Joined<'a> {
 }
 
 /// The first `query.limit` steps of each series.
-pub async fn read(plan: &Plan, steps: &Steps, devices: &Devices, query: Query) -> Result<Listed<Cursor>, ApiError> {
+pub async fn read(
+    plan: &Plan,
+    steps: &Steps,
+    devices: &Devices,
+    aggregate: QueryAggregate,
+    query: Query,
+) -> Result<Listed<Cursor>, ApiError> {
     let (mut notes, mut items) = (Cursor::default(), Vec::new());
-    let query = Query { counts_repeats: query.aggregate == Some(QueryAggregate::Mean), ..query };
-    let (aggregate, counts) = match query.aggregate.unwrap_or(QueryAggregate::Count) {
-        QueryAggregate::Mean => {
-            (QueryAggregate::Sum, Some(joined(plan, steps, devices, &query, QueryAggregate::Count, &mut notes).await?))
-        }
+    let part = steps.grid.part(steps.start, steps.end);
+    let counts_repeats = aggregate == QueryAggregate::Mean;
+    let of = |aggregate| Aggregation { counts_repeats, ..Aggregation::of(aggregate, Some(part)) };
+    let (aggregate, counts) = match aggregate {
+        QueryAggregate::Mean => (
+            QueryAggregate::Sum,
+            Some(joined(plan, steps, devices, &query, of(QueryAggregate::Count), &mut notes).await?),
+        ),
         aggregate => (aggregate, None),
     };
     // A day begins at a whole millisecond, also when the range starts between two.
     let first = Timestamp::from_millis(steps.start.as_millis()).max(steps.grid.around(steps.start).0);
     let shown = |begin| if begin == steps.start && plan.fill.is_none() { first } else { begin };
-    for (name, found) in joined(plan, steps, devices, &query, aggregate, &mut notes).await? {
+    for (name, found) in joined(plan, steps, devices, &query, of(aggregate), &mut notes).await? {
         let count = |begin: Timestamp| {
             let Some(counts) = &counts else { return Some(1.0) };
             let counts = &counts.get(&name)?.values;
@@ -69,15 +78,16 @@ async fn joined<'a>(
     steps: &'a Steps,
     devices: &Devices,
     query: &Query,
-    aggregate: QueryAggregate,
+    aggregation: Aggregation,
     notes: &mut Cursor,
 ) -> Result<BTreeMap<String, Joined<'a>>, ApiError> {
     let part = steps.grid.part(steps.start, steps.end);
-    let parts = Query { aggregate: Some(aggregate), step: Some(part), ..query.clone() };
+    let aggregate = aggregation.aggregate;
+    let parts = Query { form: Form::Steps(aggregation), ..query.clone() };
     let selection = match devices {
         Devices::Many(selection) => selection,
         Devices::One(device) => {
-            let mut parts = Cursor::all(&plan.source, Query { device_id: device.clone(), ..parts }).await?;
+            let mut parts = Cursor::all(&plan.source, parts.with_device(device)).await?;
             let mut joined = Joined::new(steps, aggregate, query);
             while !joined.truncated
                 && let Some((ms, value)) = parts.next().await?

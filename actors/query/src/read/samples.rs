@@ -1,5 +1,7 @@
 //! Reads the samples of a range, with those around it on which its figures depend.
 
+mod many;
+
 use millpond_core::{
     limits::QUERY_POINTS_MAX,
     signal::{Edge, Purpose, SAMPLES, Sample, context_length},
@@ -7,7 +9,7 @@ use millpond_core::{
 };
 
 use super::{PAGE_BYTES, Pages, cursor::not_in_pages};
-use crate::{ApiError, Query, Summarized, budget::Meter, historian::time_of, sample_of, warnings::Warnings};
+use crate::{ApiError, Form, Query, Summarized, budget::Meter, warnings::Warnings};
 
 /// The numbers of samples that are read beside a range, one after the other until they suffice.
 const CONTEXT_SIZES: [usize; 3] = [48, 1024, 32_768];
@@ -43,12 +45,12 @@ pub struct SampleReader<'a> {
     pub summarized: Vec<Summarized>,
 }
 
-struct Page {
-    samples: Vec<Sample>,
-    truncated: bool,
-    next: Option<Timestamp>,
-    warnings: Warnings,
-    summarized: Vec<Summarized>,
+/// What the samples so far say about those that are needed after them.
+#[derive(Default)]
+struct Shown {
+    edge: Edge,
+    /// The last sample remains of deleted readings. The next one tells what lies between them.
+    is_deleted: bool,
 }
 
 /// Samples whose memory is charged.
@@ -65,34 +67,16 @@ impl<'a> SampleReader<'a> {
 
     /// Shows `see` the samples of the query's device, metric and range in order of time.
     pub async fn each(&mut self, query: &Query, context: Context, see: &mut See<'_>) -> Result<(), ApiError> {
-        let purpose = Some(if context == Context::Counter { Purpose::Steps } else { Purpose::Stays });
-        let query = &Query { purpose, marks_quality: true, newest_first: false, page_bytes: None, ..query.clone() };
-        // The next sample after one that remains of deleted readings tells what lies between them.
-        let mut is_deleted = false;
-        let mut edge = Edge::default();
-        let mut show = |sample: Sample| {
-            is_deleted = sample.remains.is_some();
-            if context == Context::Counter {
-                edge.add(&sample);
-            }
-            see(sample)
-        };
+        let query = &context.query(query);
+        let mut shown = Shown::default();
         let mut page = self.page_from(query, query.start).await?;
-        if context != Context::None {
-            let before = Query { start: Timestamp::MIN, end: query.start, newest_first: true, ..query.clone() };
-            let first = Some(Edge::first_of(&page.samples)).filter(|first| first.is_full() || page.next.is_none());
-            let is_even = |nearest: &[Sample]| {
-                let mut last = Edge::default();
-                nearest.iter().rev().for_each(|sample| last.add(sample));
-                first.as_ref().is_some_and(|first| last.is_even_with(first))
-            };
-            for sample in self.beside(before, context, &is_even).await?.into_iter().rev() {
-                show(sample)?;
-            }
+        let first = Some(Edge::first_of(&page.samples)).filter(|first| first.is_full() || page.next.is_none());
+        for sample in self.before(query, context, first, Vec::new()).await? {
+            see(shown.note(sample, context))?;
         }
         loop {
             for sample in page.samples {
-                if !show(sample)? {
+                if !see(shown.note(sample, context))? {
                     return Ok(());
                 }
             }
@@ -101,22 +85,57 @@ impl<'a> SampleReader<'a> {
             page = self.page_from(query, next).await?;
         }
         drop(page.meter);
-        let needs_later = match context {
-            Context::Stays { needs_next: true } => true,
-            Context::Counter => query.end < self.now,
-            _ => is_deleted,
-        };
-        if needs_later {
-            let later = Query { start: query.end, end: Timestamp::MAX, ..query.clone() };
-            let context = if context == Context::Counter { context } else { Context::None };
-            let is_even = |nearest: &[Sample]| edge.is_even_with(&Edge::first_of(nearest));
-            for sample in self.beside(later, context, &is_even).await? {
-                if !see(sample)? {
-                    break;
-                }
+        for sample in self.after(query, context, &shown, Vec::new()).await? {
+            if !see(sample)? {
+                break;
             }
         }
         Ok(())
+    }
+
+    /// The samples before a range that its figures need, in order of time. `first` is the beginning of the range, and `near`
+    /// has the samples next to it that are known already, the nearest first.
+    async fn before(
+        &mut self,
+        query: &Query,
+        context: Context,
+        first: Option<Edge>,
+        near: Vec<Sample>,
+    ) -> Result<Vec<Sample>, ApiError> {
+        if context == Context::None {
+            return Ok(Vec::new());
+        }
+        let before = Query { start: Timestamp::MIN, end: query.start, newest_first: true, ..query.clone() };
+        let is_even = |nearest: &[Sample]| {
+            let mut last = Edge::default();
+            nearest.iter().rev().for_each(|sample| last.add(sample));
+            first.as_ref().is_some_and(|first| last.is_even_with(first))
+        };
+        let mut samples = self.beside(before, context, &is_even, near).await?;
+        samples.reverse();
+        Ok(samples)
+    }
+
+    /// The samples after a range that its figures need.
+    async fn after(
+        &mut self,
+        query: &Query,
+        context: Context,
+        shown: &Shown,
+        near: Vec<Sample>,
+    ) -> Result<Vec<Sample>, ApiError> {
+        let needs_later = match context {
+            Context::Stays { needs_next: true } => true,
+            Context::Counter => query.end < self.now,
+            _ => shown.is_deleted,
+        };
+        if !needs_later {
+            return Ok(Vec::new());
+        }
+        let later = Query { start: query.end, end: Timestamp::MAX, ..query.clone() };
+        let context = if context == Context::Counter { context } else { Context::None };
+        let is_even = |nearest: &[Sample]| shown.edge.is_even_with(&Edge::first_of(nearest));
+        self.beside(later, context, &is_even, near).await
     }
 
     /// The next samples of the query's range.
@@ -127,7 +146,8 @@ impl<'a> SampleReader<'a> {
         }
         let page_bytes = Some(PAGE_BYTES / 2);
         let page = self
-            .page(Query { start, meter: meter.clone(), page_bytes, limit: QUERY_POINTS_MAX, ..query.clone() })
+            .pages
+            .query(Query { start, meter: meter.clone(), page_bytes, limit: QUERY_POINTS_MAX, ..query.clone() })
             .await?;
         if page.truncated {
             return Err(not_in_pages());
@@ -141,11 +161,21 @@ impl<'a> SampleReader<'a> {
     }
 
     /// The first samples of a query that suffice for a context, the nearest first.
-    async fn beside(&mut self, query: Query, context: Context, is_even: &IsEven<'_>) -> Result<Vec<Sample>, ApiError> {
+    async fn beside(
+        &mut self,
+        query: Query,
+        context: Context,
+        is_even: &IsEven<'_>,
+        mut near: Vec<Sample>,
+    ) -> Result<Vec<Sample>, ApiError> {
+        if let Some(needed) = context.needed(&near, query.newest_first) {
+            near.truncate(needed);
+            return Ok(near);
+        }
         let query = Query { view: query.view.unmarked(), ..query };
         let mut limit = CONTEXT_SIZES[0];
         loop {
-            let mut page = self.page(Query { limit, meter: query.meter.part(), ..query.clone() }).await?;
+            let mut page = self.pages.query(Query { limit, meter: query.meter.part(), ..query.clone() }).await?;
             let is_resting =
                 || context == Context::Counter && page.samples.len() >= RESTING_MAX && is_even(&page.samples);
             let needed =
@@ -170,23 +200,29 @@ impl<'a> SampleReader<'a> {
             }
         }
     }
+}
 
-    async fn page(&self, query: Query) -> Result<Page, ApiError> {
-        let answer = self.pages.query(query).await?;
-        let mut samples = answer.samples;
-        // A peer in a cloud returns only points.
-        samples.extend(answer.points.into_iter().map(|(ms, value)| sample_of(time_of(ms), value)));
-        Ok(Page {
-            samples,
-            truncated: answer.truncated,
-            next: answer.next,
-            warnings: answer.warnings,
-            summarized: answer.summarized,
-        })
+impl Shown {
+    fn note(&mut self, sample: Sample, context: Context) -> Sample {
+        self.is_deleted = sample.remains.is_some();
+        if context == Context::Counter {
+            self.edge.add(&sample);
+        }
+        sample
     }
 }
 
 impl Context {
+    /// The query for the samples of a range in order of time.
+    fn query(self, like: &Query) -> Query {
+        let purpose = match (&like.form, self) {
+            (Form::Samples(Purpose::Amounts), _) => Purpose::Amounts,
+            (_, Context::Counter) => Purpose::Steps,
+            _ => Purpose::Stays,
+        };
+        Query { form: Form::Samples(purpose), newest_first: false, page_bytes: None, ..like.clone() }
+    }
+
     /// How many of the nearest samples it needs; `None` when they are too few.
     fn needed(self, nearest: &[Sample], are_earlier: bool) -> Option<usize> {
         let count = match self {

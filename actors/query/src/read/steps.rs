@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    ApiError, Query,
+    ApiError, Form, Query, QueryAggregate,
     budget::bytes_of,
     historian::{Certainty, Fill, Point, Statistic, Steps, ms_of, number_of, time_of},
     scope::DeviceId,
@@ -73,7 +73,7 @@ async fn refuse_text(plan: &Plan, steps: &Steps, devices: &Devices) -> Result<()
         {
             return Err(ApiError::Invalid(format!(
                 "`{}` of {device} is text, and this aggregate needs numbers: use count, first, last, changes or time_in_state",
-                plan.query.metric
+                plan.query.metric()
             )));
         }
     }
@@ -100,16 +100,7 @@ async fn computed(
     shares_limit: bool,
 ) -> Result<Listed<Cursor>, ApiError> {
     let Statistic::Plain(aggregate) = steps.statistic else { return folds::read(plan, steps, devices, limit).await };
-    let (start, end, step) = (steps.start, steps.end, steps.grid.epoch_step());
-    let query = Query { start, end, aggregate: Some(aggregate), step, limit, ..plan.query.clone() };
-    let numbers = match devices {
-        _ if step.is_none() => parts::read(plan, steps, devices, query).await?,
-        Devices::One(device) => {
-            let query = Query { device_id: device.clone(), page_bytes: Some(plan.page_bytes), ..query };
-            Listed::complete(vec![Cursor::open(&plan.source, query).await?])
-        }
-        Devices::Many(selection) => of_many(plan, devices, selection, query, shares_limit).await?,
-    };
+    let numbers = of_numbers(plan, steps, aggregate, devices, limit, shares_limit).await?;
     if !steps.statistic.accepts_text() || numbers.items.iter().any(|series| !series.points.is_empty()) {
         return Ok(numbers);
     }
@@ -117,6 +108,26 @@ async fn computed(
     texts.warnings.add(numbers.warnings);
     texts.warnings.add(numbers.items.into_iter().flat_map(|series| series.warnings));
     Ok(texts)
+}
+
+pub(super) async fn of_numbers(
+    plan: &Plan,
+    steps: &Steps,
+    aggregate: QueryAggregate,
+    devices: &Devices,
+    limit: usize,
+    shares_limit: bool,
+) -> Result<Listed<Cursor>, ApiError> {
+    let (start, end, step) = (steps.start, steps.end, steps.grid.epoch_step());
+    let query = Query { start, end, form: Form::steps(aggregate, step), limit, ..plan.query.clone() };
+    Ok(match devices {
+        _ if step.is_none() => parts::read(plan, steps, devices, aggregate, query).await?,
+        Devices::One(device) => {
+            let query = Query { page_bytes: Some(plan.page_bytes), ..query.with_device(device) };
+            Listed::complete(vec![Cursor::open(&plan.source, query).await?])
+        }
+        Devices::Many(selection) => of_many(plan, devices, selection, query, shares_limit).await?,
+    })
 }
 
 async fn of_many(

@@ -1,7 +1,7 @@
 //! Single values and whole events, in a range and next to it.
 
 use crate::{
-    ApiError, Query, WHOLE_EVENTS,
+    ApiError, Form, Query,
     historian::{Point, Statistic, time_of},
     scope::DeviceId,
     series::By,
@@ -38,7 +38,7 @@ pub async fn read(plan: &Plan, devices: &Devices) -> Result<Listed<Cursor>, ApiE
                  a list of devices",
             ));
         }
-        _ if plan.query.metric == WHOLE_EVENTS => {
+        _ if plan.query.form == Form::Events => {
             return Err(invalid("`metric=*` needs a single device in `device_id`"));
         }
         Devices::Many(_) => {}
@@ -69,7 +69,7 @@ async fn of_device(plan: &Plan, device: DeviceId, count: usize) -> Result<Cursor
         return Ok(Cursor::of(name, Vec::new()));
     }
     // The allocator keeps much of the memory of whole events, which have many small parts.
-    let page_bytes = Some(plan.page_bytes / if plan.query.metric == WHOLE_EVENTS { 2 } else { count });
+    let page_bytes = Some(plan.page_bytes / if plan.query.form == Form::Events { 2 } else { count });
     let limit = (plan.query.limit / count).max(1);
     let mut query = Query { limit, page_bytes, newest_first: plan.newest_first, ..plan.values_of(&device) };
     let mut warnings = Warnings::default();
@@ -107,23 +107,14 @@ pub async fn nearest(
     let is_usable = |value: &serde_json::Value| usable_for.is_none_or(|of| of.usable(value.clone()).is_some());
     let mut readings = Cursor::open(&plan.source, query.clone()).await?;
     if readings.points.front().is_some_and(|(_, value)| !is_usable(value)) {
-        readings = Cursor::all(&plan.source, query.clone()).await?;
+        readings = Cursor::all(&plan.source, query).await?;
     }
-    let mut found = loop {
+    let found = loop {
         match readings.next().await? {
             Some((_, value)) if !is_usable(&value) => {}
             found => break found,
         }
     };
     warnings.add(readings.warnings);
-    if newest_first && let Some((ms, _)) = found {
-        // A peer of version 0.2 has returned its oldest readings, so there may be later ones.
-        let start = time_of(ms).saturating_sub(ROUNDING).max(start);
-        let mut later = Cursor::all(&plan.source, Query { start, newest_first: false, ..query }).await?;
-        while let Some(point) = later.next().await? {
-            found = Some(point).filter(|(_, value)| is_usable(value)).or(found);
-        }
-        warnings.add(later.warnings);
-    }
     Ok(found.map(|(ms, value)| (time_of(ms), value)))
 }

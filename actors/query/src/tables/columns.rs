@@ -115,6 +115,8 @@ pub static ALERTS: Definition = Definition {
         column("acknowledged_by", Text),
         column("resolved_by", Text),
         column("note", Text),
+        column("plant_date", Date),
+        column("plant_month", Text),
     ],
 };
 
@@ -185,5 +187,23 @@ pub static HOURS: Definition = Definition {
         column("last", Number),
         column("increase", Number),
         column("doubts", Text),
+        column("time_mean", Number),
+        column("plant_date", Date),
+        column("plant_month", Text),
+    ],
+};
+
+pub static GAPS: Definition = Definition {
+    name: "gaps",
+    key: 2,
+    time: None,
+    period: None,
+    columns: &[
+        column("site", Text),
+        column("message", Text),
+        column("node", Text),
+        column("after_time", Time),
+        column("before_time", Time),
+        column("doubt", Text),
     ],
 };

@@ -453,8 +453,8 @@ impl Archiver {
         }
         self.prepare().await.map_err(|failure| format!("repeat this later: {}", failure.why))?;
         let Cloud { context: cloud, intake } = &self.cloud;
-        if let Some(warning) = fleet::warning_of_move(cloud, tenant) {
-            return Err(format!("repeat this later: {}", warning.message));
+        if let Some(warning) = fleet::notice_of_move(cloud, tenant) {
+            return Err(format!("repeat this later: {}", warning.text));
         }
         for (site, _) in cloud.replicas.all() {
             if cloud.is_of(Some(tenant), &site) && forget.holds_at(&site) {
@@ -478,8 +478,8 @@ impl Archiver {
     pub(super) async fn follow(&mut self, stone: &millpond_lake::Tombstone) -> Result<(), String> {
         self.check_owner()?;
         self.prepare().await.map_err(|failure| failure.why)?;
-        if let Some(warning) = fleet::warning_of_move(&self.cloud.context, &stone.tenant) {
-            return Err(warning.message);
+        if let Some(warning) = fleet::notice_of_move(&self.cloud.context, &stone.tenant) {
+            return Err(warning.text);
         }
         self.lake.follow(stone, self.archive.now_ms()).await.map_err(|error| error.to_string())?;
         self.show().await.map_err(|failure| failure.why)

@@ -6,7 +6,7 @@ use millpond_actors::{journal::read::unreadable, panes::cross_site_windows::Late
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
     record::Class,
-    time::{Span, Timestamp},
+    time::Timestamp,
     window::{Pane, WindowSpec},
 };
 use millpond_env::Boxed;
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Cloud, Context,
-    results::{losses, warning, warning_unless},
+    results::{warning, warning_unless},
 };
 
 impl Cloud {
@@ -45,8 +45,6 @@ impl Cloud {
                     let read = add_older(cloud, &panes, asked, &mut listed.items);
                     listed.warnings.add(warning_unless(cloud, Class::Pane, read).await?);
                 }
-                let times = [first_needed(asked, &listed.items), last.saturating_add(Span(1))];
-                listed.warnings.add(losses(cloud, Class::Pane, &tenant, None, times));
             }
             listed.warnings.add(cloud.plane.site.lacks.warnings(asked, listed.items.first().map(|pane| pane.end)));
             let first = first_needed(asked, &listed.items);

@@ -125,7 +125,7 @@ impl Clients {
     async fn has_devices_silent_since(&self, since_ms: i64) -> Result<bool, ApiError> {
         let active = since_ms.saturating_sub(ACTIVE_WITHIN.as_millis())..since_ms;
         let devices = self.devices.devices(DeviceQuery { limit: LIST_LINES_MAX, ..DeviceQuery::default() }).await?;
-        let mut last_seen = devices.items.iter().filter_map(|device| device.0.get("last_seen")?.as_i64());
+        let mut last_seen = devices.items.iter().filter_map(|device| device.last_seen);
         Ok(last_seen.any(|ms| active.contains(&ms)))
     }
 }

@@ -230,7 +230,7 @@ impl Runner {
         let reasons = Vec::from_iter(health.reasons.iter().map(|reason| reason.text.as_str()));
         Vitals {
             unready: (!health.ready).then(|| reasons.join("; ")),
-            has_disk_trouble: health.reasons.iter().any(|reason| reason.topic == Topic::Disk),
+            has_disk_trouble: health.reasons.iter().any(|reason| reason.topic == Some(Topic::Disk)),
             has_devices: activity.is_ok_and(|activity| activity.devices > 0),
             parts,
             ..self.counts()

@@ -1,5 +1,10 @@
 //! The sums that are continued equal those that are computed from the start of the shift.
 
+use millpond_query::{
+    read::Source,
+    scan::Page,
+    scope::{Catalogue, Directory},
+};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use millpond_api::rules::Preview;
@@ -47,13 +52,28 @@ impl Pages for Watched {
 }
 
 #[boxed_async]
-impl QueryApi for Watched {
+impl Source for Watched {
     async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         self.queries.series(query).await
     }
 
-    async fn present(&self, query: Query) -> Result<Listed<Option<Seen>>, ApiError> {
-        self.queries.present(query).await
+    async fn scan(&self, query: Query) -> Result<Page, ApiError> {
+        self.queries.scan(query).await
+    }
+
+    async fn sleep(&self, pause: Span) {
+        self.queries.sleep(pause).await;
+    }
+}
+
+#[boxed_async]
+impl Catalogue for Watched {
+    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
+        self.queries.device_names(scope).await
+    }
+
+    async fn directory(&self, scope: &Scope, names: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
+        self.queries.directory(scope, names).await
     }
 
     fn device_types(&self) -> Vec<TypePatterns> {
@@ -63,9 +83,12 @@ impl QueryApi for Watched {
     async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
         self.queries.descriptions(scope, devices).await
     }
+}
 
-    fn has_descriptions_of_sites(&self) -> bool {
-        self.queries.has_descriptions_of_sites()
+#[boxed_async]
+impl QueryApi for Watched {
+    async fn present(&self, query: Query) -> Result<Listed<Option<Seen>>, ApiError> {
+        self.queries.present(query).await
     }
 
     async fn metric_units(&self, scope: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {

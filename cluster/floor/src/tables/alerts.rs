@@ -1,5 +1,6 @@
 //! The table `alerts`. A part has those that began in one month of UTC.
 
+use millpond_api::alerts::{OF_SITE, site_in};
 use std::collections::BTreeMap;
 
 use millpond_api::{
@@ -49,31 +50,34 @@ pub(super) async fn parts(site: &Site<'_>, asked: &PartQuery) -> Result<Listed<P
             )),
         );
     }
+    // The zone decides the plant's days.
+    let zone = device_hash(&site.clock().zone_name().unwrap_or_default());
     let part = |(date, version): (Date, u64)| Part {
         is_whole: site.cloud().is_some(),
-        ..site.part(date.month(), date, version)
+        ..site.part(date.month(), date, mix(version, zone))
     };
     Ok(Listed { items: months.into_iter().map(part).collect(), warnings })
 }
 
 pub(super) async fn rows(site: &Site<'_>, month: Date, meter: &Meter) -> Result<Listed<Row>, ApiError> {
     let range = month.midnight()..month.last_of_month().plus(1).midnight();
-    let Listed { items: mut alerts, warnings } = match site.cloud() {
-        Some(cloud) => {
-            let Listed { items, warnings } = cloud.alerts_within(site.name, range).await?;
-            Listed { items: items.iter().map(Alert::from).collect(), warnings }
-        }
-        None => {
-            check_is_own(site)?;
-            let asked = JournalQuery { of: AlertQuery::default(), site: None, range, meter: meter.part() };
-            site.node.source.own_alerts_within(asked).await?
-        }
-    };
+    if site.cloud().is_none() {
+        check_is_own(site)?;
+    }
+    let asked = JournalQuery { of: AlertQuery::default(), site: site.scope.site.clone(), range, meter: meter.part() };
+    let Listed { items: mut alerts, warnings } = site.node.source.alerts_within(asked).await?;
+    // The table has the site in a column of its own.
+    let prefix = format!("{}{OF_SITE}", site.name);
+    for alert in alerts.iter_mut().filter(|_| site.cloud().is_some()) {
+        alert.id = alert.id.strip_prefix(&prefix).unwrap_or(&alert.id).to_owned();
+        alert.site = site_in(&alert.id);
+    }
+    let clock = site.clock();
     alerts.retain(|alert| month_of(alert) == month);
     alerts.sort_by(|a, b| (a.since, &a.id).cmp(&(b.since, &b.id)));
     let mut rows = Vec::new();
     for alert in alerts {
-        push(&mut rows, alert.into_row(site.name), meter)?;
+        push(&mut rows, alert.into_row(site.name, &clock), meter)?;
     }
     Ok(Listed { items: rows, warnings })
 }

@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use millpond_core::{
     description::Description,
     ids::device_hash,
-    limits::QUERY_POINTS_MAX,
     plant::{PlaceKind, clock::Date},
     time::Timestamp,
 };
 use millpond_query::{
-    ApiError, NEWEST_VALUES, Query,
+    ApiError, Form, Query, QueryAnswer,
     budget::Meter,
+    historian::unmark,
+    scan::Block,
     scope::DeviceId,
     tables::{HOUR, Part, PartQuery, Purpose, Row, Table, mix},
     warnings::{Listed, Warnings},
@@ -19,6 +20,9 @@ use millpond_query::{
 use serde_json::json;
 
 use super::{Site, push};
+
+/// One search is about so many devices.
+pub(super) const AT_ONCE: usize = 200;
 
 /// What a device has sent of a metric.
 pub(super) struct Sent {
@@ -41,8 +45,9 @@ pub(super) async fn parts(site: &Site<'_>, asked: &PartQuery) -> Result<Listed<P
 pub(super) async fn rows(site: &Site<'_>, meter: &Meter) -> Result<Listed<Row>, ApiError> {
     let Listed { items: devices, mut warnings } = described(site).await?;
     let mut rows = Vec::new();
+    let mut all_sent = sent_by(site, &devices, Timestamp::MIN..Timestamp::MAX, meter, &mut warnings).await?;
     for (name, of) in devices {
-        let sent = sent_by(site, &name, &of, Timestamp::MIN..Timestamp::MAX, meter, &mut warnings).await?;
+        let sent = all_sent.remove(&name).unwrap_or_default();
         let units = BTreeMap::from_iter(sent.into_iter().filter_map(|(metric, sent)| Some((metric, sent.unit?))));
         let nearest = |kind| of.places.iter().find(|place| place.kind == kind).map(|place| &*place.name);
         let row = Table::Devices.definition().row([
@@ -70,43 +75,32 @@ pub(super) async fn described(site: &Site<'_>) -> Result<Listed<(String, Arc<Des
     Ok(Listed { items: names.into_iter().zip(descriptions).collect(), warnings })
 }
 
-/// The metrics of which a device has values in a range.
+/// By device, the metrics of which it has values in a range.
 pub(super) async fn sent_by(
     site: &Site<'_>,
-    device: &str,
-    description: &Description,
+    devices: &[(String, Arc<Description>)],
     range: Range<Timestamp>,
     meter: &Meter,
     warnings: &mut Warnings,
-) -> Result<BTreeMap<String, Sent>, ApiError> {
-    let query = Query { limit: QUERY_POINTS_MAX, ..query_of(site, device, NEWEST_VALUES, range, meter) };
-    let answer = match site.node.source.query(query).await {
-        Err(ApiError::NotFound(_)) => return Ok(BTreeMap::new()),
-        answer => answer?,
-    };
-    warnings.add(answer.warnings.into_iter().filter(|warning| warning.doubt.is_none()));
-    let mut metrics = BTreeMap::new();
-    for (_, event) in &answer.points {
-        for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
-            let declared = || description.metrics.get(metric)?.unit.clone();
-            let unit = event["units"][metric].as_str().map(str::to_owned).or_else(declared);
+) -> Result<BTreeMap<String, BTreeMap<String, Sent>>, ApiError> {
+    let mut all = BTreeMap::<String, BTreeMap<String, Sent>>::new();
+    for some in devices.chunks(AT_ONCE) {
+        let names = Vec::from_iter(some.iter().map(|(name, _)| name.clone()));
+        let query = Query { form: Form::Newest, limit: usize::MAX, ..site.query(names, range.clone(), meter) };
+        let page = match site.node.source.scan(query).await {
+            Err(ApiError::NotFound(_)) => break,
+            page => page?,
+        };
+        warnings.add(page.warnings.into_iter().filter(|warning| warning.doubt.is_none()));
+        for Block { unit, readings: QueryAnswer { device_id, metric, mut points, .. }, .. } in page.blocks {
+            let Ok(at) = some.binary_search_by(|(name, _)| name.cmp(&device_id)) else { continue };
+            let Some((_, mut value)) = points.pop() else { continue };
+            unmark(&mut value);
             // A sensor that has failed may send text in place of its number.
             let is_text = value.as_str().is_some_and(|text| !millpond_core::signal::is_outage(text));
-            metrics.insert(metric.clone(), Sent { unit, is_text });
+            let unit = some[at].1.unit(&metric, &unit).map(str::to_owned);
+            all.entry(device_id).or_default().insert(metric, Sent { unit, is_text });
         }
     }
-    Ok(metrics)
-}
-
-pub(super) fn query_of(site: &Site<'_>, device: &str, metric: &str, range: Range<Timestamp>, meter: &Meter) -> Query {
-    Query {
-        device_id: device.to_owned(),
-        metric: metric.to_owned(),
-        tenant: site.scope.tenant.clone(),
-        site: site.scope.site.clone(),
-        start: range.start,
-        end: range.end,
-        meter: meter.part(),
-        ..Query::default()
-    }
+    Ok(all)
 }

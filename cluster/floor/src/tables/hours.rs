@@ -1,34 +1,29 @@
-//! The table `hours`: what queries in steps of an hour give, after corrections. A part has the whole hours of one day of UTC.
+//! The table `hours`: what queries in steps of an hour give, after corrections. Hours begin when the plant's clocks show a
+//! whole one. A part has those that begin in one day of UTC.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range};
 
 use millpond_core::{
-    correction::Adjustments,
-    description::Description,
     ids::device_hash,
-    limits::QUERY_POINTS_MAX,
-    plant::clock::Date,
+    plant::clock::{Clock, Date},
     record::Class,
-    signal::Kind,
+    signal::{Kind, Meaning},
     time::{Span, Timestamp},
 };
-use millpond_env::Env;
-use millpond_macros::boxed_async;
 use millpond_plant::ledger::REACH;
 use millpond_query::{
-    ApiError, Query, QueryAggregate, QueryAnswer, WHOLE_EVENTS,
+    ApiError, Form, Query, QueryAggregate,
     budget::Meter,
-    historian::{Grid, Statistic, Steps, time_of},
-    read::{Devices, PAGE_BYTES, Pages, Plan, Source},
-    scope::{DeviceId, Directory, Scope},
-    series::{By, Selection, Series, SeriesQuery, TypePatterns},
+    historian::{Grid, Length, Origin, Statistic, Steps, time_of},
+    read::{Devices, Plan, SeriesOfScan, fold_each},
+    series::Selection,
     tables::{Cell, HOUR, Part, PartQuery, Purpose, Row, Table, mix},
     warnings::{Listed, Warnings},
 };
 
 use super::{
-    Site, TableSource,
-    devices::{described, query_of, sent_by},
+    Site,
+    devices::{AT_ONCE, described, sent_by},
     push, text,
 };
 
@@ -42,15 +37,15 @@ const AGGREGATES: [(&str, QueryAggregate); 7] = [
     ("first", QueryAggregate::First),
     ("last", QueryAggregate::Last),
 ];
-/// One query is about so many devices.
-const AT_ONCE: usize = 1000;
+/// One scan folds so many series.
+const FOLDED_AT_ONCE: usize = 2000;
 /// Without an archive, nothing says which days have got late events. So each is computed again after so many days.
 const RENEWED_AFTER: i32 = 7;
 
 /// What a device has of a metric.
 struct Track {
     unit: Option<String>,
-    counts: bool,
+    meaning: Meaning,
     hours: BTreeMap<Timestamp, Hour>,
 }
 
@@ -100,7 +95,8 @@ struct Corrections {
 impl Corrections {
     fn of(site: &Site<'_>) -> Corrections {
         let rows = &site.node.plane.site.rows;
-        let mut meanings = 0;
+        // The zone decides the borders of the hours, and their days.
+        let mut meanings = device_hash(&site.clock().zone_name().unwrap_or_default());
         for row in rows.catalog().of(site.stored_as).iter().flat_map(|known| known.rows().values()) {
             let metrics = row.content.description.as_ref().map(|of| &of.metrics).filter(|metrics| !metrics.is_empty());
             meanings ^= metrics.map_or(0, |metrics| device_hash(&format!("{:?} {metrics:?}", row.subject)));
@@ -130,46 +126,52 @@ async fn first_date(
     range: Range<Timestamp>,
     warnings: &mut Warnings,
 ) -> Result<Option<Date>, ApiError> {
-    let mut first = None;
-    for device in site.node.source.device_names(&site.scope).await?.noting(warnings) {
-        let earlier = range.start..first.map_or(range.end, Date::midnight);
-        if earlier.is_empty() {
-            break;
-        }
-        let query = Query { limit: 1, ..query_of(site, &device, WHOLE_EVENTS, earlier, &Meter::default()) };
-        match site.node.source.query(query).await {
-            Err(ApiError::NotFound(_)) => {}
-            answer => first = answer?.points.first().map(|(ms, _)| Date::in_utc(time_of(*ms))).or(first),
-        }
+    let names = site.node.source.device_names(&site.scope).await?.noting(warnings);
+    if names.is_empty() || range.is_empty() {
+        return Ok(None);
     }
-    Ok(first)
+    // The smallest page has only the earliest events.
+    let query = Query {
+        form: Form::Events,
+        limit: usize::MAX,
+        page_bytes: Some(1),
+        ..site.query(names, range, &Meter::default())
+    };
+    let page = site.node.source.scan(query).await?;
+    let firsts = page.blocks.iter().filter_map(|block| block.readings.points.first());
+    Ok(firsts.map(|(ms, _)| Date::in_utc(time_of(*ms))).min())
 }
 
+/// By metric and device.
+type Tracks = BTreeMap<String, BTreeMap<String, Track>>;
+
 pub(super) async fn rows(site: &Site<'_>, date: Date, meter: &Meter) -> Result<Listed<Row>, ApiError> {
-    let now = site.node.plane.env.wall();
-    let range = date.midnight()..date.plus(1).midnight().min(Timestamp(now.0 - now.0.rem_euclid(HOUR.0)));
+    let clock = site.clock();
+    let steps = hours_of(date, &clock, site.node.plane.env.wall());
     let Listed { items: devices, mut warnings } = described(site).await?;
-    // By metric and device.
-    let mut metrics = BTreeMap::<String, BTreeMap<&str, Track>>::new();
-    for (device, description) in devices.iter().filter(|_| !range.is_empty()) {
-        for (metric, sent) in sent_by(site, device, description, range.clone(), meter, &mut warnings).await? {
-            let counts = description.meaning(&metric).kind.is_some_and(Kind::counts);
-            if counts || !sent.is_text {
-                metrics
-                    .entry(metric)
-                    .or_default()
-                    .insert(device, Track { unit: sent.unit, counts, hours: BTreeMap::new() });
+    if steps.start >= steps.end {
+        return Ok(Listed { items: Vec::new(), warnings });
+    }
+    let mut sent = sent_by(site, &devices, steps.start..steps.end, meter, &mut warnings).await?;
+    let mut tracks = Tracks::new();
+    for (device, description) in &devices {
+        for (metric, sent) in sent.remove(device).unwrap_or_default() {
+            let track = Track { unit: sent.unit, meaning: description.meaning(&metric), hours: BTreeMap::new() };
+            if track.counts() || !sent.is_text {
+                tracks.entry(metric).or_default().insert(device.clone(), track);
             }
         }
     }
+    let mut lacks = BTreeMap::<String, Warnings>::new();
+    for (metric, of_metric) in &mut tracks {
+        lacks.insert(metric.clone(), aggregate(site, metric, &steps, of_metric, meter).await?);
+    }
+    warnings.add(fold(site, Steps { statistic: Statistic::Increase, ..steps.clone() }, &mut tracks, meter).await?);
+    warnings.add(fold(site, steps, &mut tracks, meter).await?);
     let mut rows = Vec::new();
-    for (metric, mut tracks) in metrics {
-        let mut lacks = Warnings::default();
-        aggregate(site, query_of(site, "", &metric, range.clone(), meter), &mut tracks, &mut lacks).await?;
-        for (device, mut track) in tracks {
-            if track.counts {
-                increase(site, query_of(site, device, &metric, range.clone(), meter), &mut track, &mut lacks).await?;
-            }
+    for (metric, of_metric) in tracks {
+        let lacks = lacks.remove(&metric).unwrap_or_default();
+        for (device, track) in of_metric {
             for (start, Hour { cells, doubts }) in track.hours {
                 let lack = lacks.iter().find(|lack| lack.touches([start, start.saturating_add(HOUR)]));
                 let doubts = Vec::from_iter(
@@ -177,7 +179,7 @@ pub(super) async fn rows(site: &Site<'_>, date: Date, meter: &Meter) -> Result<L
                 );
                 let head = [
                     ("site", site.name.into()),
-                    ("device", device.into()),
+                    ("device", device.as_str().into()),
                     ("metric", metric.as_str().into()),
                     ("start_time", start.into()),
                     ("date", date.into()),
@@ -185,6 +187,8 @@ pub(super) async fn rows(site: &Site<'_>, date: Date, meter: &Meter) -> Result<L
                     ("unit", track.unit.clone().into()),
                     ("count", 0.into()),
                     ("doubts", text(&doubts.join("; "))),
+                    ("plant_date", clock.date(start).into()),
+                    ("plant_month", clock.date(start).month().into()),
                 ];
                 push(&mut rows, Table::Hours.definition().row(head.into_iter().chain(cells)), meter)?;
             }
@@ -194,120 +198,82 @@ pub(super) async fn rows(site: &Site<'_>, date: Date, meter: &Meter) -> Result<L
     Ok(Listed { items: rows, warnings })
 }
 
+/// The finished hours of the plant that begin in a day of UTC.
+fn hours_of(date: Date, clock: &Clock, now: Timestamp) -> Steps {
+    let delay = Span::from_secs(i64::from(-clock.offset_s(date.midnight())).rem_euclid(3600));
+    let start = date.midnight().saturating_add(delay);
+    let finished = Timestamp(now.0 - now.since(start).0.rem_euclid(HOUR.0));
+    let grid = match delay {
+        Span::ZERO => Grid::of_epoch(HOUR),
+        _ => Grid::local(Length::Span(HOUR), clock.zone().clone(), Origin::Start, start),
+    };
+    let end = date.plus(1).midnight().saturating_add(delay).min(finished);
+    Steps { grid, start, end, statistic: Statistic::TimeMean, interpolation: Default::default(), gap_max: None, now }
+}
+
+/// Adds the columns that journals and the archive compute, and returns what they lack.
 async fn aggregate(
     site: &Site<'_>,
-    query: Query,
-    tracks: &mut BTreeMap<&str, Track>,
-    lacks: &mut Warnings,
-) -> Result<(), ApiError> {
-    let names = Vec::from_iter(tracks.keys().map(|name| (*name).to_owned()));
-    for some in names.chunks(AT_ONCE) {
+    metric: &str,
+    hours: &Steps,
+    tracks: &mut BTreeMap<String, Track>,
+    meter: &Meter,
+) -> Result<Warnings, ApiError> {
+    let mut lacks = Warnings::default();
+    for some in Vec::from_iter(tracks.keys().cloned()).chunks(5 * AT_ONCE) {
         for (column, aggregate) in AGGREGATES {
-            let asked = SeriesQuery {
-                selection: Selection { devices: some.to_vec(), by: By::Device, ..Selection::default() },
-                query: Query { aggregate: Some(aggregate), step: Some(HOUR), limit: 24, ..query.clone() },
-                series_max: usize::MAX,
-                values_max: QUERY_POINTS_MAX,
-            };
-            let Listed { items, warnings } = site.node.source.series(asked).await?;
+            let query = site.query(Vec::new(), hours.start..hours.end, meter).with_metric(metric);
+            let steps = Steps { statistic: Statistic::Plain(aggregate), ..hours.clone() };
+            let plan = Plan::of_steps(site.node.source.clone(), query, steps);
+            let Listed { items, warnings } =
+                plan.read_numbers(&Devices::Many(Selection::each_of(some.to_vec()))).await?;
             lacks.add(warnings.into_iter().filter(|warning| warning.doubt.is_none() || warning.is_of_clock()));
             // A name with a star selects other devices too.
-            for Series { name, points, .. } in
-                items.into_iter().filter(|series| some.binary_search(&series.name).is_ok())
-            {
-                let Some(track) = tracks.get_mut(&*name) else { continue };
-                for (start, value) in points {
+            for series in items.into_iter().filter(|series| some.binary_search(&series.name).is_ok()) {
+                let Some(track) = tracks.get_mut(&series.name) else { continue };
+                for (ms, value) in series.points.iter().filter_map(|(ms, value)| Some((*ms, value.as_f64()?))) {
                     let cell = if aggregate == QueryAggregate::Count { (value as i64).into() } else { value.into() };
-                    track.hours.entry(Timestamp(start)).or_default().cells.push((column, cell));
+                    track.hours.entry(time_of(ms)).or_default().cells.push((column, cell));
                 }
             }
         }
     }
-    Ok(())
+    Ok(lacks)
 }
 
-async fn increase(site: &Site<'_>, query: Query, track: &mut Track, lacks: &mut Warnings) -> Result<(), ApiError> {
-    let steps = Steps {
-        grid: Grid::of_epoch(HOUR),
-        start: query.start,
-        end: query.end,
-        statistic: Statistic::Increase,
-        interpolation: Default::default(),
-        gap_max: None,
-        now: site.node.plane.env.wall(),
-    };
-    let device = Devices::One(query.device_id.clone());
-    let plan = Plan {
-        source: Arc::new(Readings { source: site.node.source.clone(), env: site.node.plane.env.clone() }),
-        query: Query { device_id: String::new(), limit: QUERY_POINTS_MAX, ..query },
-        page_bytes: PAGE_BYTES,
-        newest_first: false,
-        with_previous: false,
-        gap_max: None,
-        steps: Some(steps),
-        fill: None,
-        chart: None,
-        resumed: None,
-    };
-    let found = match plan.read(&device).await {
-        // It has sent only text.
-        Err(ApiError::Invalid(_)) => return Ok(()),
-        found => found?,
-    };
-    let mut warnings = Warnings::default();
-    for mut series in found.noting(&mut warnings) {
-        while let Some((ms, value)) = series.next().await? {
-            let Some(increase) = value.as_f64() else { continue };
-            let hour = track.hours.entry(time_of(ms)).or_default();
-            hour.cells.push(("increase", increase.into()));
-            hour.doubts = series.certainty(ms).map(|certainty| certainty.doubts.names()).unwrap_or_default();
+/// Adds the increase of each counter, or the mean over time of each other series. Returns what they lack.
+async fn fold(site: &Site<'_>, steps: Steps, tracks: &mut Tracks, meter: &Meter) -> Result<Warnings, ApiError> {
+    let is_increase = steps.statistic == Statistic::Increase;
+    let mut wanted = Vec::new();
+    for (metric, of_metric) in tracks {
+        let alike = of_metric.iter_mut().filter(|(_, track)| track.counts() == is_increase);
+        wanted.extend(alike.map(|(device, track)| (metric, device, track)));
+    }
+    // A scan reads each of its metrics for each of its devices.
+    wanted.sort_by_key(|(metric, device, _)| (*device, *metric));
+    let mut lacks = Warnings::default();
+    for some in wanted.chunks_mut(FOLDED_AT_ONCE) {
+        let series = some.iter().map(|(metric, device, track)| SeriesOfScan { device, metric, meaning: track.meaning });
+        let query = site.query(Vec::new(), steps.start..steps.end, meter);
+        let Listed { items, warnings } = fold_each(&*site.node.source, &query, &steps, &Vec::from_iter(series)).await?;
+        lacks.add(warnings.into_iter().filter(|warning| warning.doubt.is_none()));
+        for ((.., track), folded) in some.iter_mut().zip(items) {
+            for (start, value) in folded.points.iter().filter_map(|(start, value)| Some((*start, value.as_f64()?))) {
+                if is_increase {
+                    let hour = track.hours.entry(start).or_default();
+                    hour.cells.push(("increase", value.into()));
+                    hour.doubts = folded.certainties.get(&start).map(|of| of.doubts.names()).unwrap_or_default();
+                } else if let Some(hour) = track.hours.get_mut(&start) {
+                    hour.cells.push(("time_mean", value.into()));
+                }
+            }
         }
-        warnings.add(series.warnings);
     }
-    lacks.add(warnings.into_iter().filter(|warning| warning.doubt.is_none()));
-    Ok(())
+    Ok(lacks)
 }
 
-/// The node as the source of a plan.
-struct Readings {
-    source: Arc<dyn TableSource>,
-    env: Env,
-}
-
-#[boxed_async]
-impl Pages for Readings {
-    async fn query(&self, query: Query) -> Result<QueryAnswer, ApiError> {
-        self.source.query(query).await
-    }
-
-    fn adjustments(&self, device: &str, query: &Query) -> Adjustments {
-        self.source.adjustments(device, query)
-    }
-}
-
-#[boxed_async]
-impl Source for Readings {
-    async fn series(&self, query: SeriesQuery) -> Result<Listed<Series>, ApiError> {
-        self.source.series(query).await
-    }
-
-    async fn devices(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
-        self.source.device_names(scope).await
-    }
-
-    async fn directory(&self, scope: &Scope, names: &[String]) -> Result<(Directory, Warnings), ApiError> {
-        self.source.directory(scope, Some(names)).await
-    }
-
-    fn device_types(&self) -> Vec<TypePatterns> {
-        self.source.device_types()
-    }
-
-    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
-        self.source.descriptions(scope, devices).await
-    }
-
-    async fn sleep(&self, pause: Span) {
-        self.env.sleep(pause).await;
+impl Track {
+    fn counts(&self) -> bool {
+        self.meaning.kind.is_some_and(Kind::counts)
     }
 }

@@ -86,7 +86,7 @@ impl Fetched<'_> {
     }
 
     fn feed_sum(&self, search: &mut Search<'_>, part: &Part<'_>, sum: &Aggregate) -> Result<(), ApiError> {
-        let (place, device, metric) = (search.place_of(part.source)?, &*part.device, &search.query.metric);
+        let (place, device, metric) = (search.place_of(part.source)?, &*part.device, search.query.metric());
         for column in &self.metrics {
             let times = (sum.first.0, sum.last.0);
             millpond_core::readings::Sink::unit(
@@ -98,7 +98,7 @@ impl Fetched<'_> {
         }
         if search.query.is_ordered() {
             let (time, value) =
-                if search.query.aggregate == Some(QueryAggregate::First) { sum.first } else { sum.last };
+                if search.query.aggregate() == Some(QueryAggregate::First) { sum.first } else { sum.last };
             let (times, values, order) = (&[time], Values::F64(&[value]), self.order_of(part));
             search.collectors[place].add(&Run { device, metric, unit: "", times, values, marks: &[], order })?;
         } else {

@@ -210,7 +210,7 @@ impl<'a> Group<'a> {
         // `bad` sorts before the other qualities.
         let has_bad = self.bounds(QUALITY).is_some_and(|(least, _)| quality_of(least) == Some(Quality::Bad));
         let is_plain = !has_bad && self.other_marks().is_none();
-        search.query.aggregate.is_some() && is_plain && !part.needs_sources && !part.needs_records
+        search.query.aggregation().is_some() && is_plain && !part.needs_sources && !part.needs_records
     }
 
     /// The sums of the row group, or of its hours, that lie within one step each, and the rest of `rows`.
@@ -229,7 +229,7 @@ impl<'a> Group<'a> {
         if let Some(sum) = self.footer.sums.0.get(self.number).and_then(|sums| fitting(sums.as_ref()?, self.times())) {
             return Ok((vec![sum], Vec::new()));
         }
-        let are_long = search.query.step.is_none_or(|step| step.0 >= HOUR_NS);
+        let are_long = search.query.step().is_none_or(|step| step.0 >= HOUR_NS);
         let Some(place) = self.footer.hours(self.number).filter(|_| are_long) else {
             return Ok((Vec::new(), vec![rows]));
         };

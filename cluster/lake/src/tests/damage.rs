@@ -8,7 +8,8 @@ use super::*;
 /// Reads everything in every way.
 async fn read_all(store: &Arc<dyn ObjectStore>) -> Result<(usize, Vec<Json>, Vec<Json>), ApiError> {
     let lake = Lake::open(store.clone(), small()).await?;
-    let hourly = Query { aggregate: Some(QueryAggregate::Sum), step: Some(Span::from_secs(3600)), ..temperatures() };
+    let hourly =
+        Query { form: millpond_query::Form::steps(QueryAggregate::Sum, Some(Span::from_secs(3600))), ..temperatures() };
     let (points, steps, mut seen) = (values(&lake, &temperatures()).await?, values(&lake, &hourly).await?, 0);
     lake.scan(&lake.newest(), &Filter::default(), &mut |_| seen += 1).await?;
     Ok((seen, points, steps))

@@ -183,7 +183,7 @@ fn a_time_is_exact_to_the_nanosecond() {
             let at = |row: i64| Timestamp(first + row * 100);
             let query = Query { start: at(from), end: at(to), ..temperatures() };
             assert_eq!(values(&lake, &query).await.unwrap(), Vec::from_iter((from..to).map(|row| row as f64)));
-            let count = Query { aggregate: Some(QueryAggregate::Count), ..query };
+            let count = Query { form: millpond_query::Form::steps(QueryAggregate::Count, None), ..query };
             assert_eq!(values(&lake, &count).await.unwrap(), [(to - from) as f64]);
         }
     });

@@ -3,7 +3,7 @@
 use futures_util::FutureExt;
 use millpond_core::readings::{Run, Values};
 use millpond_query::{
-    Collector, NEWEST_VALUES, WHOLE_EVENTS,
+    Aggregation, Collector, Form, WHOLE_EVENTS,
     series::{By, Selection, SeriesQuery, question},
 };
 use proptest::prelude::*;
@@ -27,12 +27,14 @@ fn naive(pieces: &[Piece], site: Option<&str>, query: &Query) -> PartialResult {
             let cells =
                 &Vec::from_iter(columns.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?))));
             let (time, seq, marks, order) = (batch.times[row], batch.seq(row), batch.marks_of(row), record.seq.0);
-            if query.metric == WHOLE_EVENTS {
+            if query.form == Form::Events {
                 collector
                     .add_event(&millpond_core::readings::Event { device, time, seq, marks, cells, order })
                     .unwrap();
             }
-            for (metric, value) in cells.iter().filter(|(metric, _)| [*metric, NEWEST_VALUES].contains(&&*query.metric))
+            for (metric, value) in cells
+                .iter()
+                .filter(|(metric, _)| query.form == Form::Newest || query.metrics.iter().any(|wanted| wanted == metric))
             {
                 let (times, values, marks) = (&[time.0], Values::Any(std::slice::from_ref(value)), &[marks]);
                 collector.add(&Run { device, metric, unit: "", times, values, marks, order }).unwrap();
@@ -50,7 +52,7 @@ fn shown(query: &Query, found: PartialResult) -> String {
         return format!("{:?}", rows.answer(query, usize::MAX));
     }
     let answer = millpond_query::answer(query, found);
-    if query.metric != NEWEST_VALUES {
+    if query.form != Form::Newest {
         return format!("{answer:?}");
     }
     let events = answer.points.iter().map(|(_, event)| (event["metrics"].as_object().unwrap().keys().next(), event));
@@ -65,14 +67,15 @@ pub async fn check(lake: &Lake, pieces: &[Piece], site: Option<&str>, query: &Qu
 /// A query of every kind, with the range and the limit of `base`.
 pub fn kinds(base: &Query, step: Option<Span>) -> Vec<Query> {
     use QueryAggregate::{Count, First, Last, Max, Mean};
-    let mut all = vec![Query { metric: NEWEST_VALUES.into(), limit: 1000, ..base.clone() }];
+    let mut all = vec![Query { form: Form::Newest, limit: 1000, ..base.clone() }];
     for metric in ["temperature", "state", WHOLE_EVENTS] {
         for (newest_first, page_bytes) in [(false, None), (true, None), (false, Some(2000)), (true, Some(2000))] {
-            all.push(Query { metric: metric.into(), marks_quality: true, newest_first, page_bytes, ..base.clone() });
+            let form = if metric == WHOLE_EVENTS { Form::Events } else { Form::MarkedPoints };
+            all.push(Query { form, newest_first, page_bytes, ..base.clone().with_metric(metric) });
         }
     }
     for aggregate in [Count, Mean, Max, First, Last] {
-        let query = Query { aggregate: Some(aggregate), step, ..base.clone() };
+        let query = Query { form: Form::steps(aggregate, step), ..base.clone() };
         for (devices, by) in
             [(vec![], By::None), (vec!["press-*"], By::Device), (vec!["press-0", "press-3"], By::Device)]
         {
@@ -81,7 +84,8 @@ pub fn kinds(base: &Query, step: Option<Span>) -> Vec<Query> {
             let asked = SeriesQuery { selection, query: query.clone(), series_max: 100, values_max: usize::MAX };
             all.push(question(&asked, Vec::new()));
         }
-        all.extend([Query { includes_end: true, ..query.clone() }, query]);
+        let form = Form::Steps(Aggregation { includes_end: true, ..Aggregation::of(aggregate, step) });
+        all.extend([Query { form, ..query.clone() }, query]);
     }
     all
 }
@@ -170,7 +174,7 @@ async fn stored_sums_come_to_the_same_as_their_values() {
     append(&lake, &pieces).await;
     assert!(lake.footer(&files(&lake).await[0]).await.unwrap().hours(0).is_some());
     let before = store.operations();
-    check(&lake, &pieces, None, &Query { aggregate: Some(QueryAggregate::Sum), ..temperatures() }).await;
+    check(&lake, &pieces, None, &Query { form: Form::steps(QueryAggregate::Sum, None), ..temperatures() }).await;
     assert_eq!(store.operations(), before, "the footer has the sum of the day");
     for (start, end, step) in
         [(0, 86_400, Some(7200)), (1_234, 80_000, Some(3600)), (5, 20_000, Some(10_000)), (7_201, 50_000, None)]
@@ -195,7 +199,7 @@ async fn reads_grow_neither_with_the_devices_nor_with_the_days_beyond_a_page() {
         store.operations() - before
     };
     for query in kinds(&Query { limit: 5, ..temperatures() }, None) {
-        let most = if query.aggregate.is_some() { 30 } else { AHEAD as u64 };
+        let most = if query.aggregation().is_some() { 30 } else { AHEAD as u64 };
         assert!(reads(&query).await <= most, "{query:?}");
     }
 }

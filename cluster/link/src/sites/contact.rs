@@ -70,6 +70,12 @@ impl Contact {
         self.nodes.values().any(|heard| heard.standing.live.contains(&journal_id))
     }
 
+    /// Whether the site may still have the events of a journal up to a record.
+    pub fn may_keep(&self, journal_id: JournalId, last: u64) -> bool {
+        let firsts = self.nodes.values().flat_map(|heard| &heard.standing.kept_from);
+        firsts.filter(|(of, _)| *of == journal_id).map(|(_, first)| *first).min().is_none_or(|first| first <= last)
+    }
+
     pub fn silence(&self, now: Mono) -> Span {
         now.since(self.nodes.values().map(|heard| heard.at).max().unwrap_or(self.begun))
     }

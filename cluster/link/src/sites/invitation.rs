@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millpond_core::{
-    caution::Cautions,
+    alert::Details,
     ids::Origin,
+    notice::{Notice, cautions::Cautions},
     ranges::RangeSet,
     record::Class,
     time::{Mono, Span},
@@ -38,7 +39,11 @@ pub struct Report {
     /// The rest comes only when it has changed, or now and then.
     pub windows: Option<Vec<WindowSpec>>,
     pub nodes: Option<CloudNodes>,
-    /// By node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notices: Option<Vec<Notice>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alerts: Option<Details>,
+    /// The notices for version 0.5, by node.
     pub cautions: Option<BTreeMap<String, Cautions>>,
     /// The nodes that the sender's authority has revoked, with its signature.
     pub revoked: Bytes,
@@ -55,6 +60,9 @@ pub struct Standing {
     pub has_corrections: bool,
     /// The receiver's journals to which nodes still write.
     pub live: Vec<JournalId>,
+    /// The receiver's journals of which the sender has deleted events, each with the first record of those that it has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept_from: Vec<(JournalId, u64)>,
 }
 
 /// The records that a node has, by the receiver's journal and by track.

@@ -58,6 +58,9 @@ pub struct Account {
     /// By track, the records up to here may not be all that the site had.
     #[serde(default)]
     pub filtered: [Seq; 2],
+    /// The number of records that the site has deleted before their delivery, and the site's time when that last grew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undelivered: Option<(u64, i64)>,
 }
 
 /// A line of the ledger. The parts add up to `records`.

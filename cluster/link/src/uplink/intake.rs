@@ -340,6 +340,14 @@ impl<S> Intake<S> {
         self.unsaved = true;
     }
 
+    /// Notes how many records will never arrive. Returns the site's time before which they were accepted, if there are any.
+    pub fn note_undelivered(&mut self, records: u64) -> Option<i64> {
+        if records > self.account.undelivered.map_or(0, |(known, _)| known) {
+            self.account.undelivered = Some((records, self.account.head.wall_ms));
+        }
+        self.account.undelivered.filter(|_| records > 0).map(|(_, before_ms)| before_ms)
+    }
+
     /// The first and last result that have arrived without gaps and are not applied.
     pub fn unapplied(&self) -> Option<(Seq, Seq)> {
         let through = Seq(self.covered[Track::Results as usize].prefix_end());

@@ -113,6 +113,10 @@ impl<R: RngExt> MeshCore<R> {
                 parts(timeline, self.epochs.timelines.iter()).into_iter().filter(|part| part.journal_id != self.me)
             {
                 let journal_id = part.journal_id;
+                // The peers of a restored node have what it had acknowledged.
+                if !journal_id.incarnation.is_branch() || !self.has_peers {
+                    self.replication.note_recalled(journal_id, time.wall);
+                }
                 self.replication.note_end(journal_id, timeline.ends[Track::Raw as usize].min(part.last), *heard_ms);
                 if !self.is_keeper(journal_id.origin) || self.is_moving(journal_id) {
                     continue;

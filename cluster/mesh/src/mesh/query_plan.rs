@@ -27,8 +27,8 @@ mod uncompared;
 use std::collections::BTreeSet;
 
 use millpond_core::{
-    caution::Cautions,
     ids::{Incarnation, Origin, Seq},
+    notice::{Notice, cautions::Cautions},
     record::Track,
 };
 use rand::RngExt;
@@ -87,7 +87,10 @@ pub struct Holdings {
     /// It has yet to exclude the events that a branch of its journal has too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_count_twice: bool,
-    /// The caller adds them.
+    /// Those that can affect answers. The caller adds them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<Notice>,
+    /// The same for version 0.5.
     #[serde(default, skip_serializing_if = "Cautions::is_empty")]
     pub cautions: Cautions,
 }
@@ -111,6 +114,7 @@ impl<R: RngExt> MeshCore<R> {
             journals: self.replication.coverage(|journal_id| !live.contains(&StoreId::of(journal_id))),
             branches: Some(self.branches_digest().unwrap_or(u64::MAX)).filter(|digest| *digest > 0),
             may_count_twice: self.dedup.may_count_twice(|peer| self.links.hello_of(peer).is_some()),
+            notices: Vec::new(),
             cautions: Cautions::default(),
         }
     }
@@ -130,6 +134,12 @@ impl<R: RngExt> MeshCore<R> {
             plan.gaps.push(Gap { store: StoreId::of(differing.journal_id), cause: Cause::Rearranging });
         }
         plan
+    }
+
+    /// Whether a plan can have gaps, as far as this node knows without a survey.
+    pub fn may_have_gaps(&self) -> bool {
+        let writers = self.writers().map(|writer| writer.origin).collect();
+        self.keeps_recalled() || self.knows_an_ended_journal() || !self.absent_nodes(&writers).is_empty()
     }
 
     /// What queries would lack for good if a node were removed.

@@ -195,9 +195,7 @@ impl<R: RngExt> MeshCore<R> {
     /// of receipt and that of the event.
     pub fn orphaned_activity(&self) -> impl Iterator<Item = (&str, Timestamp, Timestamp)> {
         let orphans = self.failover.origins().into_iter().flat_map(|origin| self.orphans(origin));
-        orphans
-            .filter(|journal_id| !self.is_recalled(*journal_id))
-            .flat_map(|journal_id| self.failover.activity(journal_id))
+        orphans.flat_map(|journal_id| self.failover.activity(journal_id))
     }
 
     /// The records of a track of a journal that this node has.

@@ -32,6 +32,14 @@ impl Replication {
         info.ended_ms = info.ended_ms.or(ended_ms);
     }
 
+    /// A receiver has told of a journal. Unless the site knew it before, no one knows how far it had come.
+    pub fn note_recalled(&mut self, journal_id: JournalId, wall: millpond_core::time::Timestamp) {
+        let info = self.infos.entry(journal_id).or_default();
+        if info.kept.limits.is_none() && info.ended_ms.is_none() {
+            info.recalled_ms.get_or_insert(wall.as_millis());
+        }
+    }
+
     /// The numbers of a journal after `last` now stand for other records.
     pub fn cut(&mut self, journal_id: JournalId, last: Seq) {
         if let Some(info) = self.infos.get_mut(&journal_id) {

@@ -59,6 +59,9 @@ pub struct JournalInfo {
     pub unheard: Option<BTreeSet<Origin>>,
     /// When the origin was removed or had lost the journal, in epoch milliseconds.
     pub ended_ms: Option<i64>,
+    /// When the site learned of the journal from a receiver alone. Its origin may have accepted events until then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recalled_ms: Option<i64>,
 }
 
 /// What a node tells its peers about a journal.
@@ -107,9 +110,10 @@ impl JournalInfo {
         copied.range_of(known.saturating_add(1)).map_or(self.acknowledged, |(_, last)| last)
     }
 
-    /// Whether the origin has said that it waits for no peer, and its last events would still be kept.
+    /// Whether the origin may have acknowledged events that no peer or receiver has got, and these would still be kept.
     pub fn may_be_ahead_of_replicas(&self) -> bool {
-        self.kept.limits.is_some() && !self.waits && self.kept.deleted_events() < ALL_DELETED
+        let is_unawaited = self.kept.limits.is_some() && !self.waits;
+        (is_unawaited || self.recalled_ms.is_some()) && self.kept.deleted_events() < ALL_DELETED
     }
 
     /// Adds what another replica knows.
@@ -123,6 +127,7 @@ impl JournalInfo {
         self.kept.deleted = deleted;
         self.acknowledged = self.acknowledged.max(other.acknowledged);
         self.ended_ms = self.ended_ms.max(other.ended_ms);
+        self.recalled_ms = self.recalled_ms.into_iter().chain(other.recalled_ms).min();
     }
 
     /// Retention would have deleted everything by now.

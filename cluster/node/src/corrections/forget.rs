@@ -10,7 +10,7 @@ use millpond_core::{
     level::Level,
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, NEWEST_VALUES, Query, WHOLE_EVENTS, corrected::View, read::Pages};
+use millpond_query::{ApiError, Query, corrected::View, read::Pages, scope::Scope};
 
 use super::{
     Corrector,
@@ -93,14 +93,10 @@ async fn add_times_ahead(corrector: &Corrector, stone: &mut Tombstone) -> Result
     let mut start = Timestamp(stone.until.0 + 1);
     loop {
         let query = Query {
-            device_id: stone.device.clone(),
-            metric: WHOLE_EVENTS.to_owned(),
-            site: Some(corrector.node.site.site_name()),
-            start,
-            end: Timestamp::MAX,
+            scope: Scope { tenant: None, site: Some(corrector.node.site.site_name()) },
             limit: PAGE,
             view: View::as_sent(),
-            ..Query::default()
+            ..Query::of_events(&stone.device, start..Timestamp::MAX)
         };
         let page = corrector.node.query(query).await?;
         let millisecond = |ms: f64| (Timestamp::from_millis(ms as i64), Timestamp::from_millis(ms as i64 + 1));
@@ -116,17 +112,14 @@ async fn add_times_ahead(corrector: &Corrector, stone: &mut Tombstone) -> Result
 async fn last_time(corrector: &Corrector, device: &str) -> Result<Option<Timestamp>, ApiError> {
     let node = &corrector.node;
     let newest = Query {
-        device_id: device.to_owned(),
-        metric: NEWEST_VALUES.to_owned(),
-        site: Some(node.site.site_name()),
-        start: Timestamp::MIN,
-        end: Timestamp::MAX,
-        ..Query::default()
+        scope: Scope { tenant: None, site: Some(node.site.site_name()) },
+        limit: 0,
+        ..Query::of_newest(device)
     };
     let stored = node.query(newest).await?.points.iter().map(|(time_ms, _)| *time_ms as i64).max();
     let was_forgotten = node.plane.site.rows.corrections().own().forgotten().get(device).is_some();
     let seen = match corrector.own_device(device).await {
-        Ok(known) => known.0.get("last_time").and_then(serde_json::Value::as_i64),
+        Ok(known) => known.last_time.flatten(),
         Err(ApiError::NotFound(_)) if stored.is_some() || was_forgotten => None,
         Err(error) => return Err(error),
     };

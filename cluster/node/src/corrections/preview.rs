@@ -14,7 +14,8 @@ use millpond_core::{
 };
 use millpond_floor::{Floor, readings::Readings};
 use millpond_query::{
-    ApiError, Query, QueryAggregate, budget::Meter, corrected::View, historian::time_of, warnings::Warnings,
+    Aggregation, ApiError, Form, Query, QueryAggregate, budget::Meter, corrected::View, historian::time_of,
+    warnings::Warnings,
 };
 
 const AGGREGATES: [(&str, QueryAggregate); 7] = [
@@ -48,13 +49,12 @@ pub async fn of(floor: &Floor, made: Arc<Correction>, meter: Meter) -> Result<Co
     // An amount at midnight counts for the day before.
     let tick = Span(matches!(made.action, Action::Add { is_reading: false, .. }).into());
     let Range { start, end } = whole_days(&plant.clock, made.start.saturating_sub(tick)..made.end.saturating_sub(tick));
-    let query =
-        Query { device_id: made.device.clone(), metric: made.metric.clone(), limit: 1, meter, ..Query::default() };
-    let within = Query { start: made.start, end: made.end, counts_repeats: true, ..query.clone() };
-    let (readings, _) = aggregate(floor, &within, QueryAggregate::Count).await?;
+    let within = Query { limit: 1, meter, ..Query::of(&made.device, &made.metric, made.start..made.end) };
+    let count = Aggregation { counts_repeats: true, ..Aggregation::of(QueryAggregate::Count, None) };
+    let (readings, _) = aggregate(floor, &within, count).await?;
     let readings = readings.unwrap_or_default() as u64;
     let reach = whole_days(&plant.clock, reach(floor, &within).await?);
-    let query = Query { start, end, ..query };
+    let query = Query { start, end, ..within };
     let before = figures(floor, &query, &reach).await?;
     let after = figures(floor, &Query { view: View::default().trying(made.clone()), ..query }, &reach).await?;
     let kind = plant.meaning(&made.device, &made.metric).kind;
@@ -123,20 +123,20 @@ async fn figures(floor: &Floor, query: &Query, reach: &Range<Timestamp>) -> Resu
     figures.add_report(floor, query, reach).await?;
     figures.add_increase(floor, query, reach).await?;
     for (name, kind) in AGGREGATES {
-        let (value, warnings) = aggregate(floor, query, kind).await?;
+        let (value, warnings) = aggregate(floor, query, Aggregation::of(kind, None)).await?;
         let is_doubted = warnings.iter().any(|warning| warning.doubt.is_some());
         figures.all.push((name, PreviewedFigure { value, is_doubted }));
         figures.warnings.add(warnings);
     }
-    let meaning = floor.model().meaning(&query.device_id, &query.metric);
+    let meaning = floor.model().meaning(query.device(), query.metric());
     let value = Readings::new(&*floor.queries, floor.plane.env.wall()).integral(query, meaning).await?;
     figures.all.push((INTEGRAL, PreviewedFigure { value, is_doubted: false }));
     Ok(figures)
 }
 
-async fn aggregate(floor: &Floor, query: &Query, kind: QueryAggregate) -> Result<(Option<f64>, Warnings), ApiError> {
+async fn aggregate(floor: &Floor, query: &Query, how: Aggregation) -> Result<(Option<f64>, Warnings), ApiError> {
     let answer =
-        floor.queries.query(Query { aggregate: Some(kind), meter: query.meter.part(), ..query.clone() }).await?;
+        floor.queries.query(Query { form: Form::Steps(how), meter: query.meter.part(), ..query.clone() }).await?;
     Ok((answer.points.first().and_then(|(_, value)| value.as_f64()), answer.warnings))
 }
 
@@ -160,7 +160,7 @@ impl Figures {
             doubted += usize::from(!step.doubts.is_empty());
         };
         let around = Query { start: reach.start, end: reach.end, ..query.clone() };
-        readings.steps(&around, plant.meaning(&query.device_id, &query.metric), &mut see).await?;
+        readings.steps(&around, plant.meaning(query.device(), query.metric()), &mut see).await?;
         for added in readings.adjustments(&around).added.iter().filter(|added| reach.contains(&added.counts_at())) {
             days.entry(clock.date(added.counts_at())).or_default().amount += added.amount;
         }
@@ -183,7 +183,7 @@ impl Figures {
     /// For a metric that a machine's report reads.
     async fn add_report(&mut self, floor: &Floor, query: &Query, reach: &Range<Timestamp>) -> Result<(), ApiError> {
         let plant = floor.model();
-        let machine = plant.machine(&query.device_id).filter(|machine| machine.inputs().any(|of| of == query.metric));
+        let machine = plant.machine(query.device()).filter(|machine| machine.inputs().any(|of| of == query.metric()));
         let Some(machine) = machine else { return Ok(()) };
         let report = |range: Range<Timestamp>| {
             floor.report(ReportQuery {

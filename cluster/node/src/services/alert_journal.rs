@@ -1,16 +1,103 @@
-//! The journal of alerts: of the node's own site and, in a cloud, of the sites that deliver.
+//! The journal of alerts: of the node's own site, of a site that it fetches and, in a cloud, of the sites that deliver.
+
+use std::collections::BTreeMap;
 
 use millpond_api::{
     alert_journal::{AlertJournalApi, JournalQuery},
-    alerts::{Alert, Match},
+    alerts::{Alert, AlertApi, AlertQuery, Match},
 };
-use millpond_core::time::Timestamp;
+use millpond_cloud::Cloud;
+use millpond_cluster::sites::fetched::{self, AlertChoice, Fetched};
+use millpond_core::{
+    alert::{self, Details},
+    notice::Subject,
+    time::Timestamp,
+};
 use millpond_floor::tables::TableSource;
 use millpond_macros::boxed_async;
-use millpond_query::{ApiError, scope::Scope, warnings::Listed};
-use millpond_store::Reader;
+use millpond_query::{
+    ApiError,
+    scope::Scope,
+    warnings::{Listed, Missing},
+};
+use millpond_store::Reader as JournalReader;
+use serde::{Deserialize, Serialize};
 
-use super::Combined;
+use super::{Combined, plan::Reader};
+
+/// Lists alerts.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Alerts {
+    choice: AlertChoice,
+    /// With it the journal is read, and the ids of other sites' alerts begin with their site. No peer is asked for that.
+    #[serde(skip)]
+    journal: Option<JournalQuery>,
+}
+
+impl Alerts {
+    fn shown(&self, site: &str, found: &[alert::Alert], details: &Details) -> Result<Vec<Alert>, ApiError> {
+        let Some(JournalQuery { of, meter, .. }) = &self.journal else {
+            return Ok(found.iter().map(|alert| Alert::from(alert).detailed(alert, details)).collect());
+        };
+        let matches = of.filter();
+        let mut shown = Vec::new();
+        for alert in found.iter().filter(|alert| matches(site, alert)) {
+            meter.add(size_of::<Alert>() + alert.message.len())?;
+            let listed = Alert::listed(&Match { site: Some(site), alert, status: alert.status(false) });
+            shown.push(listed.detailed(alert, details));
+        }
+        Ok(shown)
+    }
+}
+
+#[boxed_async]
+impl Reader for Alerts {
+    type Item = Alert;
+
+    const NAME: &'static str = "alerts";
+    const HAS_ALL_TENANTS: bool = true;
+
+    /// A list that is full lacks nothing before its oldest alert.
+    fn subject(&self, found: &[Alert]) -> Subject {
+        let AlertChoice { range, limit, .. } = &self.choice;
+        let oldest =
+            found.iter().map(|alert| Timestamp::from_millis(alert.since)).min().filter(|_| found.len() >= *limit);
+        Subject::of(Missing::Alerts, [oldest.unwrap_or(range.start), range.end])
+    }
+
+    async fn of_own_site(&self, node: &Combined) -> Result<Listed<Alert>, ApiError> {
+        let AlertChoice { state, rule, limit, .. } = self.choice.clone();
+        let Some(asked) = self.journal.clone() else {
+            return node
+                .plane
+                .alerts(AlertQuery { state, rule, limit, ..AlertQuery::default() })
+                .await
+                .map(Listed::complete);
+        };
+        let replicas = node.site.replicas_of_results(self.subject(&[])).await?;
+        let mut found = node.plane.journaled_alerts(replicas.items, asked).await?;
+        found.warnings.add(replicas.warnings);
+        Ok(found)
+    }
+
+    async fn of_cloud(&self, cloud: &Cloud, scope: &Scope) -> Result<Listed<Alert>, ApiError> {
+        let sites = match &scope.site {
+            Some(site) => [site.clone()].into(),
+            None => cloud.sites_of_tenant(scope.tenant.as_deref())?,
+        };
+        let mut all = Listed::complete(Vec::new());
+        for site in sites {
+            let found = cloud.alerts_of_site(&site, self.choice.clone()).await?.noting(&mut all.warnings);
+            all.items.extend(self.shown(&site, &found, &cloud.alert_details(&site))?);
+        }
+        Ok(all)
+    }
+
+    fn of_fetched(&self, fetched: &Fetched) -> Result<Listed<Alert>, ApiError> {
+        let found = fetched::alerts(&fetched.copies, &BTreeMap::new(), &BTreeMap::new(), &self.choice)?;
+        self.shown(&fetched.site, &found, &fetched.alert_details).map(Listed::complete)
+    }
+}
 
 #[boxed_async]
 impl AlertJournalApi for Combined {
@@ -18,51 +105,27 @@ impl AlertJournalApi for Combined {
         self.site.site_name()
     }
 
+    async fn alerts_of_site(&self, site: &str, asked: AlertQuery) -> Result<Listed<Alert>, ApiError> {
+        let AlertQuery { state, rule, limit, .. } = asked;
+        let choice = AlertChoice { state, rule, range: Timestamp::MIN..Timestamp::MAX, limit };
+        let scope = Scope { tenant: None, site: Some(site.to_owned()) };
+        self.read(&scope, Alerts { choice, journal: None }).await
+    }
+
     async fn alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError> {
         let scope = Scope { tenant: asked.of.tenant.clone(), site: asked.site.clone() };
-        let stores = self.stores(&scope)?;
-        if let Some(site) = stores.other {
+        if let Some(site) = self.plan(&scope)?.other {
             return Err(ApiError::Invalid(format!("only {site} and its cloud have the journal of its alerts")));
         }
-        let mut all = Listed::complete(Vec::new());
-        // A cloud's own rules can be about any tenant.
-        if stores.has_own || asked.site.is_none() {
-            all = self.own_alerts_within(asked.clone()).await?;
-        }
-        let Some(cloud) = stores.cloud else { return Ok(all) };
-        let matches = asked.of.filter();
-        for site in cloud.sites_of_tenant(scope.tenant.as_deref())? {
-            if asked.site.as_ref().is_some_and(|named| *named != site) {
-                continue;
-            }
-            for alert in cloud.alerts_within(&site, asked.range.clone()).await?.noting(&mut all.warnings) {
-                if asked.range.contains(&alert.since) && matches(&site, &alert) {
-                    asked.meter.add(size_of::<Alert>() + alert.message.len())?;
-                    all.items.push(Alert::listed(&Match {
-                        site: Some(&site),
-                        alert: &alert,
-                        status: alert.status(false),
-                    }));
-                }
-            }
-        }
-        Ok(all)
+        let rule = asked.of.rule.clone();
+        let choice = AlertChoice { state: None, rule, range: asked.range.clone(), limit: usize::MAX };
+        self.read(&scope, Alerts { choice, journal: Some(asked) }).await
     }
 }
 
 #[boxed_async]
 impl TableSource for Combined {
-    async fn own_alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError> {
-        let replicas = self.replicas_of_alerts(asked.range.start).await?;
-        let mut found = self.plane.journaled_alerts(replicas.items, asked).await?;
-        found.warnings.add(replicas.warnings);
-        Ok(found)
-    }
-
-    async fn replicas_of_alerts(&self, start: Timestamp) -> Result<Listed<Reader>, ApiError> {
-        match self.with_peers() {
-            Some(site) => site.replicas_of_alerts(start).await,
-            None => Ok(Listed::complete(Vec::new())),
-        }
+    async fn replicas_of_alerts(&self, start: Timestamp) -> Result<Listed<JournalReader>, ApiError> {
+        self.results_of_site(Subject::of(Missing::Alerts, [start, Timestamp::MAX])).await
     }
 }

@@ -1,92 +1,68 @@
-//! The devices of the node, its site and, on a cloud node, the sites.
+//! Lists devices with their state, and changes them.
 
-use millpond_api::devices::{Deleted, Device, DeviceApi, DeviceQuery};
-use millpond_core::{limits::LIST_LINES_MAX, problem::did_you_mean};
+use std::collections::{BTreeMap, BTreeSet};
+
+use millpond_api::{
+    devices::{Deleted, Device, DeviceApi, DeviceFilter, DeviceQuery},
+    other_sites::OtherSiteApi,
+};
+use millpond_core::{
+    problem::did_you_mean,
+    time::{Span, Timestamp},
+};
 use millpond_macros::boxed_async;
 use millpond_mesh::shared::QUARANTINE;
 use millpond_query::{
-    ApiError, DEFAULT_TENANT, Json,
-    scope::{Directory, Scope},
+    ApiError, Query,
+    read::Source,
+    scope::{Catalogue, Catalogued, DeviceId, Scope},
+    series::Selection,
     warnings::{Listed, Missing, Warning, Warnings},
 };
 
-use super::{RELEASE, Stores};
+use super::{
+    RELEASE,
+    catalogue::{Names, OwnDevices},
+};
 use crate::{config::entries::Entry, services::Combined};
+
+/// The last events of so many devices of other sites are searched at once.
+const SEARCHED_AT_ONCE: usize = 1000;
+/// Most devices have sent within the first of these times, so that little is read.
+const LOOKBACKS: [Span; 3] = [Span::from_secs(60), Span::from_secs(3600), Span(i64::MAX)];
 
 #[boxed_async]
 impl DeviceApi for Combined {
     async fn devices(&self, asked: DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        let plan = self.plan(&asked.scope)?;
         let mut listed = Listed::complete(Vec::new());
-        let stores = self.stores(&asked.scope)?;
-        if stores.has_own {
-            listed.items = self.plane.devices_here(asked.clone()).await?;
-            let here = listed.items.into_iter().map(|device| device.0.into()).collect();
-            let Listed { items, warnings } = self.site.merge_devices(asked.clone(), here).await?;
-            listed = Listed { items: items.into_iter().filter_map(of_json).collect(), warnings };
+        if plan.has_own {
+            listed = self.site.list_devices(asked.clone()).await?;
         }
-        let of_sites = self.of_other_sites(&asked.scope).await?.noting(&mut listed.warnings);
-        if !of_sites.is_empty() {
-            let of_sites = of_sites.into_iter().filter(|device| asked.only.matches_json(device)).filter_map(of_json);
-            listed.items.extend(of_sites.filter(|device| device.name() > asked.after.as_deref().unwrap_or_default()));
-            listed.items.sort_by(|a, b| a.name().cmp(b.name()));
+        if plan.cloud.is_some() || plan.other.is_some() {
+            listed.items.extend(self.of_other_sites(&asked).await?.noting(&mut listed.warnings));
+            listed.items.sort_by(|a, b| a.device_id.cmp(&b.device_id));
             listed.items.truncate(asked.limit);
         }
         Ok(listed)
     }
 
-    async fn device_names(&self, scope: &Scope) -> Result<Listed<String>, ApiError> {
-        let mut listed = Listed::complete(Vec::new());
-        if self.stores(scope)?.has_own {
-            listed = self.site.merge_device_names(self.plane.device_names_here().await?).await?;
-        }
-        let of_sites = self.of_other_sites(scope).await?.noting(&mut listed.warnings);
-        listed.items.extend(of_sites.iter().filter_map(|device| device["device_id"].as_str()).map(str::to_owned));
-        listed.items.sort();
-        listed.items.dedup();
-        Ok(listed)
-    }
-
-    async fn directory(&self, scope: &Scope, names: Option<&[String]>) -> Result<(Directory, Warnings), ApiError> {
-        let home = scope.site.clone().unwrap_or_else(|| self.site.site_name());
-        let Some(cloud) = self.cloud.as_ref().filter(|_| scope.site.is_none()) else {
-            return Ok((Directory { home, ..Directory::default() }, Warnings::default()));
-        };
-        let (mut directory, warnings) =
-            match cloud.directory(scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT), names).await {
-                // Damage in another time must not fail the query.
-                Err(ApiError::Failed(why)) => {
-                    let message = format!("devices of several sites that have one name may count as one: {why}");
-                    let warnings = Warnings::from_iter([Warning::new(String::new(), Missing::Devices, message)]);
-                    return Ok((Directory { home, ..Directory::default() }, warnings));
-                }
-                found => found?,
-            };
-        directory.home = home;
-        // The cloud's registry also has the devices of its sites, so only one with a home is the cloud's own.
-        if self.stores(scope)?.has_own {
-            for name in self.plane.device_names_here().await?.into_iter().chain(self.site.devices_with_home().await?) {
-                if let Some(sites) = directory.sites.get_mut(&name).filter(|sites| !sites.contains(&directory.home)) {
-                    sites.push(directory.home.clone());
-                }
-            }
-        }
-        Ok((directory, warnings))
+    async fn senders(&self, scope: &Scope, names: Option<&[String]>) -> Result<Listed<Catalogued>, ApiError> {
+        self.catalogue(scope, Names { only: names.map(<[_]>::to_vec), own: OwnDevices::Senders }).await
     }
 
     async fn device(&self, device: &str) -> Result<Device, ApiError> {
-        let here = if_known(self.plane.device_here(device).await)?.map(|device| device.0.into());
-        let mut found = if_known(self.site.merge_device(device, here).await)?.and_then(of_json);
-        if let (None, Some(cloud)) = (&found, &self.cloud) {
-            let mut rows = cloud.devices(&Scope::default()).await?.items;
-            rows.retain(|row| row["device_id"] == device);
-            if let [first, second, ..] = &mut rows[..] {
-                let message = format!(
-                    "this is `{device}` of the tenant {}, and {} has one too: add ?site=NAME",
-                    first["tenant"], second["tenant"]
-                );
-                first["warnings"] = serde_json::json!([Warning::new(String::new(), Missing::Devices, message)]);
+        let mut found = if_known(self.site.device(device).await)?;
+        if found.is_none() && self.cloud.is_some() {
+            let asked = DeviceQuery { only: DeviceFilter::named(device), limit: 2, ..DeviceQuery::default() };
+            let mut of_tenants = self.of_other_sites(&asked).await?.items;
+            if let [first, second] = &mut of_tenants[..] {
+                let [one, other] = [&first.tenant, &second.tenant].map(|tenant| tenant.as_deref().unwrap_or_default());
+                let message =
+                    format!("this is `{device}` of the tenant {one:?}, and {other:?} has one too: add ?site=NAME");
+                first.warnings = Some(Warnings::from_iter([Warning::new(String::new(), Missing::Devices, message)]));
             }
-            found = rows.into_iter().next().and_then(of_json);
+            found = of_tenants.into_iter().next();
         }
         self.or_unknown(device, found).await
     }
@@ -94,7 +70,7 @@ impl DeviceApi for Combined {
     async fn delete_device(&self, device: &str) -> Result<Deleted, ApiError> {
         let mut deleted = if_known(self.site.delete_device(device).await)?;
         // A node that is alone does not register the devices that publish to it.
-        if self.with_peers().is_none() {
+        if self.plane.progress.is_alone() {
             deleted = if_known(self.plane.delete_here(device).await)?.or(deleted);
         }
         self.or_unknown(device, deleted).await
@@ -114,27 +90,86 @@ impl DeviceApi for Combined {
             }
         }
         // Its home node may not have applied the entry yet.
-        let mut found = self.device(device).await?;
-        found.0.insert("quarantined".into(), on.into());
-        warnings.add(Warnings::in_json(&found.0.clone().into()));
-        if !warnings.is_empty() {
-            found.0.insert("warnings".into(), serde_json::json!(warnings));
-        }
-        Ok(found)
+        let found = self.device(device).await?;
+        warnings.add(found.warnings.clone().unwrap_or_default());
+        Ok(Device { quarantined: Some(on), warnings: Some(warnings).filter(|all| !all.is_empty()), ..found })
     }
 }
 
 impl Combined {
-    async fn of_other_sites(&self, scope: &Scope) -> Result<Listed<Json>, ApiError> {
-        match self.stores(scope)? {
-            Stores { cloud: Some(cloud), .. } => cloud.devices(scope).await,
-            Stores { other: Some(site), .. } => {
-                let (mut names, warnings) = self.site.devices_of_other_site(site).await?;
-                names.extend(self.plane.site.rows.corrections().of(site).new_names().map(str::to_owned));
-                let row = |name| serde_json::json!({ "device_id": name, "tenant": DEFAULT_TENANT, "sites": [site] });
-                Ok(Listed { items: names.into_iter().map(row).collect(), warnings })
+    /// One device for each name and tenant, with the sites that have it.
+    async fn of_other_sites(&self, asked: &DeviceQuery) -> Result<Listed<Device>, ApiError> {
+        let DeviceQuery { after, scope, only, limit } = asked;
+        let names =
+            Names { only: only.among.as_ref().map(|names| names.iter().cloned().collect()), own: OwnDevices::None };
+        let Listed { mut items, mut warnings } = self.catalogue(scope, names).await?;
+        items.retain(|device| Some(&device.name) > after.as_ref());
+        let all = Vec::from_iter(items.chunk_by(|a, b| (&a.name, &a.tenant) == (&b.name, &b.tenant)));
+        let mut devices = Vec::new();
+        for some in all.chunks(SEARCHED_AT_ONCE) {
+            if devices.len() >= *limit {
+                break;
             }
-            _ => Ok(Listed::complete(Vec::new())),
+            let mut some = self.described(some).await?;
+            some.retain(|device| only.may_match(&device.device_id, device.type_name()));
+            if !only.needs_times() {
+                some.truncate(limit - devices.len());
+            }
+            self.add_last_times(scope, &mut some, &mut warnings).await;
+            devices.extend(some.into_iter().filter(|device| only.matches_device(device)));
+        }
+        devices.truncate(*limit);
+        Ok(Listed { items: devices, warnings })
+    }
+
+    async fn described(&self, namesakes: &[&[Catalogued]]) -> Result<Vec<Device>, ApiError> {
+        let mut devices = Vec::new();
+        for at_sites in namesakes {
+            let Catalogued { name, tenant, .. } = &at_sites[0];
+            let scope = Scope { tenant: Some(tenant.clone()), site: None };
+            let ids =
+                Vec::from_iter(at_sites.iter().map(|of| DeviceId { name: name.clone(), site: Some(of.site.clone()) }));
+            let descriptions = self.descriptions(&scope, &ids).await?;
+            devices.push(Device {
+                device_type: Some(descriptions.iter().find_map(|description| description.device_type.clone())),
+                tenant: Some(tenant.clone()),
+                sites: Some(at_sites.iter().map(|of| of.site.clone()).collect()),
+                ..Device::named(name)
+            });
+        }
+        Ok(devices)
+    }
+
+    /// A list must not fail for the times alone, so a failed search becomes a warning.
+    async fn add_last_times(&self, scope: &Scope, devices: &mut [Device], warnings: &mut Warnings) {
+        let now = self.plane.env.wall();
+        let tenants = BTreeSet::from_iter(devices.iter().map(|device| device.tenant.clone()));
+        for (tenant, lookback) in tenants.iter().flat_map(|tenant| LOOKBACKS.map(|lookback| (tenant, lookback))) {
+            let is_open = |device: &Device| device.tenant == *tenant && device.last_time.is_none();
+            let names = Vec::from_iter(devices.iter().filter(|of| is_open(of)).map(|of| of.device_id.clone()));
+            if names.is_empty() {
+                continue;
+            }
+            let scope = Scope { tenant: tenant.clone(), site: scope.site.clone() };
+            let start = if lookback.0 == i64::MAX { Timestamp::MIN } else { now.saturating_sub(lookback) };
+            let query =
+                Query { scope, start, ..Query::of_newest("") }.with_devices(Selection::each_of(names), Vec::new());
+            match self.scan(query).await {
+                Ok(page) => {
+                    let mut last_ms = BTreeMap::new();
+                    for block in page.blocks.iter().filter(|block| !self.site.is_own_site(&block.site)) {
+                        let known = last_ms.entry(&block.readings.device_id).or_insert(None);
+                        *known = block.last_ms().map(|ms| ms.floor() as i64).max(*known);
+                    }
+                    for device in devices.iter_mut().filter(|of| is_open(of)) {
+                        device.last_time = last_ms.get(&device.device_id).copied();
+                    }
+                }
+                Err(error) => {
+                    let message = format!("the times of the last events of some devices are missing: {error}");
+                    warnings.add([Warning::new(String::new(), Missing::DeviceState, message)]);
+                }
+            }
         }
     }
 
@@ -147,9 +182,9 @@ impl Combined {
         if self.plane.settings.now().plant.now().knows(device).is_ok() {
             return Err(ApiError::NotFound(format!("`{device}` has not sent anything yet")));
         }
-        let asked = DeviceQuery { limit: LIST_LINES_MAX, ..DeviceQuery::default() };
-        let known = self.devices(asked).await.map(|known| known.items).unwrap_or_default();
-        let meant = did_you_mean(device, known.iter().map(Device::name)).map(|meant| format!(": {meant}"));
+        let known = self.device_names(&Scope::default()).await.map(|known| known.items).unwrap_or_default();
+        let meant = did_you_mean(device, known.iter().map(String::as_str).filter(|name| *name != device))
+            .map(|meant| format!(": {meant}"));
         Err(ApiError::NotFound(format!("there is no device `{device}`{}", meant.unwrap_or_default())))
     }
 }
@@ -158,12 +193,5 @@ fn if_known<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match result {
         Err(ApiError::NotFound(_)) => Ok(None),
         result => result.map(Some),
-    }
-}
-
-fn of_json(device: Json) -> Option<Device> {
-    match device {
-        Json::Object(fields) => Some(Device(fields)),
-        _ => None,
     }
 }

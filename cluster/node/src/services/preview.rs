@@ -11,6 +11,7 @@ use millpond_core::{
     block::Decoder,
     content,
     definitions::{DefinitionKind, DefinitionSet},
+    notice::Subject,
     record::{Class, RecordKind, Track},
     rule::{Condition, RuleSpec, Trial},
     time::Timestamp,
@@ -45,10 +46,9 @@ impl Combined {
     pub(super) async fn preview(&self, text: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {
         let rule = self.rule_of(text)?;
         let track = if matches!(rule.when, Condition::Window { .. }) { Track::Results } else { Track::Raw };
-        let (mut warnings, writers) = match self.with_peers() {
-            Some(site) => site.preview_plan(track, start).await?,
-            None => Default::default(),
-        };
+        let (mut warnings, writers) = self.site.preview_plan(track, start).await?;
+        let missing = if track == Track::Raw { Missing::Events } else { Missing::Panes };
+        warnings.add(self.own_warnings(&Subject::of(missing, [start, end])));
         let trying = Trying { text: text.to_owned(), start, end, writers };
         let (here, answers) = tokio::join!(self.preview_here(trying.clone()), self.peers().ask(PREVIEW, &trying));
         let mut answers = answers?;
@@ -80,8 +80,7 @@ impl Combined {
     ) -> Result<Vec<(JournalId, Preview)>, ApiError> {
         let (rule, types) = (self.rule_of(&text)?, self.plane.settings.now().device_types.clone());
         let id = |journal: &Replica| JournalId { origin: journal.origin, incarnation: journal.incarnation };
-        let replicas =
-            self.with_peers().into_iter().flat_map(|site| site.copies()).filter(|copy| !writers.contains(&id(copy)));
+        let replicas = self.site.copies().into_iter().filter(|copy| !writers.contains(&id(copy)));
         let journals: Vec<Replica> = replicas.chain([self.plane.own_journal()]).collect();
         let plant = self.plane.settings.now().plant.now();
         let of_journal = move |journal: &Replica| {

@@ -1,29 +1,75 @@
 //! Queries over the events of one device, or of many.
 
-use std::sync::Arc;
-
-use millpond_actors::journal::{read::search, search::Journal, units::metric_units};
-use millpond_api::{devices::DeviceApi, other_sites::OtherSiteApi, queries::QueryApi, rules::Preview};
-use millpond_cluster::sites::answer::earlier_keeper;
-use millpond_core::{correction::Adjustments, description::Description, time::Timestamp};
+use millpond_actors::journal::search::find;
+use millpond_api::{other_sites::OtherSiteApi, queries::QueryApi, rules::Preview};
+use millpond_cloud::Cloud;
+use millpond_cluster::sites::fetched::Fetched;
+use millpond_core::{
+    correction::Adjustments,
+    notice::Subject,
+    plant::clock::Clock,
+    time::{Span, Timestamp},
+};
 use millpond_macros::boxed_async;
 use millpond_query::{
-    self as query, ApiError, DEFAULT_TENANT, MetricUnits, PartialResult, Query, QueryAnswer, corrected,
+    self as query, ApiError, DEFAULT_TENANT, Form, MetricUnits, PartialResult, Query, QueryAnswer,
+    budget::Meter,
+    corrected::{self, View},
     present::{Presence, Seen},
-    read::Pages,
-    scope::{DeviceId, Directory, Scope, warning_of_namesakes},
-    series::{By, Series, SeriesQuery, TypePatterns},
-    warnings::{Listed, Missing, Warning, Warnings},
+    read::{Pages, Source},
+    scan::Page,
+    scope::{Catalogue, Scope, warning_of_namesakes},
+    series::{By, Series, SeriesQuery},
+    warnings::{Listed, Missing, Warnings},
 };
+use serde::{Deserialize, Serialize};
 
-use super::{Stores, is_of_another};
-use crate::services::Combined;
+use super::{Combined, catalogue::Metrics, is_of_another, plan::Reader};
+
+/// Searches events. Each item is the result of a site.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Readings {
+    query: Query,
+    /// The query's view does not reach a peer. One in a cloud selects the corrections itself.
+    is_as_sent: bool,
+}
+
+#[boxed_async]
+impl Reader for Readings {
+    type Item = (String, PartialResult);
+
+    const NAME: &'static str = "readings";
+
+    fn subject(&self, _: &[Self::Item]) -> Subject {
+        let device = Some(self.query.device().to_owned()).filter(|name| !name.is_empty());
+        Subject { missing: Missing::Events, times: [self.query.start, self.query.end], device }
+    }
+
+    fn meter(&mut self) -> Option<&mut Meter> {
+        Some(&mut self.query.meter)
+    }
+
+    async fn of_own_site(&self, node: &Combined) -> Result<Listed<Self::Item>, ApiError> {
+        let (found, warnings) = node.site.search_site(&self.query).await?;
+        Ok(Listed { items: vec![(node.site.site_name(), found)], warnings })
+    }
+
+    async fn of_cloud(&self, cloud: &Cloud, scope: &Scope) -> Result<Listed<Self::Item>, ApiError> {
+        let view = if self.is_as_sent { View::as_sent() } else { self.query.view.clone() };
+        cloud.find(&Query { scope: scope.clone(), view, ..self.query.clone() }).await
+    }
+
+    fn of_fetched(&self, fetched: &Fetched) -> Result<Listed<Self::Item>, ApiError> {
+        let readers = Vec::from_iter(fetched.copies.iter().map(|copy| &copy.reader));
+        Ok(Listed::complete(vec![(fetched.site.clone(), find(&readers, &self.query)?)]))
+    }
+}
 
 #[boxed_async]
 impl Pages for Combined {
     async fn query(&self, question: Query) -> Result<QueryAnswer, ApiError> {
         let mut answer = self.answer(&question).await?;
-        if question.metric == query::NEWEST_VALUES {
+        if question.form == Form::Newest {
             let future_limit = self.plane.settings.now().ingest.future_limit;
             if let Some(end) = answer.end_of_present(self.plane.env.time().horizon(), future_limit) {
                 answer.prefer(self.answer(&Query { end, ..question }).await?);
@@ -34,12 +80,12 @@ impl Pages for Combined {
     }
 
     fn adjustments(&self, device: &str, question: &Query) -> Adjustments {
-        if let Some(site) = question.site.as_ref().filter(|site| !self.site.is_own_site(site)) {
+        if let Some(site) = question.scope.site.as_ref().filter(|site| !self.site.is_own_site(site)) {
             return corrected::adjustments(self.plane.site.rows.corrections().of(site), site, device, question);
         }
-        let cloud = self.cloud.as_ref().filter(|_| question.site.is_none());
+        let cloud = self.cloud.as_ref().filter(|_| question.scope.site.is_none());
         let mut all = cloud.map(|cloud| cloud.adjustments(device, question)).unwrap_or_default();
-        if !is_of_another(question.tenant.as_deref()) {
+        if !is_of_another(question.scope.tenant.as_deref()) {
             all.extend(corrected::adjustments(self.plane.site.rows.corrections().own(), "", device, question));
         }
         all
@@ -47,102 +93,68 @@ impl Pages for Combined {
 }
 
 #[boxed_async]
-impl QueryApi for Combined {
+impl Source for Combined {
     async fn series(&self, asked: SeriesQuery) -> Result<Listed<Series>, ApiError> {
         let mut question = query::series::question(&asked, self.device_types());
         let groups = asked.selection.groups.as_ref();
         let (directory, mut warnings) = match asked.selection.by {
             By::Device if groups.is_none() => {
-                self.directory(&question.scope(), asked.selection.names().as_deref()).await?
+                self.directory(&question.scope, asked.selection.names().as_deref()).await?
             }
             _ => Default::default(),
         };
         question.is_by_site = asked.selection.by == By::Site
             || groups.is_some_and(|groups| groups.has_sites())
             || directory.sites.keys().any(|name| directory.is_ambiguous(name));
-        let found = self.search(&question).await?.ok_or_else(earlier_keeper)?.noting(&mut warnings);
+        let found = self.search(&question).await?.noting(&mut warnings);
         let items = query::series::of_sites(&asked, &question, &directory, found)?.noting(&mut warnings);
         Ok(Listed { items, warnings })
     }
 
+    async fn scan(&self, question: Query) -> Result<Page, ApiError> {
+        let Listed { items, warnings } = self.search(&question).await?;
+        let mut page = Page::of_sites(&question, items);
+        page.warnings.add(warnings);
+        Ok(page)
+    }
+
+    async fn sleep(&self, pause: Span) {
+        self.plane.env.sleep(pause).await;
+    }
+}
+
+#[boxed_async]
+impl QueryApi for Combined {
     async fn present(&self, question: Query) -> Result<Listed<Option<Seen>>, ApiError> {
         let mut listed = Listed::complete(Vec::new());
         // The devices of a cloud are in its archive too.
-        if self.cloud.is_none() && !question.present.is_empty() {
-            for (_, found) in self.search(&question).await?.ok_or_else(earlier_keeper)?.noting(&mut listed.warnings) {
+        if self.cloud.is_none() && !question.wishes().is_empty() {
+            for (_, found) in self.search(&question).await?.noting(&mut listed.warnings) {
                 listed.items = Presence::of(found).0;
             }
         }
-        listed.items.resize(question.present.len(), None);
+        listed.items.resize(question.wishes().len(), None);
         let books = self.plane.site.rows.corrections();
         let now = self.plane.env.time().horizon();
-        for (seen, wish) in listed.items.iter_mut().zip(&question.present) {
+        for (seen, wish) in listed.items.iter_mut().zip(question.wishes()) {
             let is_doubted = |seen: &Seen| wish.followed.is_empty() && seen.is_doubted(&listed.warnings, now);
             seen.take_if(|seen| is_doubted(seen) || seen.is_corrected(wish, books.own()));
         }
         Ok(listed)
     }
 
-    fn device_types(&self) -> Vec<TypePatterns> {
-        let plant = self.plane.settings.now().plant.now();
-        let types = plant.device_types().iter();
-        // The type that a machine names wins over all patterns.
-        let with_members = types.clone().filter(|of| !of.members.is_empty());
-        let of_members = with_members.map(|of| TypePatterns { name: of.name.clone(), devices: of.members.clone() });
-        of_members.chain(types.map(|of| TypePatterns { name: of.name.clone(), devices: of.devices.clone() })).collect()
+    fn types_of_sites(&self, scope: &Scope) -> Option<Vec<String>> {
+        self.described_types(scope)
     }
 
-    async fn descriptions(&self, scope: &Scope, devices: &[DeviceId]) -> Result<Vec<Arc<Description>>, ApiError> {
-        let mut directory = Directory::default();
-        if self.cloud.is_some() && scope.site.is_none() && self.has_descriptions_of_sites() {
-            let names = Vec::from_iter(devices.iter().map(|device| device.name.clone()));
-            (directory, _) = self.directory(scope, Some(&names)).await?;
-        }
-        let plant = self.plane.settings.now().plant.now();
-        let catalog = self.plane.site.rows.catalog();
-        let describe = |DeviceId { name, site }: &DeviceId| {
-            let mut own = plant.description(name).clone();
-            // Other tenants must not learn of the cloud's own machines.
-            if is_of_another(scope.tenant.as_deref()) {
-                own = Arc::new(Description { withheld: false, ..own.only_meanings() });
-            }
-            // A device that moves has one description at all its sites, or only at some.
-            let describes = |site: &&String| catalog.of(site).is_some_and(|known| known.description(name).is_some());
-            let site =
-                site.as_ref().or(scope.site.as_ref()).or_else(|| directory.sites_of(name).iter().find(describes));
-            match site.filter(|site| !self.site.is_own_site(site)) {
-                Some(site) => catalog.describe(site, name, self.cloud.as_ref().map(|_| &own)),
-                None => own,
-            }
-        };
-        Ok(devices.iter().map(describe).collect())
+    fn clocks(&self, scope: &Scope) -> Vec<Clock> {
+        self.clocks_of(scope)
     }
 
-    fn has_descriptions_of_sites(&self) -> bool {
-        self.plane.site.rows.catalog().has_other_sites()
-    }
-
-    /// Names from the schemas, from the stored events, and from the sites of a cloud.
     async fn metric_units(&self, scope: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
-        let stores = self.stores(scope)?;
-        let mut units = match stores {
-            Stores { other: Some(site), .. } => return self.site.metrics_of_other_site(site).await,
-            Stores { cloud: Some(cloud), .. } => {
-                cloud.metric_units(scope.tenant.as_deref().unwrap_or(DEFAULT_TENANT)).await?
-            }
-            _ => MetricUnits::new(),
-        };
-        let mut warnings = Warnings::default();
-        if !stores.has_own {
-            return Ok((units, warnings));
-        }
-        query::join_units(&mut units, self.plane.read(metric_units).await?);
-        if let Some(site) = self.with_peers() {
-            query::join_units(&mut units, site.metric_units(&mut warnings).await?);
-        }
-        for (name, metric) in self.plane.settings.now().schemas.iter().flat_map(|schema| &schema.metrics) {
-            units.entry(name.clone()).or_default().extend(metric.unit.clone());
-        }
+        let Listed { items, warnings } = self.read(&of_one_tenant(scope), Metrics).await?;
+        let mut units = MetricUnits::new();
+        items.into_iter().for_each(|more| query::join_units(&mut units, more));
         Ok((units, warnings))
     }
 
@@ -153,86 +165,37 @@ impl QueryApi for Combined {
 
 impl Combined {
     async fn answer(&self, question: &Query) -> Result<QueryAnswer, ApiError> {
-        let Some(Listed { items: found, mut warnings }) = self.search(question).await? else {
-            return self.site.points_of_other_site(question).await;
-        };
-        if self.cloud.as_ref().is_some_and(|cloud| !cloud.is_roaming(&question.device_id)) {
+        let Listed { items: found, mut warnings } = self.search(question).await?;
+        if self.cloud.as_ref().is_some_and(|cloud| !cloud.is_roaming(question.device())) {
             let with_values = found.iter().filter(|(site, of_site)| !site.is_empty() && !of_site.is_empty());
-            warnings.add(warning_of_namesakes(
-                &question.device_id,
-                &Vec::from_iter(with_values.map(|(site, _)| site.clone())),
-            ));
+            let sites = Vec::from_iter(with_values.map(|(site, _)| site.clone()));
+            warnings.add(warning_of_namesakes(question.device(), &sites));
         }
         let mut answer = query::answer(question, query::join_sites(question, found)?);
         answer.warnings.add(warnings);
         Ok(answer)
     }
 
-    /// Those of a node without peers. A survey has those of all nodes.
-    pub(super) fn own_cautions(&self, missing: Missing, times: [Timestamp; 2]) -> Warnings {
-        Warnings::from_iter(Warning::of_cautions(
-            &self.plane.settings.now().name,
-            &self.plane.env.cautions(),
-            missing,
-            times,
-        ))
+    /// The corrected results, by site. A cloud corrects those of its sites while it searches, each with that site's book.
+    async fn search(&self, question: &Query) -> Result<Listed<(String, PartialResult)>, ApiError> {
+        let scope = of_one_tenant(&question.scope);
+        let plan = self.plan(&scope)?;
+        let book = plan.other.filter(|_| self.cloud.is_none()).or(plan.has_own.then_some(""));
+        let selected = book.map(|site| corrected::select(self.plane.site.rows.corrections().of(site), site, question));
+        let selected = selected.unwrap_or_default();
+        let query = Query { overlay: selected.overlay.clone(), ..question.clone() };
+        let mut found = self.read(&scope, Readings { query, is_as_sent: question.view.is_as_sent }).await?;
+        if let Some(values) = corrected::own_values(&selected, question)?
+            && let Some((_, of_site)) = found.items.first_mut()
+        {
+            query::join(of_site, values);
+        }
+        Ok(found)
     }
+}
 
-    /// The results by site. `None` when the node that has another site's records returns only points.
-    async fn search(&self, question: &Query) -> Result<Option<Listed<(String, PartialResult)>>, ApiError> {
-        let scope = question.scope();
-        let stores = self.stores(&scope)?;
-        if let Some(site) = stores.other {
-            return self.search_other(site, question).await;
-        }
-        let mut items = Vec::new();
-        let mut warnings = Warnings::default();
-        if stores.has_own {
-            let (found, lacking) = self.search_own(question).await?;
-            items.push((self.site.site_name(), found));
-            warnings = lacking;
-        }
-        if let Some(cloud) = stores.cloud {
-            items.extend(cloud.find(question).await?.noting(&mut warnings));
-        }
-        warnings.add(self.inventory.iter().flat_map(|files| {
-            files.warnings(&self.plane.settings.now().name, Missing::Events, question.start, question.end)
-        }));
-        warnings.add(self.undecodable.warnings(Missing::Events, question.tenant.as_deref()));
-        Ok(Some(Listed { items, warnings }))
-    }
-
-    async fn search_other(
-        &self,
-        site: &str,
-        question: &Query,
-    ) -> Result<Option<Listed<(String, PartialResult)>>, ApiError> {
-        let selected = corrected::select(self.plane.site.rows.corrections().of(site), site, question);
-        let question = &Query { overlay: selected.overlay.clone(), ..question.clone() };
-        let Some((mut found, warnings)) = self.site.search_other_site(site, question).await? else { return Ok(None) };
-        if let Some(values) = corrected::own_values(&selected, question)? {
-            query::join(&mut found, values);
-        }
-        Ok(Some(Listed { items: vec![(site.to_owned(), found)], warnings }))
-    }
-
-    /// Searches the events of this node and its site.
-    async fn search_own(&self, question: &Query) -> Result<(PartialResult, Warnings), ApiError> {
-        let selected = corrected::select(self.plane.site.rows.corrections().own(), "", question);
-        let question = &Query { overlay: selected.overlay.clone(), ..question.clone() };
-        let (mut found, warnings) = match self.with_peers() {
-            Some(site) => site.search_site(question).await?,
-            None => {
-                let journals = vec![Journal::whole(self.plane.reader.clone())];
-                (
-                    search(&self.plane.env, journals, question).await?,
-                    self.own_cautions(Missing::Events, [question.start, question.end]),
-                )
-            }
-        };
-        if let Some(values) = corrected::own_values(&selected, question)? {
-            query::join(&mut found, values);
-        }
-        Ok((found, warnings))
-    }
+/// Readings of several tenants never mix, so a scope without a tenant or a site is about the default one.
+pub(super) fn of_one_tenant(scope: &Scope) -> Scope {
+    let default = || scope.site.is_none().then(|| DEFAULT_TENANT.to_owned());
+    Scope { tenant: scope.tenant.clone().or_else(default), site: scope.site.clone() }
 }

@@ -135,17 +135,17 @@ async fn answers_have_the_form_that_programs_know() {
     let devices = backend.devices.devices(DeviceQuery { limit: 10, ..DeviceQuery::default() }).await;
     check(
         "devices",
-        text(&devices.expect("devices").items),
+        text(&serde_json::json!(devices.expect("devices").items)),
         r#"[{"accepted":25,"clock_skew_ms":_,"connected":false,"device_id":"oven","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"registered":false,"rejected":0,"type":null},{"accepted":26,"clock_skew_ms":_,"connected":false,"device_id":"press-1","duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantined":false,"registered":false,"rejected":1,"type":"press"}]"#,
     );
     check(
         "device",
-        text(&backend.devices.device("press-1").await.expect("a device")),
+        text(&serde_json::json!(backend.devices.device("press-1").await.expect("a device"))),
         r#"{"accepted":26,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"press-1","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":null,"quarantined":false,"registered":false,"rejected":1,"sessions":0,"type":"press"}"#,
     );
     check(
         "quarantine",
-        text(&backend.devices.quarantine("oven", true).await.expect("a device")),
+        text(&serde_json::json!(backend.devices.quarantine("oven", true).await.expect("a device"))),
         r#"{"accepted":25,"clock_skew_ms":_,"connected":false,"connected_at":null,"device_id":"oven","disconnected_at":null,"duplicates":0,"first_seen":_,"has_clock":true,"last_seen":_,"last_time":1760000024000,"quarantine_reason":"by an operator","quarantined":true,"registered":false,"rejected":0,"sessions":0,"type":null}"#,
     );
 
@@ -153,7 +153,7 @@ async fn answers_have_the_form_that_programs_know() {
         let only = DeviceFilter::new(Some(search), device_type.map(str::to_owned), None);
         let asked = DeviceQuery { only, limit: 10, ..DeviceQuery::default() };
         let devices = backend.devices.devices(asked).await.expect("devices").items;
-        devices.iter().map(|device| device.name().to_owned()).collect::<Vec<_>>()
+        devices.iter().map(|device| device.device_id.as_str().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(found(" OVE", None).await, ["oven"]);
     assert_eq!(found("", Some("press")).await, ["press-1"]);
@@ -171,13 +171,13 @@ async fn answers_have_the_form_that_programs_know() {
     assert_eq!((silent(0).await, silent(i64::MAX / 1_000_000).await), (0, 2));
 
     let asked = || PaneQuery { window: "each".into(), key: Some("press-1".into()), limit: 1, ..PaneQuery::default() };
-    until("a pane", async || !backend.windows.window(asked()).await.expect("panes").items.is_empty()).await;
+    until("a pane", async || !backend.windows.window(None, asked()).await.expect("panes").items.is_empty()).await;
     check(
         "window",
-        text(&backend.windows.window(asked()).await.expect("panes").items),
+        text(&backend.windows.window(None, asked()).await.expect("panes").items),
         r#"[{"end":1760000020000,"key":"press-1","metrics":{"v":{"count":10,"max":19.0,"mean":14.5,"min":10.0,"sum":145.0}},"open":false,"revision":0,"start":1760000010000,"window":"each"}]"#,
     );
-    until("a late event", async || !backend.windows.late("each", 1).await.expect("late events").is_empty()).await;
+    until("a late event", async || !backend.windows.late("each", 1).await.expect("late events").items.is_empty()).await;
     check(
         "late",
         text(&backend.windows.late("each", 1).await.expect("late events")),

@@ -1,83 +1,142 @@
 //! The panes of the site, and late events.
 
-use millpond_actors::{
-    journal::read::newest_items,
-    panes::{site_windows, skipped},
-};
+use millpond_actors::journal::read::newest_items;
 use millpond_api::{
     self as api,
-    windows::{PaneQuery, WindowApi},
+    windows::{LateEvent, PaneQuery, WindowApi},
 };
-use millpond_core::{content, problem::did_you_mean, time::Timestamp, window::WindowSpec};
+use millpond_cloud::Cloud;
+use millpond_cluster::sites::fetched::Fetched;
+use millpond_core::{
+    content,
+    notice::{ALWAYS, Subject},
+    problem::did_you_mean,
+    time::Timestamp,
+    window::{GroupBy, Pane, WindowSpec},
+};
 use millpond_macros::boxed_async;
 use millpond_query::{
-    ApiError, DEFAULT_TENANT,
-    warnings::{Listed, Missing, Warnings},
+    ApiError,
+    budget::Meter,
+    scope::Scope,
+    warnings::{Listed, Missing, Warning},
 };
+use millpond_store::Reader as JournalReader;
+use serde::{Deserialize, Serialize};
 
-use crate::services::Combined;
+use super::{Combined, plan::Reader};
+
+/// Lists the panes of a window.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Panes {
+    asked: PaneQuery,
+    /// The window, if it is one of the node's own site.
+    #[serde(skip)]
+    own: Option<WindowSpec>,
+}
 
 #[boxed_async]
-impl WindowApi for Combined {
-    async fn window(&self, asked: PaneQuery) -> Result<Listed<api::windows::Pane>, ApiError> {
-        let spec = self.known_window(&asked.window)?;
-        let meter = asked.meter.clone();
-        let part = PaneQuery { meter: meter.part(), ..asked.clone() };
-        let mut listed = match self.with_peers() {
-            Some(site) => site.list_panes(spec.clone(), part).await?,
-            None => {
-                let own = self.plane.own_journal();
-                let items = site_windows::list(&self.plane.env, spec.clone(), part, own, Vec::new()).await?.panes;
-                Listed {
-                    items,
-                    warnings: self
-                        .own_cautions(Missing::Panes, [asked.start.unwrap_or(Timestamp::MIN), Timestamp::MAX]),
-                }
-            }
-        };
-        if let Some(cloud) = &self.cloud {
-            cloud.complete_totals(&spec, &asked, &mut listed).await?;
-        }
-        let Listed { items, warnings } = listed;
-        let first = asked.start.or(items.iter().map(|pane| pane.start).min()).unwrap_or(Timestamp::MIN);
-        let last = asked.end.or(items.iter().map(|pane| pane.end).max()).unwrap_or(Timestamp::MAX);
-        let mut warnings =
-            Warnings::from_iter(warnings.into_iter().filter(|of| !of.is_of_clock() || of.touches([first, last])));
-        let start = asked.start.unwrap_or(Timestamp::MIN);
-        warnings.add(
-            self.inventory.iter().flat_map(|files| {
-                files.warnings(&self.plane.settings.now().name, Missing::Panes, start, Timestamp::MAX)
-            }),
-        );
-        warnings.add(self.undecodable.warnings(Missing::Panes, asked.tenant.as_deref()));
-        if asked.tenant.as_deref().is_none_or(|tenant| tenant == DEFAULT_TENANT) {
-            warnings.add(skipped::warnings(&self.plane.read(skipped::read).await?, spec.by, &asked, &items));
-        }
-        meter.add(items.iter().map(api::windows::Pane::memory_bytes).sum())?;
-        Ok(Listed {
-            items: items.into_iter().map(|pane| self.plane.site.lacks.shown(&spec, &pane)).collect(),
-            warnings,
-        })
+impl Reader for Panes {
+    type Item = Pane;
+
+    const NAME: &'static str = "panes";
+    const HAS_ALL_TENANTS: bool = true;
+
+    /// A list that is full lacks nothing before its oldest pane.
+    fn subject(&self, found: &[Pane]) -> Subject {
+        let PaneQuery { key, start, end, limit, .. } = &self.asked;
+        let oldest = found.iter().map(|pane| pane.start).min().filter(|_| found.len() >= *limit);
+        let times = [oldest.or(*start).unwrap_or(Timestamp::MIN), end.unwrap_or(Timestamp::MAX)];
+        let device = key.clone().filter(|_| self.own.as_ref().is_some_and(|spec| spec.by == GroupBy::Device));
+        Subject { missing: Missing::Panes, times, device }
     }
 
-    async fn late(&self, name: &str, limit: usize) -> Result<Vec<api::windows::LateEvent>, ApiError> {
-        self.known_window(name)?;
-        let name = name.to_string();
-        self.plane
-            .read(move |reader| {
-                let mut found = Vec::new();
-                newest_items(reader, &content::LATE, |_, late| {
-                    found.extend(late.iter().rev().filter(|event| *event.window == *name).map(Into::into));
-                    found.len() < limit
-                })?;
-                found.truncate(limit);
-                Ok(found)
-            })
-            .await
+    fn meter(&mut self) -> Option<&mut Meter> {
+        Some(&mut self.asked.meter)
+    }
+
+    async fn of_own_site(&self, node: &Combined) -> Result<Listed<Pane>, ApiError> {
+        let spec = node.known_window(&self.asked.window)?;
+        let part = PaneQuery { meter: self.asked.meter.part(), ..self.asked.clone() };
+        let mut listed = node.site.list_panes(spec.clone(), part, self.subject(&[])).await?;
+        if let Some(cloud) = &node.cloud {
+            cloud.complete_totals(&spec, &self.asked, &mut listed).await?;
+        }
+        Ok(listed)
+    }
+
+    /// The totals over all sites are in the cloud's own journal.
+    async fn of_cloud(&self, cloud: &Cloud, scope: &Scope) -> Result<Listed<Pane>, ApiError> {
+        match &scope.site {
+            Some(site) => cloud.panes_of_site(site, &self.asked).await,
+            None => Ok(Listed::complete(Vec::new())),
+        }
+    }
+
+    fn of_fetched(&self, fetched: &Fetched) -> Result<Listed<Pane>, ApiError> {
+        fetched.panes(&self.asked)
     }
 }
 
+#[boxed_async]
+impl WindowApi for Combined {
+    async fn window(&self, site: Option<&str>, asked: PaneQuery) -> Result<Listed<api::windows::Pane>, ApiError> {
+        let scope = Scope { tenant: asked.tenant.clone(), site: site.map(str::to_owned) };
+        let is_own = site.is_none() || self.plan(&scope)?.has_own;
+        let own = is_own.then(|| self.known_window(&asked.window)).transpose()?;
+        let Listed { items, warnings } = self.read(&scope, Panes { asked: asked.clone(), own: own.clone() }).await?;
+        let first = asked.start.or(items.iter().map(|pane| pane.start).min()).unwrap_or(Timestamp::MIN);
+        let last = asked.end.or(items.iter().map(|pane| pane.end).max()).unwrap_or(Timestamp::MAX);
+        let matters = |warning: &Warning| !warning.is_of_clock() || warning.touches([first, last]);
+        asked.meter.add(items.iter().map(api::windows::Pane::memory_bytes).sum())?;
+        let shown = |pane: Pane| match &own {
+            Some(spec) => self.plane.site.lacks.shown(spec, &pane),
+            None => api::windows::Pane::from(&pane),
+        };
+        Ok(Listed {
+            items: items.into_iter().map(shown).collect(),
+            warnings: warnings.into_iter().filter(matters).collect(),
+        })
+    }
+
+    async fn late(&self, name: &str, limit: usize) -> Result<Listed<LateEvent>, ApiError> {
+        self.known_window(name)?;
+        let Listed { items: replicas, warnings } = self.results_of_site(Subject::of(Missing::Panes, ALWAYS)).await?;
+        let name = name.to_owned();
+        let read = self.plane.read(move |own| late_events(replicas.iter().chain([own]), &name, limit));
+        Ok(Listed { items: read.await?, warnings })
+    }
+}
+
+/// The newest ones of all journals. One that a device has resent to another node is listed once.
+fn late_events<'a>(
+    journals: impl Iterator<Item = &'a JournalReader>,
+    window: &str,
+    limit: usize,
+) -> Result<Vec<LateEvent>, ApiError> {
+    let mut all: Vec<(i64, LateEvent)> = Vec::new();
+    for journal in journals {
+        let mut own = Vec::new();
+        newest_items(journal, &content::LATE, |record, late| {
+            let events = late.iter().rev().filter(|event| *event.window == *window);
+            own.extend(events.map(|event| (record.hlc.wall_ms(), LateEvent::from(event))));
+            own.len() < limit
+        })?;
+        own.retain(|(_, event)| all.iter().all(|(_, known)| known.ts != event.ts || known != event));
+        all.extend(own);
+    }
+    all.sort_by_key(|(accepted_ms, _)| std::cmp::Reverse(*accepted_ms));
+    Ok(all.into_iter().map(|(_, event)| event).take(limit).collect())
+}
+
 impl Combined {
+    /// The replicas that have the results of the node's peers, and what they and the node's own journal lack.
+    pub(super) async fn results_of_site(&self, subject: Subject) -> Result<Listed<JournalReader>, ApiError> {
+        let mut replicas = self.site.replicas_of_results(subject.clone()).await?;
+        replicas.warnings.add(self.own_warnings(&subject));
+        Ok(replicas)
+    }
+
     fn known_window(&self, name: &str) -> Result<WindowSpec, ApiError> {
         let settings = self.plane.settings.now();
         let known = settings.windows.iter().find(|spec| spec.name == name).cloned();

@@ -3,7 +3,7 @@
 use millpond_api::sinks::SinkApi;
 use millpond_core::{losses::Losses, record::Class, time::Span};
 
-use super::Status;
+use super::Parts;
 
 const CODE: &str = "MP0408";
 const NAMED_MAX: usize = 5;
@@ -19,7 +19,7 @@ pub(super) fn reasons(losses: &Losses) -> Vec<String> {
     reasons
 }
 
-impl Status {
+impl Parts {
     /// The sinks whose oldest items will soon be deleted. The journal is their queue.
     pub(super) fn lagging_sinks(&self) -> Vec<String> {
         let lag = |seconds: u64| Span::from_secs(seconds.min(u32::MAX.into()) as i64);

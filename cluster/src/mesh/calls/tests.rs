@@ -1,7 +1,6 @@
 use millpond_api::calls::golden::Golden;
 
 use super::*;
-use crate::mesh::other_sites;
 
 #[test]
 fn every_call_has_its_released_bytes() {
@@ -15,15 +14,12 @@ fn every_call_has_its_released_bytes() {
     golden.check(commands::OUTCOMES);
     golden.check(devices::DEVICES);
     golden.check(edit_copies::HAS_EDITS);
-    golden.check(other_sites::OTHER_SITE);
-    golden.check(other_sites::SEARCH);
-    golden.check(other_sites::DEVICES);
-    golden.check(other_sites::METRICS);
+
     golden.check(outlook::GLIMPSE);
     golden.check(outlook::FLEETS);
     golden.check(outlook::OPEN_PANES);
     golden.check(panes::PANES);
-    golden.check(panes::SKIPPED);
+
     golden.check(promises::PROMISE);
     golden.check(query_plan::QUERY);
     golden.check(query_plan::METRICS);
@@ -38,7 +34,7 @@ fn every_call_has_its_released_bytes() {
     golden.check(timelines::TIMELINES);
     golden.check(sites::AUDIT);
     golden.check(sites::FIRMWARE);
-    let mut all = handlers().and(other_sites::handlers()).names();
+    let mut all = handlers().names();
     all.push(survey::SEARCH.name);
     assert_eq!(golden.problems(&all), [""; 0]);
 }

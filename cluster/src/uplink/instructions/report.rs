@@ -15,6 +15,8 @@ use super::{Line, Uplink, bandwidth};
 
 const PEERS_EVERY: Span = Span::from_secs(20);
 const TEXTS_EVERY: Span = Span::from_secs(300);
+/// How often the values of alerts are reported, on an uplink without a limit on bandwidth.
+const VALUES_EVERY: Span = Span::from_secs(15);
 /// Clouds of all versions take so much.
 const BYTES_MAX: usize = 8192;
 const POLICY_BYTES_MAX: usize = 6000;
@@ -53,6 +55,9 @@ impl Reporter {
         let mut nodes = self.peers.as_ref().map(|(peers, _)| peers.clone()).unwrap_or_default();
         nodes.retain(|name, _| members.iter().any(|member| member.name == *name));
         nodes.insert(node.peers.me().name, node.status.health_for_cloud().await);
+        let shares_values = trusted.terms.has(record::Class::Alert) && trusted.terms.has_texts();
+        let alerts = if shares_values { sites.own.node.alert_details().await.ok() } else { Some(Default::default()) };
+        let alerts = alerts.or_else(|| Some(self.told.as_ref()?.0.alerts.clone())).unwrap_or_default();
         let is_at_any = |health: &&str| nodes.values().any(|node| node.health == *health);
         let state = |state| json!(state).as_str().unwrap_or_default().to_owned();
         let report = SiteReport {
@@ -60,6 +65,7 @@ impl Reporter {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             health: ["failing", "degraded"].into_iter().find(is_at_any).unwrap_or("ok").to_owned(),
             nodes,
+            alerts,
             unmet: Some(unmet),
             permits: trusted.permits(),
             sharing: Some(json!(trusted.terms.public()))
@@ -74,7 +80,10 @@ impl Reporter {
 
     fn consider(&mut self, report: SiteReport, now: Mono) {
         let is_due = self.told.as_ref().is_none_or(|(told, at)| {
-            *told != report && (now.since(*at) >= TEXTS_EVERY || cut(told.clone(), 0) != cut(report.clone(), 0))
+            let essence = |report: &SiteReport| SiteReport { alerts: Default::default(), ..cut(report.clone(), 0) };
+            let has_values = told.alerts != report.alerts && report.pause_s == 0;
+            let patience = if has_values { VALUES_EVERY } else { TEXTS_EVERY };
+            *told != report && (now.since(*at) >= patience || essence(told) != essence(&report))
         });
         self.due = is_due.then_some(report);
     }
@@ -90,6 +99,7 @@ fn cut(mut report: SiteReport, chars: usize) -> SiteReport {
 /// In the end, nodes are left out: first those that are well.
 fn fitting(mut report: SiteReport) -> SiteReport {
     let fits = |report: &SiteReport| record::encode(report).len() <= BYTES_MAX;
+    while !fits(&report) && report.alerts.halve() {}
     for chars in TEXT_CHARS {
         report = cut(report, chars);
         if fits(&report) {

@@ -154,6 +154,7 @@ impl Copier {
             let forget = format!("DELETE FROM {parts} WHERE name = '{}';", table.name());
             client.batch_execute(&format!("BEGIN; {create} {index} {forget} COMMIT")).await?;
         }
+        add_columns(client, &name, &parts, table).await?;
         let mut noted = BTreeMap::new();
         let select = format!("SELECT site, period, version FROM {parts} WHERE name = $1");
         for row in client.query_typed(&select, &[(&table.name(), Type::TEXT)]).await? {
@@ -266,4 +267,19 @@ fn arrays(columns: &[Column], rows: &[Row]) -> Vec<Vec<Option<String>>> {
 async fn execute(client: &Client, statement: &str, arrays: &[Vec<Option<String>>]) -> Result<()> {
     let values = Vec::from_iter(arrays.iter().map(|array| (array as &(dyn ToSql + Sync), Type::TEXT_ARRAY)));
     Ok(client.execute_typed(statement, &values).await.map(drop)?)
+}
+
+/// Adds the columns that a table of an earlier version lacks. All its rows are then written again.
+async fn add_columns(client: &Client, name: &str, parts: &str, table: Table) -> Result<()> {
+    let select = "SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass($1) AND NOT attisdropped";
+    let rows = client.query_typed(select, &[(&name, Type::TEXT)]).await?;
+    let present = rows.iter().map(|row| row.try_get(0)).collect::<std::result::Result<Vec<String>, _>>()?;
+    let missing = table.definition().columns.iter().filter(|column| present.iter().all(|known| known != column.name));
+    let added =
+        Vec::from_iter(missing.map(|column| format!("ADD COLUMN \"{}\" {}", column.name, type_of(column.kind))));
+    if !added.is_empty() {
+        let forget = format!("DELETE FROM {parts} WHERE name = '{}';", table.name());
+        client.batch_execute(&format!("BEGIN; ALTER TABLE {name} {}; {forget} COMMIT", added.join(", "))).await?;
+    }
+    Ok(())
 }

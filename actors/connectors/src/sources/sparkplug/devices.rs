@@ -88,7 +88,7 @@ impl Devices {
         let only = DeviceFilter::new(Some(&prefix), None, None);
         let asked = DeviceQuery { only, limit: LIST_LINES_MAX, ..DeviceQuery::default() };
         let known = self.node.services.devices.devices(asked).await?.items;
-        let stored = known.iter().filter_map(|of| of.0.get("device_id")?.as_str()).filter(|of| of.starts_with(&prefix));
+        let stored = known.iter().map(|of| of.device_id.as_str()).filter(|of| of.starts_with(&prefix));
         let alive = self.alive.range(prefix.clone()..format!("{name}/")).map(|(device, _)| device.as_str());
         Ok(stored.chain(alive).map(Into::into).collect())
     }

@@ -55,14 +55,9 @@ async fn stored_millis(
     last: Timestamp,
 ) -> Result<BTreeSet<i64>> {
     let query = Query {
-        device_id: device.to_owned(),
-        metric: Reading::metric(name).into_owned(),
-        start: first,
-        end: last.saturating_add(Span::from_millis(1)),
         limit: QUERY_POINTS_MAX,
-        meter: Default::default(),
         view: millpond_query::corrected::View::as_sent(),
-        ..Query::default()
+        ..Query::of(device, &Reading::metric(name), first..last.saturating_add(Span::from_millis(1)))
     };
     match node.services.queries.query(query).await {
         Err(ApiError::NotFound(_) | ApiError::Invalid(_)) => Ok(BTreeSet::new()),

@@ -9,12 +9,12 @@ use millpond_api::{
     devices::{Device, Fields, RegistryApi, Revocation},
     ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
     members::{Ledger, MemberApi, Members, Removal},
-    other_sites::{OtherSiteApi, Question, Uplinks},
+    other_sites::{OtherSiteApi, Uplinks},
     twins::{Reported, Twin, TwinApi},
 };
 use millpond_macros::boxed_async;
 use millpond_payload::Conventions;
-use millpond_query::{ApiError, Json};
+use millpond_query::ApiError;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -200,10 +200,6 @@ impl OtherSiteApi for FakeSite {
     }
 
     async fn uplinks(&self) -> Result<Uplinks, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn query_other_site(&self, _: &str, _: Question) -> Result<Json, ApiError> {
         Err(ApiError::Unavailable)
     }
 }

@@ -7,16 +7,16 @@ use millpond_api::{
     Services,
     devices::{DeviceQuery, Latest, LatestValue},
 };
-use millpond_core::{limits::QUERY_POINTS_MAX, time::Timestamp, value::Quality};
+use millpond_core::{time::Timestamp, value::Quality};
 use millpond_query::{
-    ApiError, NEWEST_VALUES, Query,
+    ApiError, Query,
     budget::Meter,
     epoch_ms,
     present::{NewestValue, Seen, Wish},
+    scope::{DeviceId, Scope},
     warnings::{Listed, Warnings},
 };
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::find;
 
@@ -29,30 +29,19 @@ pub(super) async fn of_one(
     device: &str,
     meter: Meter,
 ) -> Result<Latest, ApiError> {
-    let known = find(node, site, device).await?.0;
+    let known = find(node, site, device).await?;
     // A node that the device has left knows an earlier time, so this does not limit the search.
-    let last = known.get("last_time").and_then(Value::as_i64).filter(|_| !known.contains_key("warnings"));
-    let query = Query {
-        device_id: device.to_owned(),
-        metric: NEWEST_VALUES.to_owned(),
-        tenant: known.get("tenant").and_then(Value::as_str).map(Into::into),
-        site: site.map(str::to_owned),
-        start: Timestamp::MIN,
-        end: Timestamp::MAX,
-        limit: QUERY_POINTS_MAX,
-        meter,
-        ..Query::default()
-    };
-    let answer = node.queries.query(query).await?;
-    let conventions = node.ingest.conventions();
+    let last = known.last_time.flatten().filter(|_| known.warnings.is_none() && known.tenant.is_none());
+    let scope = Scope { tenant: known.tenant.clone(), site: site.map(str::to_owned) };
+    let descriptions = node.queries.descriptions(&scope, &[DeviceId::bare(device.to_owned())]).await?;
+    let answer = node.queries.query(Query { scope, meter, ..Query::of_newest(device) }).await?;
     let newest_ms = answer.points.last().map(|(time, _)| *time);
     let mut values = BTreeMap::new();
     for (time, event) in &answer.points {
         let quality = Quality::deserialize(&event["quality"]).ok();
         for (metric, value) in event["metrics"].as_object().into_iter().flatten() {
-            let unit = unit_of(event["units"][metric].as_str(), || {
-                conventions.unit_of(device, metric).filter(|_| site.is_none() || node.cloud.is_some())
-            });
+            let unit =
+                descriptions[0].unit(metric, event["units"][metric].as_str().unwrap_or_default()).map(str::to_owned);
             values.insert(
                 metric,
                 LatestValue { metric: metric.clone(), value: value.clone(), time: *time, unit, quality },
@@ -64,8 +53,8 @@ pub(super) async fn of_one(
     let values = values.into_values().collect();
     let mut warnings = answer.warnings;
     // Another tenant may have a device of this name.
-    if known.contains_key("tenant") {
-        warnings.add(Warnings::in_json(&known.into()));
+    if known.tenant.is_some() {
+        warnings.add(known.warnings.unwrap_or_default());
     }
     Ok(Latest { device_id: device.to_owned(), time, values, warnings })
 }
@@ -109,13 +98,13 @@ async fn last_times(node: &Services, names: BTreeSet<String>) -> Result<BTreeMap
     asked.only.among = Some(names);
     let Listed { items, warnings } = node.devices.devices(asked).await?;
     let devices = items.iter().filter(|_| warnings.is_empty());
-    Ok(devices.map(|device| (device.name().to_owned(), device.0.get("last_time").and_then(Value::as_i64))).collect())
+    Ok(devices.map(|device| (device.device_id.clone(), device.last_time.flatten())).collect())
 }
 
 fn of_seen(node: &Services, device: &str, seen: Seen, last: Option<i64>) -> Latest {
-    let conventions = node.ingest.conventions();
+    let plant = node.plant.model();
     let value = |NewestValue { metric, time, value, unit, quality }| {
-        let unit = unit_of(Some(&*unit).filter(|unit| !unit.is_empty()), || conventions.unit_of(device, &metric));
+        let unit = plant.description(device).unit(&metric, &unit).map(str::to_owned);
         let quality = Some(quality).filter(|quality| *quality != Quality::Good);
         LatestValue { metric, value, time: epoch_ms(time), unit, quality }
     };
@@ -136,9 +125,4 @@ async fn of_wish(node: &Services, wish: Wish, meter: Meter) -> Result<Latest, Ap
     };
     latest.values.retain(|value| wish.metrics.as_ref().is_none_or(|metrics| metrics.contains(&value.metric)));
     Ok(latest)
-}
-
-/// A value that came with a unit was converted into that of the schema, if that is possible.
-fn unit_of<'a>(stored: Option<&'a str>, of_schema: impl FnOnce() -> Option<&'a str>) -> Option<String> {
-    stored.or_else(of_schema).filter(|unit| !unit.is_empty()).map(str::to_owned)
 }

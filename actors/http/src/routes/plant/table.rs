@@ -17,7 +17,8 @@ const OF_ENERGY: &str = "energy_total_kwh energy_kwh energy_idle_kwh energy_outs
 pub struct ReportLayout {
     /// With a decimal comma, semicolons separate the columns.
     pub has_comma: bool,
-    /// The columns `setup_s`, `short_stop_s`, `revision`, `known` and `doubts` come last.
+    /// The columns `setup_s`, `short_stop_s`, `revision`, `known` and `doubts` come last. Without them, a report that has a
+    /// doubt still gets the column `doubts`.
     pub has_certainty: bool,
 }
 
@@ -57,6 +58,11 @@ pub fn report_as_csv(
     if has_energy {
         titles.extend(OF_ENERGY.split(' ').map(text));
     }
+    let mut all_rows = report.periods.iter().chain(&report.outside).flat_map(|period| &period.rows);
+    let has_doubts = !has_certainty && all_rows.any(|row| !row.totals.doubts.is_empty());
+    if has_doubts {
+        titles.push(text("doubts"));
+    }
     let mut table = titles.join(separator) + "\r\n";
     let number = |number: Option<f64>| number.map(|x| rounded(x, 6).to_string().replace('.', mark)).unwrap_or_default();
     let periods = report.periods.iter().map(|period| (period, false));
@@ -85,6 +91,9 @@ pub fn report_as_csv(
                 cells.push(number(energy.kwh_per_piece));
                 let doubts = [&energy.energy_approximate, &energy.energy_idle_approximate];
                 cells.push(text(&Vec::from_iter(doubts.into_iter().filter_map(Option::as_deref)).join("; ")));
+            }
+            if has_doubts {
+                cells.push(of.doubts.names());
             }
             table += &(cells.join(separator) + "\r\n");
         }

@@ -74,7 +74,7 @@ pub enum Cause {
     NoCopy { before_ms: Option<i64> },
     /// The replicas were at capacity, and have deleted old records or their aggregates.
     Deleted { before_ms: Option<i64> },
-    /// The node acknowledged events before a peer had them, and its store is lost. No one knows how far it had come.
+    /// The node acknowledged events before a peer or a receiver had them, and its store is lost. No one knows how far it had come.
     Unconfirmed { before_ms: Option<i64> },
     /// This node has not met the other nodes of its site yet.
     Isolated,
@@ -264,7 +264,8 @@ impl Survey {
         let lacks_aggregates = aggregated.zip(assigned.reach).is_some_and(|(kept, read)| kept < read);
         let Some(last_missing) = last_missing.or(lacks_aggregates.then_some(retired)) else {
             let has_unknown_end = !still_exists && infos().any(JournalInfo::may_be_ahead_of_replicas);
-            return has_unknown_end.then_some(Cause::Unconfirmed { before_ms: ended_ms });
+            let before_ms = infos().filter_map(|info| info.recalled_ms).min().max(ended_ms);
+            return has_unknown_end.then_some(Cause::Unconfirmed { before_ms });
         };
         let before_ms = times().filter(|(seq, _)| *seq > last_missing).map(|(_, ms)| *ms).min().or(ended_ms);
         let is_deleted = last_missing <= deleted.max(retired);

@@ -32,6 +32,7 @@ fn survey(copies: u8, responses: impl IntoIterator<Item = (u8, Vec<Coverage>)>) 
         copies: vec![(node(number), copies)],
         journals,
         may_count_twice: false,
+        notices: Vec::new(),
         cautions: Default::default(),
         branches: None,
     };

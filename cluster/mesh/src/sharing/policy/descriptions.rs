@@ -18,6 +18,9 @@ impl SharingPolicy {
         if !self.has(Class::Raw) {
             return None;
         }
+        if row.subject == Subject::of_site() {
+            return Some(row.clone());
+        }
         let mut content = row.content.clone();
         if !self.has_settings() {
             content.description = content.description.map(|whole| Arc::new(whole.only_meanings()));

@@ -1,3 +1,4 @@
+use millpond_query::Form;
 use std::ops::ControlFlow;
 
 use millpond_api::ingest::{Receipt, Source, Submission};
@@ -88,12 +89,10 @@ async fn fill(node: &Node) {
 
 fn asked(aggregate: QueryAggregate, by: By, devices: &[&str]) -> SeriesQuery {
     let query = Query {
-        device_id: String::new(),
-        metric: "v".into(),
+        metrics: vec!["v".into()],
         start: BASE.saturating_add(Span::from_secs(3)),
         end: BASE.saturating_add(Span::from_secs(110)),
-        aggregate: Some(aggregate),
-        step: Some(Span::from_secs(20)),
+        form: Form::steps(aggregate, Some(Span::from_secs(20))),
         limit: 1000,
         meter: Default::default(),
         ..Query::default()
@@ -114,11 +113,11 @@ async fn each_device_has_the_same_values_as_alone() {
     for aggregate in ALL {
         for step in [Some(Span::from_secs(20)), None] {
             let mut asked = asked(aggregate, By::Device, &[]);
-            asked.query.step = step;
+            asked.query.form = Form::steps(aggregate, step);
             let found = node.services.queries.series(asked.clone()).await.expect("series").items;
             assert_eq!(found.len(), 4);
             for series in found {
-                let query = Query { device_id: series.name.clone(), ..asked.query.clone() };
+                let query = asked.query.clone().with_device(&series.name);
                 let alone = node.services.queries.query(query).await.expect("an answer").points;
                 let alone: Vec<_> = alone.iter().map(|(ms, value)| (*ms, value.as_f64().expect("a number"))).collect();
                 let points: Vec<_> = series.points.iter().map(|(at, value)| (*at as f64 / 1e6, *value)).collect();
@@ -158,7 +157,9 @@ async fn senders_that_take_turns_keep_their_values() {
         }
     }
     let mut asked = SeriesQuery { series_max: 300, values_max: 300, ..asked(QueryAggregate::Mean, By::Device, &[]) };
-    (asked.query.start, asked.query.end, asked.query.step) = (BASE, BASE.saturating_add(Span::from_secs(601)), None);
+    asked.query.start = BASE;
+    asked.query.end = BASE.saturating_add(Span::from_secs(601));
+    asked.query.form = Form::steps(QueryAggregate::Mean, None);
     let series = node.services.queries.series(asked).await.expect("series").items;
     assert_eq!(series.len(), 300);
     series.iter().for_each(|one| assert_eq!(one.points[0].1.to_string(), one.name));
@@ -230,8 +231,7 @@ fn the_query_for_peers_carries_the_selection() {
     let types = vec![TypePatterns { name: "oven".into(), devices: vec!["oven-*".into()] }];
     let query = question(&asked(QueryAggregate::Max, By::Type, &["a"]), types);
     let read: Query = record::decode(&record::encode(&query)).expect("a query");
-    let sought = sought(&read).expect("many devices");
+    let sought = read.sought().expect("many devices");
     let classes = sought.classes();
     assert_eq!((classes.of("a"), classes.of("oven-1")), (Some(""), None));
-    assert!(millpond_query::series::sought(&Query { many: None, ..query }).is_none());
 }
