@@ -109,6 +109,13 @@ class Alarms(Site):
         assert [row["seconds"] for row in of_line] == ["10"] * 150
         assert of_line == [row for row in rows(south, "/v1/tables/alerts.csv") if row["device"] == "press"]
 
+        first, second = south.call(f"/v1/alerts/journal?start={begin}&end={begin + 40_000}&rule=hot")["alerts"]
+        assert not {first["id"], second["id"]} & {alarm["id"] for alarm in of_list["alerts"]}
+        assert south.call(f"/v1/alerts/{first['id']}")["since"] == first["since"]
+        assert south.call(f"/v1/alerts/{first['id']}/acknowledge", {"note": "old"})["note"] == "old"
+        path = f"/v1/alerts/journal?start={first['since']}&end={first['since'] + 1}&rule=hot"
+        until("the note", lambda: all(node.call(path)["alerts"][0].get("note") == "old" for node in (north, cloud)))
+
     def test_an_operator_handles_and_reviews_alarms_in_the_console(self) -> None:
         node = Node(self, PLANT)
         run("node", ROOT / "tests/console/alarms.mjs", node.url, (node.data / "admin.token").read_text().strip(), self.folder)

@@ -25,7 +25,7 @@ const RANKED_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
 pub struct JournalQuery {
-    /// Only its rule, keys, search, `about` and tenant count.
+    /// Only its id, rule, keys, search, `about` and tenant count.
     pub of: AlertQuery,
     /// In a cloud: only this site.
     pub site: Option<String>,
@@ -44,6 +44,9 @@ pub trait AlertJournalApi: Send + Sync {
 
     /// In no particular order.
     async fn alerts_within(&self, asked: JournalQuery) -> Result<Listed<Alert>, ApiError>;
+
+    /// Puts an alert of the node's own site back into the list, if only the journal has it. Then it can be acknowledged.
+    async fn recall_alert(&self, id: &str) -> Result<(), ApiError>;
 }
 
 /// The alerts that began within a time. Times are in epoch milliseconds.

@@ -389,4 +389,6 @@ pub struct ComputedPreview {
     pub points: Vec<(f64, Json)>,
     /// Why some events have no value.
     pub problems: Vec<String>,
+    #[serde(skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
 }

@@ -390,6 +390,15 @@ impl Alerts {
         Ok(())
     }
 
+    /// Takes back an ended alert that was forgotten, so that it can be acknowledged.
+    pub fn recall(&mut self, alert: Alert) {
+        if alert.state == AlertState::Resolved && self.stored(&alert.id).is_none() {
+            self.resolved_order.push_back(alert.id.clone());
+            self.episodes.insert((subject(&alert), alert.since), alert.id.clone());
+            self.resolved.insert(alert.id.clone(), alert);
+        }
+    }
+
     /// Dates a change of an alert that has fired, and returns the alert.
     fn touch(&mut self, now: Timestamp, id: &str) -> Result<&mut Alert, ActionError> {
         if let Some(place) = self.resolved.get(id).and_then(|_| self.resolved_order.iter().rposition(|of| of == id)) {

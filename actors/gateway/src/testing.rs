@@ -112,6 +112,10 @@ impl AlertJournalApi for Unavailable {
     async fn alerts_within(&self, _: JournalQuery) -> Result<Listed<Alert>, ApiError> {
         Err(ApiError::Unavailable)
     }
+
+    async fn recall_alert(&self, _: &str) -> Result<(), ApiError> {
+        Ok(())
+    }
 }
 
 #[boxed_async]

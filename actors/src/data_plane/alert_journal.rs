@@ -6,7 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use millpond_api::{self as api, alert_journal::JournalQuery, alerts::is_passed_on};
+use millpond_api::{
+    self as api,
+    alert_journal::JournalQuery,
+    alerts::{AlertQuery, is_passed_on},
+};
 use millpond_core::{
     alert::{Alert, AlertState},
     content,
@@ -17,6 +21,7 @@ use millpond_core::{
 };
 use millpond_query::{
     ApiError,
+    budget::Meter,
     warnings::{Listed, Missing, Warning, Warnings},
 };
 use millpond_store::{Reader, RecordRef};
@@ -39,26 +44,49 @@ impl DataPlaneHandle {
     ) -> millpond_env::Boxed<'_, Result<Listed<api::alerts::Alert>, ApiError>> {
         Box::pin(async move {
             let settings = self.settings.now();
-            let wanted = Arc::new(Wanted { asked, settings: settings.clone() });
-            let of_records = wanted.clone();
-            let recorded = self.read(move |own| of_records.read(replicas.iter().chain([own])));
-            let (mut all, warnings) = recorded.await?;
-            let of_table = wanted.clone();
-            let listed = self.ask_alerts(move |alerts, _, _| {
-                let is_wanted = of_table.filter();
-                Vec::from_iter(alerts.all().filter(|alert| is_wanted(alert)).cloned())
-            });
-            let listed = listed.await?;
-            end_unlisted(&mut all, &listed, self.env.wall());
-            for alert in listed {
-                alert.join_into(&mut all);
-            }
-            let forgotten = self.site.rows.corrections().own().forgotten().clone();
+            let (all, warnings) = self.alerts_by_id(replicas, asked).await?;
             let shelves = self.shelves().await?;
-            let kept = all.into_values().filter(|alert| !forgotten.by_time().covers_alert(alert));
-            let items = kept.map(|alert| shelves.shown(&settings, &shelves.matched(&settings, &alert))).collect();
-            Ok(Listed { items, warnings })
+            let shown = |alert| shelves.shown(&settings, &shelves.matched(&settings, alert));
+            Ok(Listed { items: all.values().map(shown).collect(), warnings })
         })
+    }
+
+    /// Puts an ended alert that only the journal has back into the list, where it can be acknowledged.
+    ///
+    /// # Errors
+    /// When a journal cannot be read.
+    pub async fn recall_alert(&self, replicas: Vec<Reader>, id: &str) -> Result<(), ApiError> {
+        let of = AlertQuery { id: Some(id.to_owned()), ..AlertQuery::default() };
+        let asked = JournalQuery { of, site: None, range: Timestamp::MIN..Timestamp::MAX, meter: Meter::default() };
+        let (found, _) = self.alerts_by_id(replicas, asked).await?;
+        self.ask_alerts(move |alerts, _, _| found.into_values().for_each(|alert| alerts.recall(alert))).await
+    }
+
+    async fn alerts_by_id(
+        &self,
+        replicas: Vec<Reader>,
+        asked: JournalQuery,
+    ) -> Result<(BTreeMap<String, Alert>, Warnings), ApiError> {
+        let wanted = Arc::new(Wanted { asked, settings: self.settings.now() });
+        let of_records = wanted.clone();
+        let (mut all, warnings) = self.read(move |own| of_records.read(replicas.iter().chain([own]))).await?;
+        let listed = self.ask_alerts(move |alerts, _, _| {
+            let is_wanted = wanted.filter();
+            Vec::from_iter(alerts.all().filter(|alert| is_wanted(alert)).cloned())
+        });
+        let listed = listed.await?;
+        end_unlisted(&mut all, &listed, self.env.wall());
+        for alert in listed {
+            let mut joined = all.get(&alert.id).map_or_else(|| alert.clone(), |recorded| recorded.joined(&alert));
+            // The values of an alert that fires change without a record.
+            if joined.state == AlertState::Firing {
+                (joined.value, joined.peak) = (alert.value, alert.peak);
+            }
+            all.insert(alert.id, joined);
+        }
+        let forgotten = self.site.rows.corrections().own().forgotten().clone();
+        all.retain(|_, alert| !forgotten.by_time().covers_alert(alert));
+        Ok((all, warnings))
     }
 
     /// What receivers of this site's alerts cannot read from their records.
@@ -103,6 +131,7 @@ impl Wanted {
                 && range.contains(&alert.since)
                 && !is_passed_on(alert)
                 && matches("", alert)
+                && of.id.as_ref().is_none_or(|id| *id == alert.id)
                 && of.tenant.as_ref().is_none_or(|tenant| tenant_of_alert(&self.settings, alert) == Some(tenant))
         }
     }

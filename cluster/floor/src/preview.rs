@@ -35,10 +35,13 @@ pub async fn of(
         meter,
         ..Query::of_events(device, Timestamp::MIN..Timestamp::MAX)
     };
-    let events = floor.queries.query(query).await?.points;
-    let (plant, types) = (Plant::new(spec, None), DeviceTypes::new(&floor.queries.device_types()));
-    let (mut computer, mut preview, device_type) =
-        (Computer::default(), ComputedPreview::default(), types.of(device).unwrap_or_default());
+    let found = floor.queries.query(query).await?;
+    let events = found.points;
+    let plant = Plant::new(spec, None);
+    let types = DeviceTypes::new(&floor.queries.device_types());
+    let device_type = types.of(device).unwrap_or_default();
+    let mut computer = Computer::default();
+    let mut preview = ComputedPreview { warnings: found.warnings, ..ComputedPreview::default() };
     for (ms, event) in events.iter().rev() {
         let extended =
             computer.extend(&plant, &inputs(&expr, device, time_of(*ms), event), &|_| true, &|_| device_type);

@@ -281,6 +281,13 @@ impl Mesh {
         Device { login_expires, registry: Some(registry.clone()), ..device }.or(Device::of_entry(registry))
     }
 
+    /// Adds what the registry has to what nodes know of a device.
+    fn with_registry(&self, device: Device) -> Device {
+        let is_deleted = self.hides(&device.device_id, device.last_seen.unwrap_or(i64::MIN));
+        let registered = Device { deleted: is_deleted.then_some(true), ..self.as_registered(&device.device_id) };
+        device.or(registered)
+    }
+
     /// When a device was forgotten, in epoch milliseconds.
     fn forgotten_until(&self, name: &str) -> Option<i64> {
         self.context.node.site.rows.corrections().own().forgotten().get(name).map(|stone| stone.until.as_millis())
@@ -340,10 +347,7 @@ impl Mesh {
 
     fn list_devices(&self, registered: Vec<Device>, mut known: Vec<Device>, limit: usize) -> Vec<Device> {
         known.retain(|device| !self.hides(&device.device_id, device.last_seen.unwrap_or(i64::MIN)));
-        let known = known.into_iter().map(|device| {
-            let registered = self.as_registered(&device.device_id);
-            device.or(registered)
-        });
+        let known = known.into_iter().map(|device| self.with_registry(device));
         merged_lists(registered.into_iter().chain(known), limit).into_iter().map(|device| self.typed(device)).collect()
     }
 
@@ -384,7 +388,7 @@ impl Mesh {
         if known.is_none() && is_bare && !is_away {
             return Err(ApiError::NotFound(format!("no device is named `{name}`")));
         }
-        let device = self.typed(known.unwrap_or_else(|| Device::named(name)).or(registered));
+        let device = self.typed(known.map_or(registered, |device| self.with_registry(device)));
         let mut warnings = self.device_warnings(responded, |node| home == Some(node));
         warnings.add(warning_of_lost_state(std::slice::from_ref(&device)).filter(|_| warnings.is_empty()));
         Ok(Device { warnings: Some(warnings).filter(|warnings| !warnings.is_empty()), ..device })

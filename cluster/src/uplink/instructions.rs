@@ -300,6 +300,7 @@ async fn carry_out(node: &Services, action: Action, by: &str, seconds: f64) -> R
         Action::Register { device, fields } => node.site.register_device(&device, fields).await.map(drop),
         Action::Quarantine { device, is_on } => node.devices.quarantine(&device, is_on).await.map(drop),
         Action::Acknowledge { alert, note, resolves } => {
+            node.alert_journal.recall_alert(&alert).await?;
             if let Some(note) = note {
                 node.alerts.note_alert(&alert, &note, by).await?;
             }

@@ -277,6 +277,24 @@ fn resolved_alerts_are_forgotten_in_time_and_in_number() {
 }
 
 #[test]
+fn a_forgotten_alert_can_be_acknowledged_after_it_is_recalled() {
+    let settings = AlertSettings { keep_resolved_max: 100, ..AlertSettings::default() };
+    let mut alerts = Alerts::new(&[rule("hot")], &[], settings);
+    let mut first = None;
+    for n in 0..101 {
+        handle(&mut alerts, 100 + n, signal("a", Firing, 2 * n, 2 * n));
+        handle(&mut alerts, 100 + n, signal("a", Cleared, 2 * n + 1, 2 * n));
+        first = first.or_else(|| alerts.all().next().cloned());
+    }
+    let first = first.expect("an alert");
+    let mut out = Vec::new();
+    assert_eq!(alerts.acknowledge(s(300), &first.id, "eva", &mut out), Err(ActionError::Unknown(first.id.clone())));
+    alerts.recall(first.clone());
+    assert_eq!(alerts.acknowledge(s(300), &first.id, "eva", &mut out), Ok(()));
+    assert!(matches!(&out[..], [AlertEffect::Changed(seen)] if seen.id == first.id && seen.acknowledged.is_some()));
+}
+
+#[test]
 fn settings_outside_their_bounds_are_refused() {
     assert!(AlertSettings::default().problems().is_empty());
     let bad = AlertSettings { storm_count: 0, digest_every: Span::ZERO, ..AlertSettings::default() };

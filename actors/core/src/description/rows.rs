@@ -318,17 +318,9 @@ impl OfSite {
 }
 
 impl Plant {
-    /// What other sites can learn of it. Contacts, and the limits by which screens mark values, stay at home.
+    /// What other sites can learn of the plant. Contacts stay at home, because they name the site's own receivers.
     pub fn shared_descriptions(&self) -> BTreeMap<Subject, Content> {
-        let shared = |whole: &Description| {
-            let mut metrics = whole.metrics.clone();
-            for metric in metrics.values_mut() {
-                metric.low = None;
-                metric.high = None;
-            }
-            metrics.retain(|_, metric| *metric != Default::default());
-            Some(Arc::new(Description { contacts: Vec::new(), metrics, ..whole.clone() }))
-        };
+        let shared = |whole: &Description| Some(Arc::new(Description { contacts: Vec::new(), ..whole.clone() }));
         let mut all = BTreeMap::new();
         if let Some(zone) = self.clock.zone_name() {
             let attributes = BTreeMap::from([(TIME_ZONE.to_owned(), zone)]);

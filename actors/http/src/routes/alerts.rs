@@ -1,11 +1,15 @@
 //! Routes: alerts, and the notifications about them.
 
 use millpond_api::{
+    alert_journal::JournalQuery,
     alerts::{About, Alert, AlertAction, AlertOrder, AlertQuery, Alerts, OF_SITE},
     instructions::{Action, WithInstruction},
     notifications::{Mute, Mutes, NewMute, Shelving},
 };
-use millpond_core::alert::{AlertState, Status};
+use millpond_core::{
+    alert::{AlertState, Status},
+    time::Timestamp,
+};
 use millpond_query::{ApiError, scope::Scope, warnings::Listed};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -128,7 +132,12 @@ async fn one(call: Call) -> Result<Alert, Problem> {
     let keys = call.who.machines(call.server(), None)?;
     let asked =
         AlertQuery { id: Some(id.to_owned()), keys, tenant, with_mutes: true, limit: 1, ..AlertQuery::default() };
-    let found = call.node().alerts.alerts(asked).await?.into_iter().next();
+    if let Some(listed) = call.node().alerts.alerts(asked.clone()).await?.pop() {
+        return Ok(listed);
+    }
+    let range = Timestamp::MIN..Timestamp::MAX;
+    let asked = JournalQuery { of: asked, site: None, range, meter: call.meter()? };
+    let found = call.node().alert_journal.alerts_within(asked).await?.items.pop();
     found.ok_or_else(|| ApiError::NotFound(format!("there is no alert `{id}`")).into())
 }
 
@@ -148,6 +157,7 @@ async fn act(call: Call, body: NoteBody, action: AlertAction) -> Result<WithInst
             return Ok(WithInstruction { response, instruction: Some(instruction) });
         }
     }
+    call.node().alert_journal.recall_alert(call.path("alert")).await?;
     if let Some(note) = body.checked()? {
         call.node().alerts.note_alert(call.path("alert"), note, &call.who.login.name).await?;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millpond_api::{
     alert_journal::{AlertJournalApi, JournalQuery},
-    alerts::{Alert, AlertApi, AlertQuery, Match},
+    alerts::{Alert, AlertApi, AlertQuery, Match, OF_SITE},
 };
 use millpond_cloud::Cloud;
 use millpond_cluster::sites::fetched::{self, AlertChoice, Fetched};
@@ -41,7 +41,8 @@ impl Alerts {
         };
         let matches = of.filter();
         let mut shown = Vec::new();
-        for alert in found.iter().filter(|alert| matches(site, alert)) {
+        let is_named = |id: &str| of.id.as_ref().is_none_or(|asked| asked.split_once(OF_SITE) == Some((site, id)));
+        for alert in found.iter().filter(|alert| matches(site, alert) && is_named(&alert.id)) {
             meter.add(size_of::<Alert>() + alert.message.len())?;
             let listed = Alert::listed(&Match { site: Some(site), alert, status: alert.status(false) });
             shown.push(listed.detailed(alert, details));
@@ -120,6 +121,15 @@ impl AlertJournalApi for Combined {
         let rule = asked.of.rule.clone();
         let choice = AlertChoice { state: None, rule, range: asked.range.clone(), limit: usize::MAX };
         self.read(&scope, Alerts { choice, journal: Some(asked) }).await
+    }
+
+    async fn recall_alert(&self, id: &str) -> Result<(), ApiError> {
+        let subject = Subject::of(Missing::Alerts, [Timestamp::MIN, Timestamp::MAX]);
+        let asked = AlertQuery { id: Some(id.to_owned()), limit: 1, ..AlertQuery::default() };
+        if !self.plane.alerts(asked).await?.is_empty() {
+            return Ok(());
+        }
+        self.plane.recall_alert(self.site.replicas_of_results(subject).await?.items, id).await
     }
 }
 
