@@ -356,6 +356,7 @@ export type Commands = {
 export type ComputedPreview = {
   points: [number, Json][];
   problems: string[];
+  warnings?: Warnings;
 }
 export type ComputedSpec = {
   devices: string[];
@@ -1064,6 +1065,7 @@ export type LateEvent = {
 }
 export type LateEvents = {
   late: LateEvent[];
+  warnings?: Warnings;
   window: string;
 }
 export type Latest = {
@@ -1955,6 +1957,28 @@ export type RolloutEvent = {
 export type Rollouts = {
   rollouts: Rollout[];
 }
+export type ScanBlock = {
+  device_id: string;
+  metric: string;
+  points: [number, Json][];
+  site: string;
+  unit?: string;
+}
+export type ScanPage = {
+  blocks: ScanBlock[];
+  corrections?: CorrectionMark[];
+  next?: string;
+  summarized?: Summarized[];
+  warnings?: Warnings;
+}
+export type ScanRequest = {
+  corrected?: boolean;
+  devices?: string[];
+  end: CorrectionTime;
+  metrics: string[];
+  newest?: boolean;
+  start: CorrectionTime;
+}
 export type SchemaTrial = {
   checked: number;
   reasons: TrialRejections[];
@@ -2211,6 +2235,12 @@ export type Straggler = {
   step: FirmwareStep;
   version: string;
 }
+export type Summarized = {
+  end: number;
+  resolution: SummaryResolution;
+  start: number;
+}
+export type SummaryResolution = '1s' | '1m' | '5m' | '1h' | 'extremes';
 export type Surrounding = {
   kind: PlaceKind;
   name: string;
