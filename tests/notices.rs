@@ -123,7 +123,7 @@ impl Asked<'_> {
             (Events, format!("/v1/query?device_id=press&metric=force&{range}")),
             (Events, format!("/v1/query?metric=force&aggregate=sum&step=1m&{range}")),
             (Events, format!("/prometheus/api/v1/query?query=sum_over_time({selector}%5B1m%5D)&time={}", end / 1000)),
-            (Events, format!("/v1/tables/gaps?format=json{site}")),
+            (Events, format!("/v1/tables/gaps.csv?{}", site.trim_start_matches('&'))),
             (Panes, format!("/v1/windows/ten?{range}")),
         ];
         if self.is_of_mill {

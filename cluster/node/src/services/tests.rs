@@ -180,7 +180,7 @@ async fn answers_have_the_form_that_programs_know() {
     until("a late event", async || !backend.windows.late("each", 1).await.expect("late events").items.is_empty()).await;
     check(
         "late",
-        text(&backend.windows.late("each", 1).await.expect("late events")),
+        text(&backend.windows.late("each", 1).await.expect("late events").items),
         r#"[{"device":"press-1","key":"press-1","metrics":{"v":3.0},"ts":1750000000000,"window":"each"}]"#,
     );
 
