@@ -284,8 +284,8 @@ impl Mesh {
     /// Adds what the registry has to what nodes know of a device.
     fn with_registry(&self, device: Device) -> Device {
         let is_deleted = self.hides(&device.device_id, device.last_seen.unwrap_or(i64::MIN));
-        let registered = Device { deleted: is_deleted.then_some(true), ..self.as_registered(&device.device_id) };
-        device.or(registered)
+        let registered = self.as_registered(&device.device_id);
+        Device { deleted: is_deleted.then_some(true), ..device.or(registered) }
     }
 
     /// When a device was forgotten, in epoch milliseconds.
@@ -397,8 +397,7 @@ impl Mesh {
 
 /// For devices that have sent events, although no node has told their state.
 fn warning_of_lost_state(devices: &[Device]) -> Option<Warning> {
-    let has_sent = |device: &Device| device.last_seen.is_some() || device.home.is_some();
-    let is_lost = |device: &Device| has_sent(device) && !device.has_state() && device.deleted.is_none();
+    let is_lost = |device: &Device| device.last_seen.is_some() && !device.has_state() && device.deleted.is_none();
     let message = "the state of some devices is missing until they send again: their node or its disk is lost";
     devices.iter().any(is_lost).then(|| Warning::new(String::new(), Missing::DeviceState, message.to_owned()))
 }

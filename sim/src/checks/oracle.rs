@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millpond_core::record::Class;
+
 use super::{
     faults,
     tally::{Findings, Tally},
@@ -38,6 +40,9 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
             has_lost_all_disks: scenario.mates(first).all(|node| faults::loses_disk(evidence, &node.name, whole_run)),
             scenario: toml::to_string(scenario).expect("a trace has it too"),
         };
+        // Types leave a site only with its state.
+        let withholds_types =
+            scenario.trusts_of(&first.name).iter().any(|trust| !trust.uplink && !trust.classes.contains(&Class::State));
         let references = References::of(evidence, &first.name, verdicts);
         let mut said = Findings::new(Promise::LikeOneNode, &first.name);
         let mut tallies = BTreeMap::<String, Tally>::new();
@@ -45,6 +50,9 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
             let Some(reference) = references.of_answer(answer) else { continue };
             said.compared(1);
             for (field, example) in compare(answer, &reference, &references.polled) {
+                if withholds_types && answer.place == Place::OtherSite && field.ends_with("/type") {
+                    continue;
+                }
                 let route = answer.asked.entry.question();
                 let what = format!("{} {} differs in {field}", route.route(), place(answer.place));
                 match known::of(&what, &example, &run) {

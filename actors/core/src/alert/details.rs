@@ -44,6 +44,12 @@ impl Details {
         details
     }
 
+    /// What changes only with the rules.
+    #[must_use]
+    pub fn only_causes(&self) -> Details {
+        Details { causes: self.causes.clone(), ..Details::default() }
+    }
+
     /// Drops half of it, for a report that is too large. Returns `false` if nothing was left.
     pub fn halve(&mut self) -> bool {
         let had_any = !self.values.is_empty() || !self.causes.is_empty();

@@ -11,6 +11,7 @@ use millpond_core::{time::Timestamp, value::Quality};
 use millpond_query::{
     ApiError, Query,
     budget::Meter,
+    corrected::View,
     epoch_ms,
     present::{NewestValue, Seen, Wish},
     scope::{DeviceId, Scope},
@@ -34,7 +35,11 @@ pub(super) async fn of_one(
     let last = known.last_time.flatten().filter(|_| known.warnings.is_none() && known.tenant.is_none());
     let scope = Scope { tenant: known.tenant.clone(), site: site.map(str::to_owned) };
     let descriptions = node.queries.descriptions(&scope, &[DeviceId::bare(device.to_owned())]).await?;
-    let answer = node.queries.query(Query { scope, meter, ..Query::of_newest(device) }).await?;
+    let query = Query { scope, meter, ..Query::of_newest(device) };
+    let answer = node.queries.query(query.clone()).await?;
+    // The last event of a device that was renamed is now one of another name.
+    let as_sent = Query { view: View::as_sent(), ..query };
+    let is_corrected_away = answer.points.is_empty() && !node.queries.query(as_sent).await?.points.is_empty();
     let newest_ms = answer.points.last().map(|(time, _)| *time);
     let mut values = BTreeMap::new();
     for (time, event) in &answer.points {
@@ -49,7 +54,7 @@ pub(super) async fn of_one(
         }
     }
     let is_misdated = answer.warnings.iter().any(|warning| warning.is_of_clock());
-    let time = last.filter(|_| !is_misdated).max(newest_ms.map(|ms| ms as i64));
+    let time = last.filter(|_| !is_misdated && !is_corrected_away).max(newest_ms.map(|ms| ms as i64));
     let values = values.into_values().collect();
     let mut warnings = answer.warnings;
     // Another tenant may have a device of this name.
