@@ -55,6 +55,7 @@ pub mod site;
 pub mod sites;
 pub mod sources;
 pub mod sql;
+pub mod state;
 pub mod support;
 pub mod table;
 pub mod table_file;

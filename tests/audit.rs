@@ -19,8 +19,9 @@ use crate::{
 const RULE: &str = r#"when = { type = "threshold", metric = "t", op = ">", value = 80.0 }"#;
 const HOT: &str = "/v1/site/definitions/rules/hot";
 
-/// Routes that only read, or carry what devices report.
-const UNRECORDED: [&str; 15] = [
+/// Routes that only read, or carry what devices and applications report.
+const UNRECORDED: [&str; 16] = [
+    "/v1/state/",
     "/v1/telemetry",
     "/write",
     "/api/v2/write",

@@ -370,11 +370,12 @@ impl State {
         let losses_saved = losses::stage(&self.env, &mut commit.puts);
         let (store, clock, me) = (self.store.clone(), self.env.clock.clone(), me.clone());
         let site = self.site.clone();
+        let reader = self.reader.clone();
         self.metrics.commit_units.observe(units.len() as f64);
         self.worker.run(Box::new(move || {
             let started = clock.now();
-            let shared = site.rows.stage(&mut commit.puts);
             let mut store = store.lock();
+            let shared = site.stage(&mut commit, store.usage().dead_letters.next_id, &reader);
             let result = store.commit(&commit);
             let head = Seq(store.usage().next_seq.0 - 1);
             drop(store);

@@ -2,14 +2,19 @@
 
 mod corrections;
 pub mod descriptions;
+pub mod kinds;
 pub mod lacks;
 mod ledger;
+pub(crate) mod letters;
 pub mod logbook;
+pub mod mirrors;
 pub mod names;
 pub mod positions;
 pub mod rows;
+pub mod shelves;
+pub mod state;
 pub mod tenants;
-pub(crate) mod wishes;
+mod wishes;
 
 use std::sync::{
     Arc, OnceLock, Weak,
@@ -25,7 +30,8 @@ use millpond_core::{
     window::Pane,
 };
 use millpond_env::Env;
-use millpond_store::{Opened, ReadError, Reader};
+use millpond_mesh::joined::{Change, Kind};
+use millpond_store::{Commit, Opened, ReadError, Reader};
 use parking_lot::{Mutex, RwLock};
 
 use self::{lacks::Lacks, rows::SharedRows, tenants::Tenants};
@@ -33,6 +39,10 @@ use crate::{ingest::handover::Homes, journal::replica::Replica};
 
 /// An older view shows that the node has stalled. Its peers may have taken it for down.
 pub const VIEW_AGE_MAX: Span = Span::from_secs(2);
+/// How long a change waits for its copies.
+pub const COPIES_TIMEOUT: Span = Span::from_secs(4);
+/// How often it looks meanwhile whether fewer are needed, because a peer is down.
+const COPIES_RECOUNT: Span = Span::from_millis(200);
 /// Maximum number of open panes that wait for the mesh.
 const OPEN_PANES_MAX: usize = 10_000;
 
@@ -111,6 +121,33 @@ impl Site {
 
     pub fn set_level(&self, level: Level) {
         *self.level.lock() = level;
+    }
+
+    /// Waits until as many peers as `site.ack` asks for have all shared rows that are on disk. It never waits for a peer that is
+    /// down. Returns `false` when it has waited in vain.
+    pub async fn until_rows_have_copies(&self) -> bool {
+        let version = self.rows.table().version();
+        let enough = || self.rows.until_peers_have(version, self.view().copies);
+        let copied = async { while self.env.timeout(COPIES_RECOUNT, enough()).await.is_err() {} };
+        self.env.timeout(COPIES_TIMEOUT, copied).await.is_ok()
+    }
+
+    /// A node that has just joined does not know the level yet, and must not lose a dead letter for that.
+    pub(crate) fn copies_letters(&self) -> bool {
+        let has_level = !self.knows_level() || self.level() >= kinds::declaration(Kind::Letter).since;
+        self.view.read().0.has_peers && has_level
+    }
+
+    /// Completes the shared rows of a commit, whose first dead letter gets the number `next_letter`. Pass the result to
+    /// [`SharedRows::committed`].
+    pub(crate) fn stage(&self, commit: &mut Commit, next_letter: u64, reader: &Reader) -> Vec<Change> {
+        if !commit.dead_letters.is_empty() && self.copies_letters() {
+            letters::add_copies(commit, self.view().me, next_letter);
+        }
+        if !commit.forget_dead_letters.is_empty() && self.rows.table().usage(Kind::Letter).rows > 0 {
+            letters::delete_copies(commit, self.view().me, reader);
+        }
+        self.rows.stage(&mut commit.puts, reader)
     }
 
     pub fn is_cloud(&self) -> bool {

@@ -168,6 +168,7 @@ impl Name {
             site: self.site.clone(),
             authority: self.authority.certificate().clone(),
             terms: SharingPolicy {
+                paths: None,
                 classes: classes.to_vec(),
                 devices: vec!["*".to_owned()],
                 masks: Default::default(),

@@ -16,7 +16,12 @@ const bundled = ['@preact/signals', 'marked', 'preact', 'smol-toml', 'uplot'];
 const here = new URL('.', import.meta.url);
 const built = new URL('built/', process.argv[2] ? pathToFileURL(`${process.argv[2]}/`) : here);
 
-const sources = TEXTS.map((name, at) => `export { texts as t${at} } from './languages/${name}';`);
+// The texts about shared state are loaded with their page, and are compared with the others.
+const sources = TEXTS.map(
+  (name, at) => `import { texts as texts${at} } from './languages/${name}';
+    import { state as state${at} } from './state/${name}';
+    export const t${at} = { ...texts${at}, sharedState: state${at} };`,
+);
 const stdin = { contents: sources.join('\n'), resolveDir: here.pathname };
 const { outputFiles } = await build({ stdin, bundle: true, format: 'esm', write: false });
 const all = await import(`data:text/javascript,${encodeURIComponent(outputFiles[0].text)}`);

@@ -19,7 +19,7 @@ export interface Loaded<T> {
 }
 
 /** Loads a path of the API; `null` loads nothing. `everyMs` is the time between an answer and the next request. */
-export function useLoaded<T>(url: string | null, everyMs = 0): Loaded<T> {
+export function useLoaded<T>(url: string | null, everyMs = 0, load = get): Loaded<T> {
   const [answer, setAnswer] = useState<{ data?: T; error?: ApiError; url?: string }>({});
   const reload = useRef(async () => {});
   const isLoggedOut = needsLogin.value;
@@ -34,6 +34,7 @@ export function useLoaded<T>(url: string | null, everyMs = 0): Loaded<T> {
       everyMs,
       (data) => setAnswer({ data, url }),
       (error) => setAnswer((last) => ({ ...last, error })),
+      load,
     );
     reload.current = poll.now;
     return poll.stop;
@@ -47,6 +48,7 @@ export function polled<T>(
   everyMs: number,
   onData: (data: T) => void,
   onError: (error: ApiError) => void,
+  load = get,
 ): { now: () => Promise<void>; stop: () => void } {
   let timer: ReturnType<typeof setTimeout> | undefined;
   let running = new AbortController();
@@ -58,7 +60,7 @@ export function polled<T>(
     let pause = everyMs;
     if (everyMs > 0) timer = setTimeout(now, ANSWER_MS_MAX);
     try {
-      const data = await get<T>(url, mine.signal);
+      const data = await load<T>(url, mine.signal);
       if (!mine.signal.aborted) onData(data);
     } catch (error) {
       if (!mine.signal.aborted && error instanceof ApiError) onError(error);

@@ -77,6 +77,7 @@ function Page() {
   if (page === 'updates') return <WithTools>{({ Updates }) => <Updates />}</WithTools>;
   if (page === 'sources') return <WithTools>{({ Sources }) => <Sources />}</WithTools>;
   if (page === 'sinks') return <WithTools>{({ Sinks }) => <Sinks />}</WithTools>;
+  if (page === 'state') return <WithTools>{({ SharedState }) => <SharedState />}</WithTools>;
   if (page === 'corrections') return <Corrections />;
   if (page === 'export') return <WithTools>{({ Export }) => <Export />}</WithTools>;
   if (page === 'help') return <WithTools>{({ Help }) => <Help />}</WithTools>;

@@ -74,6 +74,7 @@ export type Alert = {
   state: State;
   status?: AlertStatus;
   value: number;
+  waiting?: WaitingInstruction[];
 }
 export type AlertCause =
   | {
@@ -364,6 +365,12 @@ export type ComputedSpec = {
   metric?: string;
   name: string;
   unit?: string;
+}
+export type ConcurrentValue = {
+  at: number | null;
+  by: string | null;
+  field?: string;
+  value: Json;
 }
 export type Conflict = {
   kind: string;
@@ -942,6 +949,7 @@ export type InstructedAlert = {
   state: State;
   status?: AlertStatus;
   value: number;
+  waiting?: WaitingInstruction[];
 }
 export type InstructedDevice = {
   accepted?: number;
@@ -983,6 +991,10 @@ export type InstructedMute = {
   rule: string | null;
   since: number;
   until: number;
+}
+export type InstructedMutes = {
+  instruction?: Instructed;
+  mutes: Mute[];
 }
 export type InstructedTwin = {
   conflicts: Conflict[];
@@ -1254,7 +1266,8 @@ export type MetricLook = {
   type?: QuotedDigits;
   unit?: string;
 }
-export type Missing = 'events' | 'panes' | 'alerts' | 'devices' | 'device_state' | 'audit' | 'node_state';
+export type Missing =
+  'events' | 'panes' | 'alerts' | 'devices' | 'device_state' | 'audit' | 'node_state' | 'shared_state';
 export type MovedSite = {
   earlier_tenant: string;
   site: string;
@@ -2043,6 +2056,19 @@ export type ShadowRule = {
   only_old: number;
   rule: string;
 }
+export type SharedState = {
+  conflicts?: ConcurrentValue[];
+  path: string;
+  type: string | null;
+  value: Json;
+  version: string;
+  warnings?: Warnings;
+}
+export type SharedStates = {
+  next?: string;
+  states: SharedState[];
+  warnings?: Warnings;
+}
 export type SharingPolicy = {
   classes: Class[];
   devices: string[];
@@ -2148,6 +2174,7 @@ export type SiteReport = {
   };
   pause_s: number;
   permits: string[];
+  shares_mutes?: boolean;
   sharing?: Json;
   unmet?: number;
   version: string;
@@ -2199,6 +2226,18 @@ export type State2 = {
   label: string;
   seconds: number;
   value: string;
+}
+export type StateChange = {
+  add?: number;
+  delete?: boolean;
+  fields?: {
+    [k: string]: Json;
+  };
+  id?: string;
+  if_match?: string;
+  insert?: Json[];
+  remove?: Json[];
+  value?: Json;
 }
 export type StateKind = 'running' | 'idle' | 'planned_stop' | 'fault' | 'setup' | 'no_data';
 export type StateSpec = {
@@ -2427,6 +2466,11 @@ export type Version = {
   removed: boolean;
   stamp: string;
   value: Json;
+}
+export type WaitingAction = 'acknowledge' | 'resolve' | 'shelve' | 'unshelve';
+export type WaitingInstruction = {
+  action: WaitingAction;
+  instruction: string;
 }
 export type WantedForDevice = {
   desired: {

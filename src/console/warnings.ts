@@ -2,7 +2,19 @@
 import { computed, signal } from '@preact/signals';
 
 /** A chart repeats its request with other values of these parameters. */
-const MOVING = ['start', 'end', 'step', 'points', 'limit', 'downsample', 'aggregate', 'search', 'after', 'before'];
+const MOVING = [
+  'start',
+  'end',
+  'step',
+  'points',
+  'limit',
+  'downsample',
+  'aggregate',
+  'search',
+  'after',
+  'before',
+  'prefix',
+];
 
 type Warning = string | { message: string; doubt?: string };
 

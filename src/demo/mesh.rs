@@ -165,8 +165,7 @@ impl Place {
     /// Shares these classes with the site of `other`, and delivers them there.
     fn trust(&self, other: &NodeIdentity, classes: &[Class], uplink: Vec<String>) -> anyhow::Result<()> {
         let authority = other.chain.last().context("a node has a certificate")?.clone();
-        let terms =
-            SharingPolicy { classes: classes.to_vec(), devices: vec!["*".to_owned()], masks: Default::default() };
+        let terms = SharingPolicy { classes: classes.to_vec(), ..SharingPolicy::default() };
         let (addresses, take) = (Vec::new(), Class::ALL.to_vec());
         let trusted = Trusted {
             site: other.site.clone(),

@@ -41,6 +41,11 @@ class Benchmarks(Case):
     def test_starts(self) -> None:
         self.assertEqual(first_cells(script("connectors/starts.py", "--starts=20", "--turns=1"))[2:], ["a start", "a connection"])
 
+    def test_state_rates(self) -> None:
+        output = script("connectors/state_rates.py", "--keys=100", "--changes", 200, 1000, "--probes=20")
+        self.assertEqual(first_cells(output)[2:], ["Millpond"] * 2 + ["nats-server"] * 2)
+        self.assertEqual(output.count("20 changes seen at all three nodes"), 2)
+
     def test_shifts(self) -> None:
         self.assertEqual(script("peers/shifts.py", MILLPOND, "--machines=2", "--days=14", "--turns=1").count("times the CPU"), 2)
 

@@ -67,7 +67,7 @@ class Steering(Case):
             site.call("/v1/telemetry", {"device": "press", "temperature": 95})
         until("both alerts", lambda: all(cloud.alerts() == [("hot", "press", "firing")] * 2 for cloud in (self.first, self.second)))
         assert "warnings" not in self.first.call("/v1/alerts")
-        assert "which alarms a site has shelved" in self.first.call("/v1/alerts?status=shelved")["warnings"][0]["message"]
+        assert "warnings" not in self.first.call("/v1/alerts?status=shelved")
         token = self.second.cli("user", "add", "anna", "role=operator", "tenant=acme").split()[-1]
         anna = {"Authorization": "Basic " + base64.b64encode(f"anna:{token}".encode()).decode()}
         paths = {of["site"]: f"{self.second.url}/v1/alerts/{of['id']}/acknowledge" for of in self.second.call("/v1/alerts")["alerts"]}

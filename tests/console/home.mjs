@@ -65,7 +65,7 @@ await check({ address, login, folder, screen: { viewport: DESKTOP } }, ({ page, 
       assert.deepEqual(await linksOf('Production'), ['Plant', 'Operate', 'Alarms']);
       assert.deepEqual(await linksOf('Analysis'), ['Reports', 'Trends', 'Export']);
       assert.deepEqual(await linksOf('Setup'), ['Setup', 'Devices', 'Rules', 'Sources', 'Sinks', 'Firmware']);
-      assert.deepEqual(await linksOf('System'), ['Overview', 'Updates', 'Audit', 'Actors']);
+      assert.deepEqual(await linksOf('System'), ['Overview', 'Shared state', 'Updates', 'Audit', 'Actors']);
       assert.ok(await nav.evaluate((all) => all.scrollHeight <= all.clientHeight), 'a laptop hides links');
     },
 

@@ -40,6 +40,7 @@ fuzz_target!(|data: &[u8]| {
         Some(Answer::Run(run)) => {
             let sound = run.is_sound();
             let terms = SharingPolicy {
+                paths: None,
                 classes: Class::ALL.to_vec(),
                 devices: vec!["press-*".to_owned(), "*7".to_owned()],
                 ..SharingPolicy::default()

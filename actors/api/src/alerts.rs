@@ -93,6 +93,27 @@ pub struct Alert {
     pub status: Option<Status>,
     /// The latest value.
     pub value: f64,
+    /// In the lists of a cloud: what was asked for here, and has not been done at the alert's site yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting: Vec<Waiting>,
+}
+
+/// An instruction that waits for a site.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "WaitingInstruction")]
+pub struct Waiting {
+    pub action: WaitingAction,
+    /// Its id.
+    pub instruction: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WaitingAction {
+    Acknowledge,
+    Resolve,
+    Shelve,
+    Unshelve,
 }
 
 /// The body that a webhook receives.
@@ -148,6 +169,7 @@ impl From<&alert::Alert> for Alert {
             state: alert.state,
             status: None,
             value: alert.value,
+            waiting: Vec::new(),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use millpond_core::schema::Pattern;
 use millpond_macros::boxed_async;
 use millpond_query::ApiError;
 use schemars::JsonSchema;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
+    alerts::WaitingAction,
     audit::Author,
     commands::{Command, CommandStatus, NewCommand},
     devices::Fields,
@@ -126,6 +128,23 @@ impl Action {
         }
     }
 
+    /// What it does to an alert of its site.
+    pub fn for_alert(&self, id: &str, rule: &str, key: &str) -> Option<WaitingAction> {
+        let matches =
+            |pattern: &Option<String>, name| pattern.as_ref().is_none_or(|pattern| Pattern::new(pattern).matches(name));
+        match self {
+            Action::Acknowledge { alert, resolves: true, .. } if alert == id => Some(WaitingAction::Resolve),
+            Action::Acknowledge { alert, .. } if alert == id => Some(WaitingAction::Acknowledge),
+            Action::Mute { rule: rules, device, .. } if matches(rules, rule) && matches(device, key) => {
+                Some(WaitingAction::Shelve)
+            }
+            Action::Unmute { rule: rules, device } if matches(rules, rule) && matches(device, key) => {
+                Some(WaitingAction::Unshelve)
+            }
+            _ => None,
+        }
+    }
+
     /// The device or the pattern of devices. An acknowledgement concerns that of its alert.
     pub fn device(&self) -> Option<&str> {
         match self {
@@ -173,6 +192,9 @@ pub struct SiteReport {
     #[serde(skip_serializing_if = "millpond_core::alert::Details::is_empty")]
     #[schemars(skip)]
     pub alerts: millpond_core::alert::Details,
+    /// Whether the cloud gets its mutes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shares_mutes: bool,
     /// The number of devices whose desired state or registry entry in the cloud the site does not permit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unmet: Option<usize>,

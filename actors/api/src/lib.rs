@@ -30,12 +30,14 @@ pub mod other_sites;
 pub mod overview;
 pub mod peers;
 pub mod plant;
+pub mod precondition;
 pub mod queries;
 pub mod rollouts;
 pub mod rules;
 pub mod setup;
 pub mod sinks;
 pub mod sources;
+pub mod state;
 pub mod tenants;
 pub mod twins;
 pub mod updates;
@@ -56,6 +58,7 @@ pub struct Services {
     pub windows: Arc<dyn windows::WindowApi>,
     pub alerts: Arc<dyn alerts::AlertApi>,
     pub alert_journal: Arc<dyn alert_journal::AlertJournalApi>,
+    pub state: Arc<dyn state::StateApi>,
     pub notifications: Arc<dyn notifications::NotificationApi>,
     pub dead_letters: Arc<dyn dead_letters::DeadLetterApi>,
     pub journal: Arc<dyn journal::JournalApi>,

@@ -16,7 +16,14 @@ use crate::definitions::Conflict;
 pub trait TwinApi: Send + Sync {
     async fn twin(&self, device: &str) -> Result<Twin, ApiError>;
 
-    async fn set_desired(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<Twin, ApiError>;
+    /// `if_match` names versions of the desired state.
+    async fn set_desired(
+        &self,
+        login: &Arc<str>,
+        device: &str,
+        patch: Value,
+        if_match: Option<String>,
+    ) -> Result<Twin, ApiError>;
 
     async fn report_state(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<Reported, ApiError>;
 }
@@ -40,4 +47,9 @@ pub struct Reported {
     pub device_id: String,
     /// Epoch milliseconds; `null` when the report was empty.
     pub reported_at: Option<i64>,
+}
+
+/// The version of a desired state, for `If-Match`. It depends only on the values.
+pub fn version_of(desired: &Value) -> String {
+    format!("{:016x}", millpond_core::ids::device_hash(&desired.to_string()))
 }

@@ -37,6 +37,7 @@ pub const LEVELS: [Described; 2] = [
             "limiting a cloud's viewers and operators without `tenant` to the default tenant",
             "the list of admitted nodes in clouds and other sites",
             "marks for repeated values and replaced times, and stored guesses about clocks",
+            "shared state for applications, copies of dead letters, and the entries and mutes of other sites",
         ],
     },
 ];
@@ -67,6 +68,10 @@ impl Level {
 
     /// From it on, events have [marks](crate::marks) besides their quality, and the site stores all its guesses.
     pub const MARKS: Level = Level(6);
+
+    /// From it on, a site has the state of applications, copies of dead letters, and mirrors of other sites' rows. Earlier
+    /// releases would neither copy nor erase them.
+    pub const SHARED_STATE: Level = Level(6);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

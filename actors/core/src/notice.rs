@@ -70,6 +70,8 @@ pub enum Missing {
     /// What only that node has: dead letters, clients, topics, its budget, or the entries of its file.
     NodeState,
     Alerts,
+    /// Changes of the state that applications share.
+    SharedState,
 }
 
 /// What an answer is about.
@@ -156,7 +158,7 @@ impl Missing {
     /// The subject of a warning's message.
     pub fn noun(self) -> &'static str {
         match self {
-            Missing::NodeState => "state",
+            Missing::NodeState | Missing::SharedState => "state",
             Missing::Alerts => "alerts",
             Missing::Events => "events",
             Missing::Panes => "results",

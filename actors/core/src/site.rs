@@ -9,6 +9,12 @@ pub struct SiteView {
     pub me: Origin,
     pub name: String,
     pub has_peers: bool,
+    /// The number of other members, also those that are down.
+    pub peers: usize,
+    /// The former members.
+    pub removed: BTreeSet<Origin>,
+    /// So many peers must have a change before it is acknowledged: what `site.ack` asks for, as far as peers are up.
+    pub copies: usize,
     /// The peers that are not down. `None` after a start or a stall, until the node has learned what they did meanwhile.
     pub live: Option<BTreeSet<Origin>>,
     /// The node reaches so few peers that it is more likely cut off than they are down.

@@ -47,6 +47,7 @@ mod traffic;
 use std::sync::Arc;
 
 pub use erasing::{LocalMessages, erase_retained};
+pub(crate) use ingest::STATE_CHANGES;
 pub use metrics::MqttMetrics;
 use millpond_api::Services;
 use millpond_core::time::Span;

@@ -38,6 +38,7 @@ use millpond_api::{
     setup::{self, Acceptance, Neighbor, Policy, SetupApi},
     sinks::{RefusedItem, Sink, SinkAction, SinkApi},
     sources,
+    state::{State, StateApi, StateChange, StateQuery, States},
     twins::{Reported, Twin, TwinApi},
     updates::{NewUpdate, UpdateAction, UpdateApi, UpdateRollout, Updates},
     upgrade::{Upgrade, UpgradeApi},
@@ -91,11 +92,23 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
         plant: none(),
         tables: none(),
         alert_journal: none(),
+        state: none(),
         machines: none(),
         setup: none(),
         site: none(),
         cloud: None,
         instructions: None,
+    }
+}
+
+#[boxed_async]
+impl StateApi for Unavailable {
+    async fn change(&self, _: &Arc<str>, _: &str, _: StateChange) -> Result<State, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn states(&self, _: StateQuery) -> Result<States, ApiError> {
+        Err(ApiError::Unavailable)
     }
 }
 
@@ -728,7 +741,7 @@ impl TwinApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
-    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value) -> Result<Twin, ApiError> {
+    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value, _: Option<String>) -> Result<Twin, ApiError> {
         Err(ApiError::Unavailable)
     }
 

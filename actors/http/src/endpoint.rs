@@ -1,6 +1,9 @@
 //! Routes whose bodies and responses are Rust types. The OpenAPI document takes its schemas from them.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+};
 
 use axum::{
     extract::{FromRequestParts, RawPathParams},
@@ -12,8 +15,8 @@ use futures_util::{
     FutureExt,
     future::{self, BoxFuture},
 };
-use hyper::{Uri, http::request::Parts};
-use millpond_api::{Services, SiteApi, audit::Author, cloud::CloudApi};
+use hyper::{Uri, header, http::request::Parts};
+use millpond_api::{Services, SiteApi, audit::Author, cloud::CloudApi, precondition};
 use millpond_core::{erased::Erased, time::Timestamp};
 use millpond_gateway::{broker::Broker, listeners::Caller};
 use millpond_query::{
@@ -39,6 +42,10 @@ pub(crate) struct Call {
     pub who: Who,
     pub scope: Scope,
     pub address: Option<IpAddr>,
+    /// The versions to which a change is limited, from `If-Match` or `If-None-Match: *`.
+    pub if_match: Option<String>,
+    /// The `ETag` of the response.
+    version: Arc<OnceLock<String>>,
     path: Arc<RawPathParams>,
     uri: Uri,
 }
@@ -52,7 +59,12 @@ impl FromRequestParts<Arc<Server>> for Call {
         let who = parts.extensions.get::<Who>().ok_or_else(|| Problem::new(Code::LoginNeeded))?.clone();
         let address = parts.extensions.get::<Caller>().map(|caller| caller.peer.ip());
         let scope = parts.extensions.get::<Scope>().ok_or_else(|| Problem::new(Code::LoginNeeded))?.clone();
-        Ok(Call { server: server.clone(), who, scope, address, path, uri: parts.uri.clone() })
+        let is_new = parts.headers.get(header::IF_NONE_MATCH).is_some_and(|tags| tags == "*");
+        let if_match =
+            parts.headers.get(header::IF_MATCH).map(|tags| String::from_utf8_lossy(tags.as_bytes()).into_owned());
+        let if_match = if_match.or_else(|| is_new.then(|| precondition::ABSENT.to_owned()));
+        let uri = parts.uri.clone();
+        Ok(Call { server: server.clone(), who, scope, address, if_match, version: Arc::default(), path, uri })
     }
 }
 
@@ -60,6 +72,11 @@ impl Call {
     /// For an operation that writes further records to the audit trail.
     pub fn author(&self) -> Author {
         millpond_gateway::auth::author(Some(&self.who.login), self.address)
+    }
+
+    /// Gives the response an `ETag`.
+    pub fn set_version(&self, version: &str) {
+        self.version.get_or_init(|| format!("\"{version}\""));
     }
 
     pub fn node(&self) -> &Services {
@@ -269,7 +286,7 @@ fn charged(json: serde_json::Result<Vec<u8>>, payer: Option<(Budget, Arc<str>)>)
     let json = json.map_err(|error| Problem::new(Code::Failed).because(error.to_string()))?;
     let charge = payer.filter(|_| json.len() > FREE_BYTES).map(|(budget, login)| budget.take(&login, json.len()));
     let body = Bytes::from_owner(Charged { _charge: charge.transpose()?, json });
-    Ok(([(hyper::header::CONTENT_TYPE, "application/json")], body).into_response())
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 /// What an endpoint does with a request and its body. All endpoints have this type, so axum's handler is compiled once.
@@ -280,7 +297,10 @@ fn routed(method: &'static str, has_body: bool, run: Run) -> MethodRouter<Arc<Se
         // The response to a change is never refused.
         let payer = (method == "get").then(|| (call.broker().budgets.queries.clone(), call.who.login.id().clone()));
         let body = if has_body { body::read(&call.server, body).await? } else { Bytes::new() };
-        charged(run(call, body).await?, payer)
+        let version = call.version.clone();
+        let mut response = charged(run(call, body).await?, payer)?;
+        response.headers_mut().extend(version.get().and_then(|tag| Some((header::ETAG, tag.parse().ok()?))));
+        Ok::<_, Problem>(response)
     };
     match method {
         "post" => post(handler),

@@ -38,6 +38,7 @@ pub enum Code {
     ShareReached,
     NeedsTooMuch,
     LostSite,
+    Outdated,
 }
 
 /// One problem. Its title is also the title of its page in `docs/errors/`.
@@ -181,6 +182,9 @@ impl Code {
                 "the node no longer belongs to its site",
                 "send to another node, and let this one join its site again",
             ),
+            Code::Outdated => {
+                ("MP0226", 412, "the version has changed", "read it again, and send the change with its new `ETag`")
+            }
         };
         Entry { code, status, title, hint }
     }
@@ -266,6 +270,7 @@ impl From<ApiError> for Problem {
             ApiError::Busy(_) => Code::ShareReached,
             ApiError::TooLarge(_) => Code::NeedsTooMuch,
             ApiError::Failed(_) => Code::Failed,
+            ApiError::Outdated(_) => Code::Outdated,
         };
         Problem::new(code).because(error.to_string())
     }

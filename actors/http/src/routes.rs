@@ -34,6 +34,7 @@ mod scan;
 mod setup;
 pub(crate) mod sinks;
 mod sources;
+mod state;
 mod tables;
 mod topics;
 mod twins;
@@ -140,6 +141,7 @@ pub(super) fn routes() -> Vec<Route> {
         devices::routes,
         corrections::routes,
         twins::routes,
+        state::routes,
         commands::routes,
         claims::routes,
         certificates::routes,
@@ -517,7 +519,8 @@ pub(super) fn router(server: Arc<Server>) -> Router {
         if let Some(audited) = audited {
             handler = handler.route_layer(from_fn_with_state(audited, audited::refusals));
         }
-        router = router.route(route.path, handler);
+        // A `{path}` is all the rest, with its slashes.
+        router = router.route(&route.path.replace("{path}", "{*path}"), handler);
     }
     router.fallback(unknown).method_not_allowed_fallback(wrong_method).with_state(server)
 }

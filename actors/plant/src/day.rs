@@ -296,9 +296,9 @@ impl Day {
         Some(day)
     }
 
-    /// For a site that gets the day back from its cloud, which has neither its stops nor the entries of operators.
-    pub fn returned(&mut self, marks: &Marks) {
-        self.has_stops = false;
+    /// For a site that gets the day back from its cloud, which may lack its stops and the entries of operators.
+    pub fn returned(&mut self, marks: &Marks, has_stops: bool) {
+        self.has_stops &= has_stops;
         self.is_provisional = true;
         let lacks_entries = marks.sum(Change::Entry, self.start(), self.end()) < self.basis.entries;
         if lacks_entries && !self.unapplied.contains(&Cause::Entry) {

@@ -203,19 +203,16 @@ impl Packed {
     pub fn replacing(self, stored: &Packed, now: Timestamp) -> Packed {
         let earlier = stored.day().filter(|day| stored.stamp < self.stamp && day.end() <= now);
         match self.day().zip(earlier).and_then(|(day, earlier)| day.completed_by(&earlier)) {
-            // Its stamp is only just higher, so that the site's next version follows it.
-            Some(day) => Packed {
-                site: self.site,
-                ..Packed::after(&self.machine, self.date, encode(&day), self.stamp, Timestamp(0))
-            },
+            // Its stamp is only just higher, so that the site's next version follows it, whichever clock dates that.
+            Some(day) => Packed { stamp: Stamp(self.stamp.0.min(Stamp::ERASED.0 - 2) + 1), ..self.with_day(&day) },
             None => self,
         }
     }
 
     /// See [`Day::returned`]. `None` when it is erased or malformed.
-    pub fn returned(self, marks: &Marks) -> Option<Packed> {
+    pub fn returned(self, marks: &Marks, has_stops: bool) -> Option<Packed> {
         let mut day = self.day()?;
-        day.returned(marks);
+        day.returned(marks, has_stops);
         Some(Packed { site: String::new(), ..self.with_day(&day) })
     }
 

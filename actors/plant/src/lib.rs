@@ -18,6 +18,7 @@ pub mod schedule;
 mod spans;
 pub mod stops;
 pub mod strokes;
+pub mod subjects;
 #[cfg(test)]
 mod tests;
 pub mod totals;

@@ -23,6 +23,19 @@ pub enum ApiError {
     TooLarge(String),
     #[error("{0}")]
     Failed(String),
+    /// A change names another version than the present one.
+    #[error("{0}")]
+    Outdated(String),
+}
+
+impl ApiError {
+    /// Whether the same request would be refused again.
+    pub fn is_final(&self) -> bool {
+        match self {
+            ApiError::NotFound(_) | ApiError::Invalid(_) | ApiError::TooLarge(_) | ApiError::Outdated(_) => true,
+            ApiError::Unavailable | ApiError::Unconfirmed(_) | ApiError::Busy(_) | ApiError::Failed(_) => false,
+        }
+    }
 }
 
 impl From<Exceeded> for ApiError {

@@ -26,7 +26,7 @@ use millpond_query::{
 };
 use millpond_store::{Reader, RecordRef};
 
-use super::alerts::tenant_of_alert;
+use super::alerts::{shown, tenant_of_alert};
 use crate::{DataPlaneHandle, journal::read::unreadable, settings::Settings};
 
 /// The record of a peer's alert can arrive before its row.
@@ -45,8 +45,8 @@ impl DataPlaneHandle {
         Box::pin(async move {
             let settings = self.settings.now();
             let (all, warnings) = self.alerts_by_id(replicas, asked).await?;
-            let shelves = self.shelves().await?;
-            let shown = |alert| shelves.shown(&settings, &shelves.matched(&settings, alert));
+            let shelves = self.shelves("")?;
+            let shown = |alert| shown(&settings, &shelves, &shelves.matched(None, alert));
             Ok(Listed { items: all.values().map(shown).collect(), warnings })
         })
     }

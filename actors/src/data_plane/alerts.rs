@@ -6,20 +6,14 @@ use millpond_api::{
     notifications::NewAlert,
 };
 use millpond_core::{
-    alert::{Alert, AlertState, Cause, Reported, Status},
+    alert::{Alert, AlertState, Cause, Reported},
     rule::Condition,
     time::Timestamp,
 };
 use millpond_macros::boxed_async;
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
-use crate::{
-    DataPlaneHandle,
-    journal::read::unreadable,
-    notifier::mutes::{MUTES, Mute},
-    panes::cross_site_windows::tenant_of,
-    settings::Settings,
-};
+use crate::{DataPlaneHandle, panes::cross_site_windows::tenant_of, settings::Settings, site::shelves::Shelves};
 
 #[boxed_async]
 impl AlertApi for DataPlaneHandle {
@@ -29,7 +23,7 @@ impl AlertApi for DataPlaneHandle {
         }
         let settings = self.settings.now();
         let site = self.site.view();
-        let shelves = if asked.with_mutes { self.shelves().await? } else { Shelves::default() };
+        let shelves = if asked.with_mutes { self.shelves("")? } else { Shelves::default() };
         let found = self.ask_alerts(move |alerts, _, _| {
             let matches = asked.filter();
             let is_wanted = |alert: &&Alert| {
@@ -41,9 +35,9 @@ impl AlertApi for DataPlaneHandle {
                 Some(id) => Vec::from_iter(alerts.get(id)),
                 None => alerts.all().collect(),
             };
-            let found = known.into_iter().filter(is_wanted).map(|alert| shelves.matched(&settings, alert));
+            let found = known.into_iter().filter(is_wanted).map(|alert| shelves.matched(None, alert));
             let found = found.filter(|found| asked.has_status(found.status)).collect();
-            let listed = api::alerts::Alerts::first_of(found, &asked, |found| shelves.shown(&settings, found));
+            let listed = api::alerts::Alerts::first_of(found, &asked, |found| shown(&settings, &shelves, found));
             let has_ended_ones = asked.id.is_none() && asked.state.as_deref().is_none_or(|state| state == "resolved");
             let complete_since = alerts.complete_since().filter(|_| has_ended_ones).map(Timestamp::as_millis);
             api::alerts::Alerts { complete_since, ..listed }
@@ -82,36 +76,9 @@ impl AlertApi for DataPlaneHandle {
     }
 }
 
-/// The mutes that hold now.
-#[derive(Default)]
-pub(super) struct Shelves(Vec<Mute>);
-
-impl DataPlaneHandle {
-    pub(super) async fn shelves(&self) -> Result<Shelves, ApiError> {
-        let now = self.env.wall();
-        let mut mutes = self.read(|reader| MUTES.values(reader).map_err(unreadable)).await?;
-        mutes.retain(|mute| mute.holds(now));
-        Ok(Shelves(mutes))
-    }
-}
-
-impl Shelves {
-    /// The one that lasts longest. An alert that had ended before it began is not under it.
-    fn of(&self, settings: &Settings, alert: &Alert) -> Option<&Mute> {
-        let was_open = |mute: &&Mute| alert.resolved.is_none_or(|end| end >= mute.since);
-        let covering = self.0.iter().filter(was_open).filter(|mute| mute.covers(&settings.plant.now(), alert));
-        covering.max_by_key(|mute| mute.until)
-    }
-
-    pub fn matched<'a>(&self, settings: &Settings, alert: &'a Alert) -> Match<'a> {
-        Match { site: None, alert, status: alert.status(self.of(settings, alert).is_some()) }
-    }
-
-    pub fn shown(&self, settings: &Settings, found: &Match<'_>) -> api::alerts::Alert {
-        let shelf = self.of(settings, found.alert).filter(|_| found.status == Status::Shelved).map(Into::into);
-        let cause = Cause::of(found.alert, &settings.rules);
-        api::alerts::Alert { shelf, cause, ..api::alerts::Alert::listed(found) }
-    }
+/// An alert of the node's own site as a list has it.
+pub(super) fn shown(settings: &Settings, shelves: &Shelves, found: &Match<'_>) -> api::alerts::Alert {
+    api::alerts::Alert { cause: Cause::of(found.alert, &settings.rules), ..shelves.shown(found) }
 }
 
 /// The tenant that an alert belongs to. `None` when its rule, or the rule's window, no longer exists.
@@ -131,6 +98,8 @@ mod tests {
     };
     use millpond_core::{rule::Severity, time::Span};
     use millpond_env::testing::{self, Memory};
+
+    use millpond_core::alert::Status;
 
     use super::*;
     use crate::data_plane::tests::{open_plane, settings};

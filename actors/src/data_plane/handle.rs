@@ -246,7 +246,7 @@ impl DataPlaneHandle {
         read(&self.env, move || f(&reader)).await
     }
 
-    pub(super) async fn commit_work(&self, work: Work) -> bool {
+    pub(crate) async fn commit_work(&self, work: Work) -> bool {
         let (tx, rx) = oneshot::channel();
         let unit = Unit::awaited(Class::State, work, tx);
         self.refs.journal.cast(JournalMsg::Append(unit)).is_ok() && matches!(rx.await, Ok(true))

@@ -10,16 +10,17 @@ use millpond_core::{
     time::Timestamp,
     window,
 };
-use millpond_mesh::joined::{Key, Kind};
+use millpond_mesh::joined::{Change, Key, Kind};
 use millpond_query::ApiError;
-use millpond_store::Put;
+use millpond_store::{Put, RowKind};
 
 use super::DataPlaneHandle;
 use crate::{
     journal::{Work, read::unreadable},
-    notifier::{NotifierMsg, merge::Merge, outbox::OUTBOX},
+    notifier::{NotifierMsg, merge::Merge},
     panes::site_panes,
     pipeline::{alert::AlertMsg, shard::ShardMsg, window::WindowMsg},
+    site::{letters::CopyKey, rows::put_of},
 };
 
 impl DataPlaneHandle {
@@ -46,8 +47,18 @@ impl DataPlaneHandle {
         }
         // First, so that the end of an alert finds the notification about its beginning.
         if !merge.puts.is_empty() {
+            let view = self.site.view();
+            let copies = merge.puts.iter().filter_map(|put| RowKind::LetterCopy.key_in(put.table, &put.key));
+            let has_stray = copies
+                .filter_map(CopyKey::parse)
+                .any(|key| key.origin == view.me || view.removed.contains(&key.origin));
             self.write_rows(merge.puts).await?;
-            let _ = self.refs.notifier.cast(NotifierMsg::Wake);
+            if has_stray {
+                self.site.rows.note_stray_letter();
+            }
+            if rows.iter().any(|(key, _)| key.kind <= Kind::Receiver) {
+                let _ = self.refs.notifier.cast(NotifierMsg::Wake);
+            }
         }
         if !alerts.is_empty() {
             let merged = self.ask_alerts(move |table, now, effects| {
@@ -62,13 +73,14 @@ impl DataPlaneHandle {
         Ok(merge.malformed)
     }
 
-    /// Closes the alerts and deletes the notifications among rows that have ended.
+    /// Closes the alerts among rows that have ended, and deletes the notifications, ids and copies of dead letters.
     ///
     /// # Errors
     /// When that is not on disk.
     pub async fn close_rows(&self, keys: &[Key]) -> Result<(), ApiError> {
         let of_kind = |kind: Kind| keys.iter().filter(move |key| key.kind == kind).map(|key| &key.bytes);
-        self.write_rows(of_kind(Kind::Notification).map(|key| OUTBOX.delete(key)).collect()).await?;
+        let deleted = keys.iter().filter(|key| matches!(key.kind, Kind::Notification | Kind::Addition | Kind::Letter));
+        self.write_rows(deleted.map(|key| put_of(&Change::Row(key.clone(), None))).collect()).await?;
         let alerts = Vec::from_iter(of_kind(Kind::Alert).map(|id| String::from_utf8_lossy(id).into_owned()));
         if alerts.is_empty() {
             return Ok(());

@@ -1,25 +1,21 @@
-//! Joins a peer's notifications, marks, mutes, notes and states of receivers with those of this node.
+//! Joins a peer's rows with those of this node: as the table of kinds declares, or as the notifier needs it for its own.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use millpond_core::{alert::Notification, ids::Origin, record, time::Timestamp};
-use millpond_mesh::joined::{Key, Kind};
-use millpond_store::{Put, ReadError, Reader};
-use serde::de::DeserializeOwned;
+use millpond_mesh::joined::{Join, Key, Kind};
+use millpond_store::{Put, ReadError, Reader, Rows};
+use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     marks::{self, MARKS, Mark},
-    mutes::MUTES,
     outbox::OUTBOX,
     status::RECEIVERS,
 };
 use crate::site::{
-    logbook::NOTES,
-    names,
-    positions::POSITIONS,
-    rows::{CORRECTIONS, PLANT, news, put_plant, stored_key},
-    wishes::WISHES,
+    kinds::{Joined, Malformed, declaration},
+    rows::{joined_with_stored, stored_key},
 };
 
 /// The rows of one peer, in the order of their kinds.
@@ -51,59 +47,15 @@ impl<'a> Merge<'a> {
             self.malformed += 1;
             return Ok(());
         };
+        let declared = declaration(shared.kind);
         match shared.kind {
-            Kind::Mute => {
-                let Some(theirs) = self.decode(value) else { return Ok(()) };
-                let mute = news(&MUTES, self.reader, key, theirs)?.filter(|mute| mute.until > self.wall);
-                self.puts.extend(mute.map(|mute| MUTES.put(key, &mute)));
-            }
-            Kind::Note => {
-                let Some(theirs) = self.decode(value) else { return Ok(()) };
-                self.puts.extend(news(&NOTES, self.reader, key, theirs)?.map(|note| NOTES.put(key, &note)));
-            }
-            Kind::Correction => {
-                let Some(theirs) = self.decode::<millpond_core::correction::Row>(value) else { return Ok(()) };
-                if theirs.key() != key || theirs.entry.problem().is_some() {
-                    self.malformed += 1;
-                    return Ok(());
+            _ if declared.has_expired(value, self.wall) => {}
+            _ if matches!(declared.joined, Joined::InCommit(_)) => {
+                let put = declared.stored_as.put(key, value.clone());
+                match joined_with_stored(&put, self.reader)? {
+                    Ok(news) => self.puts.extend(news.map(|value| declared.stored_as.put(key, value))),
+                    Err(Malformed) => self.malformed += 1,
                 }
-                self.puts.extend(news(&CORRECTIONS, self.reader, key, theirs)?.map(|row| CORRECTIONS.put(key, &row)));
-            }
-            Kind::Plant => {
-                let Some(theirs) = self.decode::<millpond_plant::ledger::Row>(value) else { return Ok(()) };
-                if theirs.key() != key {
-                    self.malformed += 1;
-                    return Ok(());
-                }
-                self.puts.extend(news(&PLANT, self.reader, key, theirs)?.as_ref().map(put_plant));
-            }
-            Kind::Reservation => {
-                let Some(theirs) = self.decode::<names::Row>(value) else { return Ok(()) };
-                if theirs.0.key.to_bytes() != key {
-                    self.malformed += 1;
-                    return Ok(());
-                }
-                self.puts.extend(names::put_if_new(self.reader, theirs.0)?);
-            }
-            Kind::Description => {
-                let Some(theirs) = self.decode::<millpond_core::description::rows::Row>(value) else { return Ok(()) };
-                if theirs.key() != key || !theirs.is_valid() {
-                    self.malformed += 1;
-                    return Ok(());
-                }
-                self.puts.extend(crate::site::descriptions::put_if_new(self.reader, theirs)?);
-            }
-            Kind::Wish => {
-                let Some(theirs) = self.decode::<millpond_link::uplink::wishes::Row>(value) else { return Ok(()) };
-                if theirs.key() != key {
-                    self.malformed += 1;
-                    return Ok(());
-                }
-                self.puts.extend(news(&WISHES, self.reader, key, theirs)?.map(|row| WISHES.put(key, &row)));
-            }
-            Kind::SourcePosition => {
-                let Some(theirs) = self.decode(value) else { return Ok(()) };
-                self.puts.extend(news(&POSITIONS, self.reader, key, theirs)?.map(|row| POSITIONS.put(key, &row)));
             }
             Kind::Receiver => {
                 let Some(theirs) = self.decode(value) else { return Ok(()) };
@@ -117,7 +69,7 @@ impl<'a> Merge<'a> {
                 let Some(theirs) = self.decode(value) else { return Ok(()) };
                 self.add_notification(key, theirs)?;
             }
-            Kind::Alert | Kind::Command | Kind::Ended | Kind::Reported => {}
+            _ => {}
         }
         Ok(())
     }
@@ -149,4 +101,15 @@ impl<'a> Merge<'a> {
         }
         Ok(())
     }
+}
+
+/// Joins a peer's version of a row with the stored one. `None` when that changes nothing.
+fn news<T>(rows: &Rows<T>, reader: &Reader, key: &[u8], theirs: T) -> Result<Option<T>, ReadError>
+where
+    T: Join + PartialEq + Serialize + DeserializeOwned,
+{
+    Ok(match rows.get(reader, key)? {
+        Some(own) => Some(own.join(&theirs)).filter(|joined| *joined != own),
+        None => Some(theirs),
+    })
 }

@@ -40,12 +40,15 @@ impl Mute {
     }
 
     pub fn covers(&self, plant: &Plant, alert: &Alert) -> bool {
+        self.names(alert) && plant.selects(&alert.key, self.place.as_slice())
+    }
+
+    /// Whether its patterns match the rule and the key of an alert.
+    pub fn names(&self, alert: &Alert) -> bool {
         let matches = |pattern: &Option<String>, name: &str| {
             pattern.as_ref().is_none_or(|pattern| Pattern::new(pattern).matches(name))
         };
-        matches(&self.rule, &alert.rule)
-            && matches(&self.device, &alert.key)
-            && plant.selects(&alert.key, self.place.as_slice())
+        matches(&self.rule, &alert.rule) && matches(&self.device, &alert.key)
     }
 
     pub fn put(&self) -> Put {

@@ -608,6 +608,7 @@ impl State {
         }
         let mut units = Vec::new();
         let mut causes = Causes::default();
+        let mut with_letters = Vec::new();
         for no in verdict.units {
             let Some(unit) = self.in_flight.pop_front() else { continue };
             assert_eq!(unit.no, no, "verdicts come in the order of the units");
@@ -617,10 +618,24 @@ impl State {
                 if tainted && counts.relies_on_others() {
                     ticket.refused(self.refused_for);
                 }
-                self.args.acks.stored(verdict.through, ticket, counts);
+                if counts.rejected > 0 && !ticket.is_polled && self.args.site.copies_letters() {
+                    with_letters.push((ticket, counts));
+                } else {
+                    self.args.acks.stored(verdict.through, ticket, counts);
+                }
             }
             units.push((unit.pieces, credits));
             causes.add(unit.causes);
+        }
+        if !with_letters.is_empty() {
+            let site = self.args.site.clone();
+            let acks = self.args.acks.clone();
+            self.args.env.spawn(async move {
+                site.until_rows_have_copies().await;
+                for (ticket, counts) in with_letters {
+                    acks.stored(verdict.through, ticket, counts);
+                }
+            });
         }
         let mut out = self.args.core.outputs();
         let mut waits = true;

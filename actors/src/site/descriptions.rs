@@ -10,11 +10,11 @@ use millpond_core::{
     time::Timestamp,
 };
 use millpond_query::ApiError;
-use millpond_store::{Put, ReadError, Reader};
+
 use parking_lot::Mutex;
 
-use super::rows::{DESCRIPTIONS, news};
-use crate::{DataPlaneHandle, journal::read::unreadable, settings::Settings};
+use super::rows::DESCRIPTIONS;
+use crate::{DataPlaneHandle, settings::Settings};
 
 /// By the name of the device type. They are in memory.
 #[derive(Default)]
@@ -26,22 +26,13 @@ struct Running {
     counts: TrialCounts,
 }
 
-pub(crate) fn put_if_new(reader: &Reader, row: Row) -> Result<Option<Put>, ReadError> {
-    let key = row.key();
-    Ok(news(&DESCRIPTIONS, reader, &key, row)?.map(|row| DESCRIPTIONS.put(&key, &row)))
-}
-
 impl DataPlaneHandle {
     /// Joins rows with the stored ones.
     ///
     /// # Errors
     /// When they are not on disk.
     pub async fn store_descriptions(&self, rows: Vec<Row>) -> Result<(), ApiError> {
-        let puts = self.read(move |reader| {
-            let puts = rows.iter().filter_map(|row| put_if_new(reader, row.clone()).transpose());
-            puts.collect::<Result<Vec<Put>, ReadError>>().map_err(unreadable)
-        });
-        self.write_rows(puts.await?).await
+        self.store_rows(rows.iter().map(|row| DESCRIPTIONS.put(&row.key(), row)).collect()).await
     }
 }
 

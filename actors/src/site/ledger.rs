@@ -6,7 +6,7 @@ use millpond_core::plant::clock::Date;
 use millpond_plant::ledger::{Packed, Row, day_key, stops_key, week_key};
 use millpond_query::{ApiError, budget::Meter};
 
-use super::rows::{PLANT, news, put_plant};
+use super::rows::{PLANT, put_plant};
 use crate::{DataPlaneHandle, journal::read::unreadable};
 
 /// A day takes about so many times its stored size when it is decoded too.
@@ -18,14 +18,7 @@ impl DataPlaneHandle {
     /// # Errors
     /// When they are not on disk.
     pub async fn store_plant(&self, rows: Vec<Row>) -> Result<(), ApiError> {
-        let puts = self.read(move |reader| {
-            let mut puts = Vec::new();
-            for row in &rows {
-                puts.extend(news(&PLANT, reader, &row.key(), row.clone()).map_err(unreadable)?.as_ref().map(put_plant));
-            }
-            Ok(puts)
-        });
-        self.write_rows(puts.await?).await
+        self.store_rows(rows.iter().map(put_plant).collect()).await
     }
 
     /// The stored days of a machine, in order. The node's own site has an empty name.

@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use millpond_core::{forgotten::Coverage, time::Timestamp};
 use millpond_mesh::joined::Join;
 use millpond_plant::ledger;
 use millpond_query::ApiError;
@@ -27,6 +28,13 @@ pub struct Note {
     pub detail: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_removed: bool,
+}
+
+impl Note {
+    /// An entry is forgotten if it was made, or is about a time, up to the tombstone of its device.
+    pub fn is_forgotten(&self, device: &str, forgotten: &Coverage<'_>) -> bool {
+        forgotten.covers(device, Timestamp::from_millis(self.start.min(self.version)))
+    }
 }
 
 impl Join for Note {

@@ -7,13 +7,12 @@ use millpond_mesh::joined::Join;
 pub use millpond_payload::names::Reservation;
 use millpond_payload::names::{Stage, Stored, Undecided};
 use millpond_query::ApiError;
-use millpond_store::{Put, ReadError, Reader, RowKind, Rows};
+use millpond_store::{RowKind, Rows};
 use serde::{Deserialize, Serialize};
 
-use super::rows::news;
-use crate::{DataPlaneHandle, journal::read::unreadable};
+use crate::DataPlaneHandle;
 
-pub(super) const RESERVATIONS: Rows<Row> = Rows::new(RowKind::Reservation);
+const RESERVATIONS: Rows<Row> = Rows::new(RowKind::Reservation);
 /// So many names are reserved together.
 const ROUND_MAX: usize = 2000;
 /// How long a node tries to reach a majority. After its start it has no links yet.
@@ -35,11 +34,6 @@ impl Join for Row {
     fn join(&self, other: &Row) -> Row {
         if other.0.stage > self.0.stage { *other } else { *self }
     }
-}
-
-pub(crate) fn put_if_new(reader: &Reader, reservation: Reservation) -> Result<Option<Put>, ReadError> {
-    let key = reservation.key.to_bytes();
-    Ok(news(&RESERVATIONS, reader, &key, Row(reservation))?.map(|row| RESERVATIONS.put(&key, &row)))
 }
 
 impl DataPlaneHandle {
@@ -123,13 +117,8 @@ impl DataPlaneHandle {
         }
     }
 
-    async fn store_reservations(&self, mut reservations: Vec<Reservation>) -> Result<(), ApiError> {
-        // Of two rows with one key, a commit keeps the last.
-        reservations.sort_by_key(|reservation| reservation.stage);
-        let puts = self.read(move |reader| {
-            let puts = reservations.iter().filter_map(|reservation| put_if_new(reader, *reservation).transpose());
-            puts.collect::<Result<Vec<Put>, ReadError>>().map_err(unreadable)
-        });
-        self.write_rows(puts.await?).await
+    async fn store_reservations(&self, reservations: Vec<Reservation>) -> Result<(), ApiError> {
+        let put = |reservation: &Reservation| RESERVATIONS.put(&reservation.key.to_bytes(), &Row(*reservation));
+        self.store_rows(reservations.iter().map(put).collect()).await
     }
 }

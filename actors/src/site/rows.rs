@@ -4,7 +4,14 @@
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use bytes::Bytes;
 use millpond_core::{
@@ -16,19 +23,24 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_link::{sites, uplink::wishes};
-use millpond_mesh::joined::{Births, Change, Join, Key, Kind, LinkId, Table};
+use millpond_mesh::{
+    joined::{Births, Change, Key, Kind, LinkId, Table},
+    state::Addition,
+};
 use millpond_payload::{guesses::Guesses, names::Names, streaks::Streaks};
 use millpond_plant::{ledger, ledger::Ledger};
+use millpond_query::ApiError;
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use rand::RngExt;
-use serde::{Serialize, de::DeserializeOwned};
+
 use tokio::sync::{Notify, futures::Notified};
 
 use super::{
-    names::RESERVATIONS,
-    wishes::{WISHES, join_puts},
+    kinds::{Joined, Limited, Malformed, declaration},
+    mirrors::Mirrors,
 };
+use crate::{DataPlaneHandle, journal::read::unreadable};
 
 /// How long a change waits for the peers that it does not need, so that the next request finds it at any node.
 const COURTESY: Span = Span::from_millis(250);
@@ -48,6 +60,11 @@ pub struct SharedRows {
     ledger: RwLock<Ledger>,
     wishes: RwLock<wishes::Book>,
     catalog: RwLock<Catalog>,
+    mirrors: RwLock<Mirrors>,
+    /// The rows of shared state that the node's clients have not been told yet, by path.
+    changed_states: Mutex<BTreeMap<Bytes, Bytes>>,
+    /// Counts the arrivals of copies of dead letters whose node is this one, or a removed one.
+    stray_letters: AtomicU64,
     pub names: Arc<Names>,
     pub guesses: Arc<Guesses>,
     /// They are only in memory, but all decoders of the node share them like the guesses.
@@ -61,61 +78,81 @@ pub struct SharedRows {
 impl SharedRows {
     /// Reads all shared rows. No commit may be under way.
     pub(super) fn open(env: &Env, reader: &Reader) -> Result<SharedRows, ReadError> {
-        let mut table = Table::new(env.rng("rows").random());
-        // The ends come last, so that they meet the rows with their true births.
-        let rows = Kind::ALL.iter().filter(|kind| **kind != Kind::Ended).map(|kind| stored_as(*kind));
-        for kind in rows.chain([RowKind::Births, RowKind::Ended]) {
-            kind.range(reader, b"", |key, value| {
-                if kind != RowKind::Births || BIRTHS.decode(reader, key, &value).is_some() {
-                    table.committed(change_of(&kind.put(key, value)).as_slice());
-                }
-                ControlFlow::Continue(())
-            })?;
-        }
-        let mut corrections = Books::default();
-        CORRECTIONS.range(reader, b"", |_, row| {
-            corrections.add(row);
-            ControlFlow::Continue(())
-        })?;
-        let mut ledger = Ledger::default();
-        PLANT.range(reader, b"", |_, row| {
-            ledger.add(row);
-            ControlFlow::Continue(())
-        })?;
-        let mut wishes = wishes::Book::default();
-        WISHES.range(reader, b"", |_, row| {
-            wishes.add(&row);
-            ControlFlow::Continue(())
-        })?;
-        let names = Arc::new(Names::of_site());
-        RESERVATIONS.range(reader, b"", |_, row| {
-            names.add(row.0);
-            ControlFlow::Continue(())
-        })?;
         let rows = SharedRows {
-            names,
+            env: env.clone(),
+            table: Mutex::new(Table::new(env.rng("rows").random())),
+            corrections: RwLock::default(),
+            ledger: RwLock::default(),
+            wishes: RwLock::default(),
             catalog: RwLock::default(),
+            mirrors: RwLock::default(),
+            changed_states: Mutex::default(),
+            stray_letters: AtomicU64::new(0),
+            names: Arc::new(Names::of_site()),
             guesses: Arc::default(),
             streaks: Arc::default(),
-            env: env.clone(),
-            table: Mutex::new(table),
-            corrections: RwLock::new(corrections),
-            ledger: RwLock::new(ledger),
-            wishes: RwLock::new(wishes),
             refusals: Mutex::default(),
             changed: Notify::new(),
             confirmed: Notify::new(),
         };
-        DESCRIPTIONS.range(reader, b"", |_, row| {
-            rows.add_description(row);
-            ControlFlow::Continue(())
-        })?;
+        // The ends come last, so that they meet the rows with their true births.
+        let kinds = Kind::ALL.iter().filter(|kind| **kind != Kind::Ended).map(|kind| stored_as(*kind));
+        for kind in kinds.chain([RowKind::Births, RowKind::Ended]) {
+            kind.range(reader, b"", |key, value| {
+                let change = change_of(&kind.put(key, value.clone()));
+                if change.as_ref().is_none_or(|change| rows.remember(change).is_err()) {
+                    kind.report_unreadable(reader, key, &value);
+                }
+                rows.table().committed(change.as_slice());
+                ControlFlow::Continue(())
+            })?;
+        }
         Ok(rows)
     }
 
-    fn add_description(&self, row: descriptions::Row) {
-        self.guesses.saved(&row);
-        self.catalog.write().add(row);
+    /// Adds a row that is on disk to what is in memory of its kind.
+    fn remember(&self, change: &Change) -> Result<(), Malformed> {
+        let Change::Row(key, value) = change else { return Ok(()) };
+        if key.kind == Kind::Mirror || declaration(key.kind).mirror().is_some() {
+            self.mirrors.write().committed(key, value.as_deref());
+        }
+        let Some(value) = value else { return Ok(()) };
+        match key.kind {
+            Kind::Correction => self.corrections.write().add(decoded(value)?),
+            Kind::Plant => self.ledger.write().add(decoded(value)?),
+            Kind::Reservation => self.names.add(decoded(value)?),
+            Kind::Wish => self.wishes.write().add(&decoded(value)?),
+            Kind::Description => {
+                let row = decoded(value)?;
+                self.guesses.saved(&row);
+                self.catalog.write().add(row);
+            }
+            Kind::State => _ = self.changed_states.lock().insert(key.bytes.clone(), value.clone()),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub fn mirrors(&self) -> RwLockReadGuard<'_, Mirrors> {
+        self.mirrors.read()
+    }
+
+    pub(super) fn take_changed_states(&self) -> BTreeMap<Bytes, Bytes> {
+        std::mem::take(&mut self.changed_states.lock())
+    }
+
+    pub(crate) fn note_stray_letter(&self) {
+        self.stray_letters.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(super) fn stray_letters(&self) -> u64 {
+        self.stray_letters.load(Ordering::Acquire)
+    }
+
+    /// Whether a kind has reached the limit that it declares.
+    pub fn is_full(&self, kind: Kind) -> bool {
+        let usage = self.table().usage(kind);
+        matches!(declaration(kind).limited, Limited::To { rows, bytes } if usage.rows >= rows || usage.bytes >= bytes)
     }
 
     /// The descriptions and guesses that are on disk.
@@ -160,9 +197,9 @@ impl SharedRows {
         self.table.lock()
     }
 
-    /// Adds what the table needs to the rows of a commit. Pass the result to [`committed`](Self::committed).
-    pub(crate) fn stage(&self, puts: &mut Vec<Put>) -> Vec<Change> {
-        join_puts(&self.wishes, puts);
+    /// Joins the rows of a commit with the stored ones, and adds what the table needs. Only one commit may be under way.
+    pub(super) fn stage(&self, puts: &mut Vec<Put>, reader: &Reader) -> Vec<Change> {
+        join_puts(puts, reader);
         let mut changes = Vec::from_iter(puts.iter().filter_map(change_of));
         if !changes.is_empty() {
             let more = self.table().stage(&changes);
@@ -175,30 +212,8 @@ impl SharedRows {
     pub(crate) fn committed(&self, changes: &[Change]) {
         if !changes.is_empty() {
             for change in changes {
-                if let Change::Row(Key { kind: Kind::Correction, .. }, Some(value)) = change
-                    && let Ok(row) = record::decode(value)
-                {
-                    self.corrections.write().add(row);
-                }
-                if let Change::Row(Key { kind: Kind::Plant, .. }, Some(value)) = change
-                    && let Ok(row) = record::decode(value)
-                {
-                    self.ledger.write().add(row);
-                }
-                if let Change::Row(Key { kind: Kind::Reservation, .. }, Some(value)) = change
-                    && let Ok(reservation) = record::decode(value)
-                {
-                    self.names.add(reservation);
-                }
-                if let Change::Row(Key { kind: Kind::Description, .. }, Some(value)) = change
-                    && let Ok(row) = record::decode(value)
-                {
-                    self.add_description(row);
-                }
-                if let Change::Row(Key { kind: Kind::Wish, .. }, Some(value)) = change
-                    && let Ok(row) = record::decode(value)
-                {
-                    self.wishes.write().add(&row);
+                if self.remember(change).is_err() {
+                    tracing::error!("a shared row was written that cannot be decoded");
                 }
             }
             self.table().committed(changes);
@@ -247,23 +262,79 @@ impl SharedRows {
     }
 }
 
+impl DataPlaneHandle {
+    /// Writes those of the shared rows that change something.
+    ///
+    /// # Errors
+    /// When they are not on disk.
+    pub async fn store_rows(&self, puts: Vec<Put>) -> Result<(), ApiError> {
+        let news = self.read(move |reader| {
+            let mut news = Vec::new();
+            for put in &puts {
+                match joined_with_stored(put, reader).map_err(unreadable)? {
+                    Ok(value) => news.extend(value.map(|value| Put { value: Some(value), ..put.clone() })),
+                    Err(Malformed) => news.push(put.clone()),
+                }
+            }
+            Ok(news)
+        });
+        self.write_rows(news.await?).await
+    }
+}
+
 fn stored_as(kind: Kind) -> RowKind {
-    match kind {
-        Kind::Mute => RowKind::Mute,
-        Kind::Mark => RowKind::Mark,
-        Kind::Notification => RowKind::Notification,
-        Kind::Receiver => RowKind::Receiver,
-        Kind::Alert => RowKind::Alert,
-        Kind::Command => RowKind::Command,
-        Kind::Note => RowKind::Note,
-        Kind::Ended => RowKind::Ended,
-        Kind::Reported => RowKind::Reported,
-        Kind::Correction => RowKind::Correction,
-        Kind::Plant => RowKind::Plant,
-        Kind::Reservation => RowKind::Reservation,
-        Kind::Wish => RowKind::Wish,
-        Kind::Description => RowKind::Description,
-        Kind::SourcePosition => RowKind::SourcePosition,
+    declaration(kind).stored_as
+}
+
+fn decoded<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, Malformed> {
+    record::decode(value).map_err(|_| Malformed)
+}
+
+/// The kind of a row of the store, and its key within that kind.
+fn kind_of(put: &Put) -> Option<(Kind, &[u8])> {
+    Kind::ALL.iter().find_map(|kind| Some((*kind, stored_as(*kind).key_in(put.table, &put.key)?)))
+}
+
+/// What a put makes of the value `before`. `None` when it changes nothing.
+fn joined(put: &Put, before: Option<&[u8]>) -> Result<Option<Bytes>, Malformed> {
+    let (kind, key) = kind_of(put).ok_or(Malformed)?;
+    match (declaration(kind).joined, &put.value) {
+        (Joined::InCommit(join), Some(value)) => join(key, before, value),
+        _ => Err(Malformed),
+    }
+}
+
+/// The value that a put leads to, if it changes something. A deletion and a row that its owner joins count as malformed.
+///
+/// # Errors
+/// When the store cannot be read.
+pub(crate) fn joined_with_stored(put: &Put, reader: &Reader) -> Result<Result<Option<Bytes>, Malformed>, ReadError> {
+    Ok(joined(put, reader.get(put.table, &put.key)?.as_deref()))
+}
+
+/// Joins each row of a commit with its stored version, and with earlier ones in the commit. An addition that turns out to
+/// have been made twice adds a row that tells its counter.
+fn join_puts(puts: &mut Vec<Put>, reader: &Reader) {
+    let mut staged = BTreeMap::<(Kind, Vec<u8>), Option<Bytes>>::new();
+    let mut at = 0;
+    while let Some(put) = puts.get_mut(at) {
+        at += 1;
+        let is_joined = |(kind, _): &(Kind, &[u8])| matches!(declaration(*kind).joined, Joined::InCommit(_));
+        let Some((kind, key)) = kind_of(put).filter(is_joined).map(|(kind, key)| (kind, key.to_vec())) else {
+            continue;
+        };
+        // Only a commit opens a failed store again, so a failed read must not prevent it. Writers have joined once already.
+        let stored = || reader.get(put.table, &put.key).ok().flatten();
+        let present = staged.entry((kind, key.clone())).or_insert_with(stored);
+        if let Ok(value) = joined(put, present.as_deref()) {
+            put.value = value.or_else(|| present.clone());
+        }
+        present.clone_from(&put.value);
+        if let (Kind::Addition, Some(Ok(addition))) = (kind, put.value.as_deref().map(decoded::<Addition>))
+            && let Some(repeats) = addition.repeats(&key)
+        {
+            puts.push(RowKind::State.put(addition.path.as_bytes(), record::encode(&repeats).into()));
+        }
     }
 }
 
@@ -295,29 +366,14 @@ pub fn read(reader: &Reader, key: &Key) -> Result<Option<Bytes>, ReadError> {
     stored_key(key).map_or(Ok(None), |stored| stored_as(key.kind).get(reader, stored))
 }
 
-/// Joins a peer's version of a row with the stored one. `None` when that changes nothing.
-///
-/// # Errors
-/// When the store cannot be read.
-pub fn news<T>(rows: &Rows<T>, reader: &Reader, key: &[u8], theirs: T) -> Result<Option<T>, ReadError>
-where
-    T: Join + PartialEq + Serialize + DeserializeOwned,
-{
-    Ok(match rows.get(reader, key)? {
-        Some(own) => Some(own.join(&theirs)).filter(|joined| *joined != own),
-        None => Some(theirs),
-    })
-}
-
 fn change_of(put: &Put) -> Option<Change> {
     if let Some(key) = RowKind::Births.key_in(put.table, &put.key) {
         let (kind, bytes) = key.split_first()?;
         let key = Key { kind: Kind::numbered(*kind)?, bytes: Bytes::copy_from_slice(bytes) };
         return Some(Change::Births(key, record::decode(put.value.as_ref()?).ok()?));
     }
-    let key =
-        Kind::ALL.iter().find_map(|kind| Some(shared_key(*kind, stored_as(*kind).key_in(put.table, &put.key)?)))?;
-    Some(Change::Row(key, put.value.clone()))
+    let (kind, key) = kind_of(put)?;
+    Some(Change::Row(shared_key(kind, key), put.value.clone()))
 }
 
 pub fn put_of(change: &Change) -> Put {

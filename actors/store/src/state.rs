@@ -17,6 +17,8 @@ const UNREADABLE_MAX: usize = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr, strum::VariantArray)]
 #[strum(serialize_all = "snake_case")]
 pub enum RowKind {
+    /// The id of an addition to a shared counter.
+    Addition,
     Alert,
     /// The heads of the streams of the audit trail.
     AuditHead,
@@ -49,6 +51,8 @@ pub enum RowKind {
     JournalInfo,
     /// What peers have reported about the events of a device.
     Learnt,
+    /// The copy of a dead letter of any node of the site.
+    LetterCopy,
     /// The format level.
     Level,
     /// An entry of the record of losses.
@@ -59,6 +63,8 @@ pub enum RowKind {
     Mark,
     MemberAddress,
     MemberName,
+    /// A shared row of another site.
+    Mirror,
     Mute,
     Note,
     Notification,
@@ -86,6 +92,8 @@ pub enum RowKind {
     SinkCursors,
     /// How far the site has read a source.
     SourcePosition,
+    /// What applications share at a path.
+    State,
     /// The epochs of the file's records.
     Timeline,
     /// What earlier versions wrote instead of a mark.
@@ -100,6 +108,7 @@ impl RowKind {
     /// The table, and how the keys begin. A kind with one row has no more key than that. None of these may change.
     const fn place(self) -> (Table, &'static [u8]) {
         match self {
+            RowKind::Addition => (Table::Meta, b"addition/"),
             RowKind::Alert => (Table::Alerts, b""),
             RowKind::AuditHead => (Table::Audit, &[1]),
             RowKind::Births => (Table::Meta, b"births/"),
@@ -120,11 +129,13 @@ impl RowKind {
             RowKind::Firmware => (Table::Firmware, b""),
             RowKind::JournalInfo => (Table::Meta, b"journal info"),
             RowKind::Learnt => (Table::Meta, b"learnt/"),
+            RowKind::LetterCopy => (Table::Meta, b"letter/"),
             RowKind::Level => (Table::Meta, b"level"),
             RowKind::Loss => (Table::Meta, b"loss/"),
             RowKind::Mark => (Table::Meta, b"told/"),
             RowKind::MemberAddress => (Table::Meta, b"peer/"),
             RowKind::MemberName => (Table::Meta, b"name/"),
+            RowKind::Mirror => (Table::Meta, b"mirror/"),
             RowKind::Misdated => (Table::Meta, b"misdated"),
             RowKind::Mute => (Table::Meta, b"mute/"),
             RowKind::Note => (Table::Meta, b"logbook/"),
@@ -143,6 +154,7 @@ impl RowKind {
             RowKind::Settled => (Table::Meta, b"settled"),
             RowKind::SinkCursors => (Table::Meta, b"forwarded"),
             RowKind::SourcePosition => (Table::Meta, b"position/"),
+            RowKind::State => (Table::Meta, b"state/"),
             RowKind::Timeline => (Table::Cursors, b"timeline"),
             RowKind::Untold => (Table::Meta, b"untold/"),
             RowKind::Wish => (Table::Meta, b"wish/"),

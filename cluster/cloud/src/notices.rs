@@ -1,11 +1,11 @@
 //! What the answers of a cloud about its sites lack.
 
-use millpond_api::instructions::InstructionApi;
+use millpond_api::{alerts::Alert, instructions::InstructionApi};
 use millpond_core::{
     notice::{Missing, Notice, Subject},
     record::Class,
 };
-use millpond_query::{scope::Scope, warnings::Warnings};
+use millpond_query::{ApiError, scope::Scope, warnings::Warnings};
 
 use crate::{Cloud, fleet};
 
@@ -38,7 +38,9 @@ impl Cloud {
             Missing::Events => Class::Raw,
             Missing::Panes => Class::Pane,
             Missing::Alerts => Class::Alert,
-            Missing::Devices | Missing::DeviceState | Missing::Audit | Missing::NodeState => return notices,
+            Missing::Devices | Missing::DeviceState | Missing::Audit | Missing::NodeState | Missing::SharedState => {
+                return notices;
+            }
         };
         let tenants = match scope {
             Scope { tenant: None, site: None } => self.tenants().unwrap_or_default(),
@@ -60,6 +62,19 @@ impl Cloud {
         };
         let text = self.intake.conflict().or_else(|| self.intake.is_behind().then(copying))?;
         Some(Notice::affecting(&[Missing::Events], &name, text))
+    }
+
+    /// The data plane of this node, which has the rows of the sites.
+    pub fn plane(&self) -> &millpond_actors::DataPlaneHandle {
+        &self.context.plane
+    }
+
+    /// Adds to the alerts of a site the instructions that wait for it.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn add_waiting(&self, site: &str, alerts: &mut [Alert]) -> Result<(), ApiError> {
+        crate::alerts::add_waiting(&self.context, site, alerts.iter_mut().collect()).await
     }
 
     /// The present values and the causes of a site's alerts.

@@ -116,8 +116,9 @@ impl Presence {
                 let heard = self.silence(site, now).map(|silence| wall.saturating_sub(silence));
                 let heard = heard.unwrap_or(Timestamp::from_millis(*reported_ms));
                 let text = format!("the newest records of {site} may be missing: it is not connected");
+                let kinds = [&OF_EVENTS[..], &[Missing::SharedState]].concat();
                 notices.push(
-                    Notice { times: [heard, Timestamp::MAX], ..Notice::affecting(&OF_EVENTS, "", text) }.of_site(site),
+                    Notice { times: [heard, Timestamp::MAX], ..Notice::affecting(&kinds, "", text) }.of_site(site),
                 );
             }
             let warnings = report.nodes.values().flat_map(|node| node.warnings.iter());

@@ -14,16 +14,14 @@
 
 use millpond_actors::{DataPlaneHandle, site::logbook::Note};
 use millpond_core::{forgotten::Forgotten, ids::device_hash, plant::clock::Date, time::Timestamp};
-use millpond_plant::ledger::{Change, REACH, Row};
+pub use millpond_plant::subjects::{ORDERS, PRODUCTS, REASONS, SCRAP, SPLITS};
+use millpond_plant::{
+    ledger::{Change, REACH, Row},
+    subjects,
+};
 use millpond_query::ApiError;
 
 use super::Floor;
-
-pub const REASONS: &str = "stops";
-pub const SPLITS: &str = "splits";
-pub const PRODUCTS: &str = "products";
-pub const ORDERS: &str = "orders";
-pub const SCRAP: &str = "scrap";
 
 pub struct Found {
     /// The name that the device had when it was written.
@@ -77,7 +75,7 @@ async fn read_with_removed(
     let mut all = Vec::new();
     for (name, until) in Vec::from_iter([(device.to_owned(), Timestamp::MAX)].into_iter().chain(former)) {
         for (key, note) in floor.plane.notes_until(&format!("{subject}/{name}"), from, is_last.clone()).await? {
-            if Timestamp::from_millis(note.start) < until && !is_forgotten(&forgotten, &name, &note) {
+            if Timestamp::from_millis(note.start) < until && !note.is_forgotten(&name, &forgotten.by_time()) {
                 all.push(Found { device: name.clone(), key, note });
             }
         }
@@ -85,21 +83,16 @@ async fn read_with_removed(
     Ok(all)
 }
 
-/// An entry is forgotten if it was made, or is about a time, up to the tombstone of its device.
-fn is_forgotten(forgotten: &Forgotten, device: &str, note: &Note) -> bool {
-    forgotten.by_time().covers(device, Timestamp::from_millis(note.start.min(note.version)))
-}
-
 /// Replaces the entries for forgotten devices with removed ones that have no content. A deleted row would return from a peer.
 pub async fn erase(plane: &DataPlaneHandle, forgotten: &Forgotten) -> Result<(), ApiError> {
     for device in forgotten.names() {
         let mut erased = Vec::new();
-        for subject in [REASONS, SPLITS, PRODUCTS, ORDERS, SCRAP] {
+        for subject in subjects::ALL {
             for (key, note) in plane.notes_until(&format!("{subject}/{device}"), "", |_| false).await? {
                 let Note { version, start, end, .. } = note;
                 let empty = Note { version, start, end, is_removed: true, ..Note::default() };
                 // The name of another device may continue this one with a slash.
-                if note != empty && !key.contains('/') && is_forgotten(forgotten, &device, &note) {
+                if note != empty && !key.contains('/') && note.is_forgotten(&device, &forgotten.by_time()) {
                     erased.push((format!("{subject}/{device}/{key}"), Note { version: version + 1, ..empty }));
                 }
             }

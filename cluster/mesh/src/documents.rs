@@ -21,9 +21,9 @@
 //! by a quarter, so several nodes may do it concurrently. That is harmless, because the new documents have the same
 //! name and merge, and a value that several nodes have copied is the same value. A node that receives a later epoch
 //! replaces its own document, and adds each value that it knows and that is later. So no edit is lost, whatever its
-//! epoch and whether it had been sent or not, and repeating any of this changes nothing. There are two limits. History
-//! and unresolved conflicts end with the epoch. And an edit that only one node has reaches the others only when that
-//! node is connected again.
+//! epoch and whether it had been sent or not, and repeating any of this changes nothing. Unresolved conflicts are copied
+//! with all their versions. There are two limits. History ends with the epoch. And an edit that only one node has reaches the
+//! others only when that node is connected again.
 //!
 //! **Durability.** An edit takes effect on this node at once. With the next tick, the edits of a document become one
 //! change, which is saved. Edits that arrive during that save wait for its end, and become one change too. A change is sent
@@ -311,6 +311,7 @@ impl Documents {
         let old = &self.docs[&slot];
         if begun_here || !planted::is(planted::Bug::ForgetUnsentEdits) {
             new.take_over(old, begun_here, |key| self.is_gone(old, key));
+            new.take_over_conflicts(old, |key| self.is_gone(old, key));
         }
         let differ = new.view.iter().filter(|(key, value)| old.view.get(*key).map(Stamped::says) != Some(value.says()));
         let differ: Vec<_> = differ.map(|(key, _)| (slot.kind, name::subject(key))).collect();

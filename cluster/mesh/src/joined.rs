@@ -52,6 +52,13 @@ pub enum Change {
     Births(Key, Births),
 }
 
+/// The rows of one kind, and the bytes of their keys and values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub rows: usize,
+    pub bytes: usize,
+}
+
 #[derive(Debug)]
 struct Entry {
     /// Of key and value.
@@ -68,6 +75,7 @@ pub struct Table {
     born: BTreeMap<Kind, u64>,
     /// By bucket.
     entries: Vec<BTreeMap<Key, Entry>>,
+    usage: BTreeMap<Kind, Usage>,
     /// The sum of the hashes in each bucket.
     sums: Vec<u64>,
     /// The numbers of the ended births, by series.
@@ -90,6 +98,7 @@ impl Table {
             run,
             born: BTreeMap::new(),
             entries: std::iter::repeat_with(BTreeMap::new).take(BUCKETS).collect(),
+            usage: BTreeMap::new(),
             sums: vec![0; BUCKETS],
             ended: BTreeMap::new(),
             by_birth: BTreeMap::new(),
@@ -198,6 +207,10 @@ impl Table {
         }
     }
 
+    pub fn usage(&self, kind: Kind) -> Usage {
+        self.usage.get(&kind).copied().unwrap_or_default()
+    }
+
     fn entry(&self, key: &Key) -> Option<&Entry> {
         self.entries[key.bucket()].get(key)
     }
@@ -241,6 +254,9 @@ impl Table {
     }
 
     fn insert(&mut self, key: &Key, entry: Entry) {
+        let usage = self.usage.entry(key.kind).or_default();
+        usage.rows += 1;
+        usage.bytes += entry.bytes;
         let sum = &mut self.sums[key.bucket()];
         *sum = sum.wrapping_add(entry.hash_with_births());
         self.by_birth.extend(entry.births.iter().map(|birth| (*birth, key.clone())));
@@ -249,6 +265,9 @@ impl Table {
 
     fn remove(&mut self, key: &Key) -> Option<Entry> {
         let entry = self.entries[key.bucket()].remove(key)?;
+        let usage = self.usage.entry(key.kind).or_default();
+        usage.rows -= 1;
+        usage.bytes -= entry.bytes;
         let sum = &mut self.sums[key.bucket()];
         *sum = sum.wrapping_sub(entry.hash_with_births());
         for birth in entry.births.iter() {

@@ -26,6 +26,7 @@ pub mod room;
 pub mod roster;
 pub mod shared;
 pub mod sharing;
+pub mod state;
 #[cfg(test)]
 mod testing;
 pub mod timelines;

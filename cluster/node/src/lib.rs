@@ -481,6 +481,11 @@ impl Parts {
         site.serve(corrections::erasing::handlers().with(erasing.clone()));
         let following = tasks.clone().run_until_cancelled_owned(erasing.clone().follow());
         env.spawn(async { _ = following.await });
+        let keeping = tasks.clone().run_until_cancelled_owned(plane.clone().keep_letters());
+        env.spawn(async { _ = keeping.await });
+        let (state_changes, sharing) = millpond_actors::site::state::Changes::new(plane.clone(), broker.clone());
+        let sharing = tasks.clone().run_until_cancelled_owned(sharing);
+        env.spawn(async { _ = sharing.await });
         let sinks = Arc::new(millpond_connectors::sinks::Board::default());
         let registered = status::Parts {
             plane: plane.clone(),
@@ -542,6 +547,7 @@ impl Parts {
             devices: combined.clone(),
             windows: combined.clone(),
             alerts: cloud.as_ref().map_or(own.clone(), |cloud| cloud.alerts(own.clone())),
+            state: Arc::new(services::state::SharedState { node: combined.clone(), changes: state_changes }),
             alert_journal: combined,
             notifications: own.clone(),
             dead_letters: own.clone(),

@@ -7,6 +7,7 @@ mod devices;
 mod plan;
 mod preview;
 mod queries;
+pub mod state;
 #[cfg(test)]
 mod tests;
 mod windows;
@@ -52,6 +53,7 @@ pub fn handlers_of_keeper() -> Handlers<Arc<Combined>> {
     plan::handlers::<queries::Readings>()
         .and(plan::handlers::<windows::Panes>())
         .and(plan::handlers::<alert_journal::Alerts>())
+        .and(plan::handlers::<state::Rows>())
         .and(plan::handlers::<catalogue::Names>())
         .and(plan::handlers::<catalogue::Metrics>())
 }

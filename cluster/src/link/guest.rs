@@ -8,7 +8,7 @@ use millpond_core::{
     alert::Details,
     ids::{Origin, Seq},
     notice::{Notice, cautions::Cautions},
-    record::{Class, Track},
+    record::Track,
     time::{Mono, Span},
     window::WindowSpec,
 };
@@ -175,7 +175,7 @@ impl Reporter {
             report.nodes = news(&mut self.nodes, nodes);
             report.notices = notices(sites).await;
             report.cautions = report.notices.as_deref().map(Cautions::by_node);
-            if trusted.terms.has(Class::Alert) && trusted.terms.has_texts() {
+            if trusted.terms.has_mutes() {
                 let details = sites.env.timeout(NOTICES_WITHIN, sites.own.node.alert_details()).await;
                 report.alerts = news(&mut self.alerts, details.ok().and_then(Result::ok));
             }

@@ -13,7 +13,7 @@ use millpond_api::calls::CallError;
 use millpond_core::{correction, record::Class, time::Span};
 use millpond_env::Env;
 use millpond_link::{
-    sites::rows::{Comparison, Corrections, Difference, FETCHED_MAX, Key, Kind, Row, Settled, ShelfId},
+    sites::rows::{Comparison, Corrections, Difference, FETCHED_MAX, Key, Kind, Permit, Row, Settled, ShelfId},
     uplink::{budget::Lane, wishes::Wishes},
 };
 use millpond_plant::ledger;
@@ -27,14 +27,18 @@ use super::{
 use crate::uplink::bandwidth;
 
 const RETRY: Span = Span::from_secs(5);
+/// The same for a receiver whose release or format level has no such rows.
+const RETRY_UNKNOWN: Span = Span::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) enum Failure {
     NoResponse,
     Refused(String),
+    /// The receiver takes no such rows until it is upgraded.
+    Unknown,
 }
 
-/// The version of the site's corrections that the receiver has.
+/// The version of one of the site's own shelves that the receiver has.
 #[derive(Clone, Default)]
 pub(crate) struct Delivered(Arc<AtomicU64>);
 
@@ -42,6 +46,8 @@ pub(crate) struct Delivered(Arc<AtomicU64>);
 struct Sender {
     line: Line,
     kind: Kind,
+    /// Its rows must not arrive before those of another shelf.
+    after: Option<(Kind, Delivered)>,
     /// By shelf: the version that the receiver has, and what it has been offered.
     shelves: BTreeMap<String, (u64, Settled)>,
 }
@@ -53,24 +59,45 @@ pub(crate) struct WishesOfCloud {
     name: String,
 }
 
-/// Starts the tasks that send corrections, shifts, stops, descriptions and tombstones.
+/// Starts a task for each kind of rows that the receiver gets. Returns what it has of the corrections.
 pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken) -> Delivered {
-    let corrections = Delivered::default();
-    for kind in [Kind::Corrections, Kind::Shifts, Kind::Stops, Kind::Descriptions, Kind::Tombstones] {
-        let delivered = if kind == Kind::Corrections { corrections.clone() } else { Delivered::default() };
-        let sender = Sender { line: line.clone(), kind, shelves: BTreeMap::new() };
-        let sending = session.clone().run_until_cancelled_owned(sender.run(delivered));
-        env.spawn(async { _ = sending.await });
+    let start = |kind: Kind, after: Option<(Kind, Delivered)>| {
+        let delivered = Delivered::default();
+        if line.recipient == Recipient::Cloud || !kind.is_only_for_clouds() {
+            let sender = Sender { line: line.clone(), kind, after, shelves: BTreeMap::new() };
+            let sending = session.clone().run_until_cancelled_owned(sender.run(delivered.clone()));
+            env.spawn(async { _ = sending.await });
+        }
+        delivered
+    };
+    let corrections = start(Kind::Corrections, None);
+    for kind in [Kind::Shifts, Kind::Stops, Kind::Descriptions, Kind::Tombstones, Kind::Mutes, Kind::State] {
+        start(kind, None);
     }
+    let entries = start(Kind::Entries, None);
+    start(Kind::EntryMarks, Some((Kind::Entries, entries)));
     corrections
 }
 
 /// Gets back from a cloud the rows that the site has lost. `None` when that must be repeated.
 pub(crate) async fn take_back(line: &Line) -> Option<()> {
-    for kind in [Kind::Corrections, Kind::Shifts].into_iter().filter(|kind| kind.is_returned(&line.trusted.terms)) {
+    take_back_mirrors(line).await?;
+    // A day that comes back looks for its stops, and for the marks of its entries.
+    take_back_all(line, &[Kind::Corrections, Kind::Stops, Kind::Shifts]).await
+}
+
+/// The same for those rows that a site can have without any record.
+pub(crate) async fn take_back_mirrors(line: &Line) -> Option<()> {
+    take_back_all(line, &Kind::MIRRORS).await
+}
+
+async fn take_back_all(line: &Line, kinds: &[Kind]) -> Option<()> {
+    for kind in kinds.iter().filter(|kind| kind.is_returned(&line.trusted.terms)) {
         // A cloud that refuses them says so in health, and must not hold up the events.
-        if matches!(take_back_of(line, kind).await, Err(Failure::NoResponse)) {
-            return None;
+        match take_back_of(line, *kind).await {
+            Err(Failure::NoResponse) => return None,
+            Err(Failure::Unknown) if !kind.is_mirror() => return None,
+            _ => {}
         }
     }
     Some(())
@@ -78,7 +105,11 @@ pub(crate) async fn take_back(line: &Line) -> Option<()> {
 
 impl Delivered {
     pub fn is_current(&self, line: &Line) -> bool {
-        self.0.load(Ordering::Relaxed) == rows_of(line, Kind::Corrections, "").version()
+        self.has_all(line, Kind::Corrections)
+    }
+
+    fn has_all(&self, line: &Line, kind: Kind) -> bool {
+        self.0.load(Ordering::Relaxed) == rows_of(line, kind, "").version()
     }
 }
 
@@ -93,6 +124,9 @@ impl Sender {
             Kind::Shifts | Kind::Stops => "lacks stored shifts",
             Kind::Descriptions => "lacks the descriptions of devices",
             Kind::Tombstones => "still has forgotten devices",
+            Kind::Entries | Kind::EntryMarks => "lacks the entries of operators",
+            Kind::Mutes => "lists shelved alarms as active",
+            Kind::State => "lacks changes of shared state",
             Kind::Corrections | Kind::Wishes => "shows values without their corrections",
         };
         loop {
@@ -102,12 +136,20 @@ impl Sender {
                 changed.await;
                 continue;
             }
+            if self.after.as_ref().is_some_and(|(kind, earlier)| !earlier.has_all(&self.line, *kind)) {
+                sites.env.sleep(pause).await;
+                continue;
+            }
             let outcome = self.send_all(due).await;
             delivered.0.store(self.shelves.get("").map_or(0, |(version, _)| *version), Ordering::Relaxed);
             let pause = if outcome.is_ok() { pause } else { RETRY };
             let why = match outcome {
                 Ok(()) => None,
-                Err(Failure::NoResponse) => {
+                Err(Failure::Unknown) if self.kind.is_mirror() => {
+                    sites.env.sleep(RETRY_UNKNOWN).await;
+                    continue;
+                }
+                Err(Failure::NoResponse | Failure::Unknown) => {
                     sites.env.sleep(bandwidth::unhurried(&trusted, pause)).await;
                     continue;
                 }
@@ -148,7 +190,8 @@ impl Sender {
     }
 
     async fn send(&self, of: &str) -> Result<Settled, Failure> {
-        if !of.is_empty() && !self.may_pass_on(of) {
+        let is_withheld = self.kind.is_mirror() && !Permit::new(self.kind, &self.line.trusted.terms).has_any();
+        if is_withheld || !of.is_empty() && !self.may_pass_on(of) {
             return Ok(Settled::default());
         }
         let settled = self.shelves.get(of).map(|(_, settled)| settled.clone()).unwrap_or_default();
@@ -189,9 +232,8 @@ impl From<CallError> for Failure {
     fn from(error: CallError) -> Failure {
         match error {
             CallError::Refused(ApiError::Invalid(why) | ApiError::TooLarge(why)) => Failure::Refused(why),
-            CallError::NoResponse | CallError::Unknown | CallError::Malformed(_) | CallError::Refused(_) => {
-                Failure::NoResponse
-            }
+            CallError::Unknown | CallError::Refused(ApiError::NotFound(_)) => Failure::Unknown,
+            CallError::NoResponse | CallError::Malformed(_) | CallError::Refused(_) => Failure::NoResponse,
         }
     }
 }
@@ -242,37 +284,51 @@ async fn send(line: &Line, id: &ShelfId, settled: &Settled) -> Result<Settled, F
 async fn take_back_of(line: &Line, kind: Kind) -> Result<(), Failure> {
     // The cloud completes the days that were stored from less.
     send(line, &ShelfId::own(kind), &Settled::default()).await?;
-    let lacking = keys(all_differences(line, rows_of(line, kind, "")).await?, Difference::is_newer_there);
+    let lacking = keys(all_differences(line, rows_of(line, kind, "")).await?, |difference| kind.is_lacking(difference));
     let mut left = &lacking[..];
     while !left.is_empty() {
         let (rows, count) = line.call(FETCH, &(kind, left.iter().take(FETCHED_MAX).cloned().collect())).await?;
         line.sites.afford(&line.trusted, Lane::Backlog, rows.iter().map(Row::bytes).sum()).await;
-        store_returned(line, rows).await?;
+        store_returned(line, kind, rows).await?;
         left = &left[count.clamp(1, left.len())..];
     }
     Ok(())
 }
 
 /// Stores those of a cloud's rows that the site lacks.
-async fn store_returned(line: &Line, rows: Vec<Row>) -> Result<(), Failure> {
+async fn store_returned(line: &Line, kind: Kind, rows: Vec<Row>) -> Result<(), Failure> {
     let node = &line.sites.own.node;
+    let permit = Permit::new(kind, &line.trusted.terms);
     let mut corrections = Vec::new();
     let mut days = Vec::new();
-    for row in rows {
+    let mut mirrored = Vec::new();
+    for row in rows.into_iter().filter(|row| ShelfId::own(kind).admits(row)) {
         match row {
             Row::Correction(entry) if Corrections::is_returned(node.site.rows.corrections().own(), &entry) => {
                 corrections.push(correction::Row { site: String::new(), entry });
             }
-            Row::Day(day) => {
-                let ledger = node.site.rows.ledger();
-                let own = ledger.stamps("").get(&day.machine).and_then(|days| days.get(&day.date));
-                if own.is_none_or(|own| *own < day.stamp) {
-                    let marks = ledger.marks(&day.machine);
-                    days.extend(day.returned(&marks).map(ledger::Row::Day));
+            Row::Day(stops) if kind == Kind::Stops => {
+                if stops.has_valid_name() && stops.stops().is_some() {
+                    days.push(ledger::Row::Stops(ledger::Packed { site: String::new(), ..stops }));
                 }
             }
-            Row::Correction(_) | Row::Wishes(..) | Row::Described(_) => {}
+            Row::Day(day) => {
+                let ledger = node.site.rows.ledger();
+                let stamp_in = |stamps: &ledger::Stamps| stamps.get(&day.machine)?.get(&day.date).copied();
+                if stamp_in(ledger.stamps("")).is_none_or(|own| own < day.stamp) {
+                    let has_stops = stamp_in(ledger.stamps_of_stops("")).is_some();
+                    let marks = ledger.marks(&day.machine);
+                    days.extend(day.returned(&marks, has_stops).map(ledger::Row::Day));
+                }
+            }
+            // A cloud may give back only what it may have.
+            Row::Mirrored(name, value) if permit.has(&name) => mirrored.push((name, value)),
+            Row::Correction(_) | Row::Wishes(..) | Row::Described(_) | Row::Mirrored(..) => {}
         }
+    }
+    if !mirrored.is_empty() {
+        let forgotten = node.site.rows.corrections().own().forgotten().clone();
+        node.store_mirrored(kind, "", mirrored, &forgotten).await.map_err(CallError::Refused)?;
     }
     node.store_corrections(corrections).await.map_err(|_| Failure::NoResponse)?;
     node.store_plant(days).await.map_err(|_| Failure::NoResponse)

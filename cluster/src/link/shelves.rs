@@ -19,8 +19,8 @@ use millpond_core::{
 };
 use millpond_link::{
     sites::rows::{
-        BYTES_MAX, Compare, Corrections, Days, Descriptions, Differing, FETCHED_MAX, Key, Kind, Row, Shelf, ShelfId,
-        WishesOf,
+        BYTES_MAX, Compare, Corrections, Days, Descriptions, Differing, FETCHED_MAX, Key, Kind, Mirror, Permit, Row,
+        Shelf, ShelfId, WishesOf,
     },
     uplink::{wishes, wishes::Wishes},
 };
@@ -88,6 +88,10 @@ impl<'a> Rows<'a> {
             }
             Kind::Descriptions => see(&self.descriptions()),
             Kind::Wishes => see(&WishesOf { book: &shared.wishes(), site: self.site }),
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                let permit = self.policy.map(|policy| Permit::new(self.kind, policy));
+                see(&Mirror { marks: shared.mirrors().of(self.kind, self.site), permit: permit.as_ref() })
+            }
         }
     }
 
@@ -103,6 +107,9 @@ impl<'a> Rows<'a> {
             Kind::Shifts | Kind::Stops => shared.ledger().stored(self.site),
             Kind::Descriptions => shared.catalog().of(self.site).map_or(0, |site| site.version()),
             Kind::Wishes => shared.wishes().digest(self.site),
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                shared.mirrors().of(self.kind, self.site).map_or(0, |marks| marks.version())
+            }
         }
     }
 
@@ -157,6 +164,9 @@ impl Batches<'_> {
                     found.into_iter().next().map(Row::Day)
                 }
                 Kind::Stops => plane.stops(site, &key.0, Date(key.1)).await?.map(Packed::without_logins).map(Row::Day),
+                Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                    plane.mirrored_row(kind, site, &key.0)?.map(|value| Row::Mirrored(key.0, value))
+                }
                 Kind::Wishes => Some(Row::Wishes(key.0.clone(), plane.site.rows.wishes().wishes(site, &key.0))),
             };
             bytes += row.as_ref().map_or(0, Row::bytes);
@@ -175,13 +185,15 @@ impl Receiving {
         Rows { plane: self.plane(), kind, site, policy: None }
     }
 
-    /// The name under which this node keeps a shelf. `None` when it does not want the events that its rows are about.
+    /// The name under which this node keeps a shelf. `None` when it does not want the records that its rows are about.
     fn site_of(&self, caller: &Caller, id: &ShelfId) -> Result<Option<String>, ApiError> {
         let site = id.site_at_receiver(&caller.site, self.cloud.is_some());
         let site = site.ok_or_else(|| ApiError::Invalid("it takes no such rows".to_owned()))?;
-        let takes_events = caller.invited.as_ref().is_none_or(|invited| invited.classes.contains(&Class::Raw))
-            && !self.intake.receiver().kept_out(&caller.site).contains(&Class::Raw);
-        Ok((takes_events || matches!(id.kind, Kind::Wishes | Kind::Tombstones)).then_some(site))
+        let takes = |class: Class| {
+            caller.invited.as_ref().is_none_or(|invited| invited.classes.contains(&class))
+                && !self.intake.receiver().kept_out(&caller.site).contains(&class)
+        };
+        Ok(id.kind.class().is_none_or(takes).then_some(site))
     }
 
     async fn store(&self, caller: &Caller, id: &ShelfId, rows: Vec<Row>) -> Result<(), ApiError> {
@@ -203,11 +215,13 @@ impl Receiving {
         let mut entries = Vec::new();
         let mut days: Vec<Packed> = Vec::new();
         let mut described = Vec::new();
+        let mut mirrored = Vec::new();
         for row in rows {
             match row {
                 Row::Correction(entry) => entries.push(entry),
                 Row::Day(day) => days.push(day),
                 Row::Described(row) => described.push(row),
+                Row::Mirrored(name, value) => mirrored.push((name, value)),
                 Row::Wishes(device, wishes) => self.store_wishes(&site, device, wishes).await?,
             }
         }
@@ -220,6 +234,9 @@ impl Receiving {
             Kind::Stops => store_stops(self.plane(), &site, days, &forgotten).await,
             Kind::Descriptions => self.store_descriptions(&site, described).await,
             Kind::Wishes => Ok(()),
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                self.plane().store_mirrored(id.kind, &site, mirrored, &forgotten).await
+            }
         }
     }
 

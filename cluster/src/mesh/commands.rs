@@ -1,6 +1,7 @@
 //! Commands to devices: accepts and delivers them. Every node has all of them as [rows](super::rows), but only the node
 //! where a device is knows which ones it has sent.
 
+use millpond_actors::site::COPIES_TIMEOUT;
 use std::collections::BTreeMap;
 
 use millpond_api::{
@@ -30,8 +31,6 @@ use super::{
 
 /// By [`CommandId`].
 pub(super) const COMMANDS: Rows<Entry> = Rows::new(RowKind::Command);
-/// How long a command, a response to one, or an edit waits for the peers that `site.ack` requires.
-pub(super) const COPIES_TIMEOUT: Span = Span::from_secs(4);
 
 /// How long a device waits for what peers know about its commands.
 const CHECK_TIMEOUT: Span = Span::from_secs(1);

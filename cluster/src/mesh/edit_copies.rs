@@ -3,6 +3,7 @@
 //! It never waits for a peer that is down, because a node takes edits while it is alone.
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use millpond_actors::site::COPIES_TIMEOUT;
 use millpond_api::calls::{Call, Handlers};
 use millpond_core::{
     ids::Origin,
@@ -11,7 +12,7 @@ use millpond_core::{
 use millpond_mesh::documents::Mark;
 use millpond_query::ApiError;
 
-use super::{Mesh, MeshApi, calls, commands::COPIES_TIMEOUT};
+use super::{Mesh, MeshApi, calls};
 
 const PAUSE_MIN: Span = Span::from_millis(2);
 const PAUSE_MAX: Span = Span::from_millis(200);
@@ -38,22 +39,8 @@ impl MeshApi {
         if self.node.progress.is_alone() {
             return true;
         }
-        let copied = async {
-            self.until_rows_have_copies().await?;
-            self.until_documents_have_copies(since).await
-        };
-        matches!(self.env.timeout(COPIES_TIMEOUT, copied).await, Ok(Ok(())))
-    }
-
-    async fn until_rows_have_copies(&self) -> Result<(), ApiError> {
-        let rows = &self.node.site.rows;
-        let version = rows.table().version();
-        loop {
-            let needed = self.read(Mesh::copies_of_edits).await?;
-            if self.env.timeout(PAUSE_MAX, rows.until_peers_have(version, needed)).await.is_ok() {
-                return Ok(());
-            }
-        }
+        let documents = self.env.timeout(COPIES_TIMEOUT, self.until_documents_have_copies(since));
+        matches!(tokio::join!(biased; self.node.site.until_rows_have_copies(), documents), (true, Ok(Ok(()))))
     }
 
     async fn until_documents_have_copies(&self, since: Mono) -> Result<(), ApiError> {

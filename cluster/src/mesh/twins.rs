@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use millpond_api::twins as api;
+use millpond_api::{precondition, twins as api};
 use millpond_core::record::RecordKind;
 use millpond_macros::boxed_async;
 use millpond_mesh::{
@@ -78,9 +78,22 @@ impl api::TwinApi for MeshApi {
         self.call(move |mesh, reply| drop(reply.send(mesh.twin(&device)))).await
     }
 
-    async fn set_desired(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Twin, ApiError> {
+    async fn set_desired(
+        &self,
+        login: &Arc<str>,
+        device: &str,
+        patch: Json,
+        if_match: Option<String>,
+    ) -> Result<api::Twin, ApiError> {
         let (login, device) = (login.clone(), device.to_owned());
-        self.call(move |mesh, reply| mesh.set_desired(&login, &device, &patch, reply)).await
+        self.call(move |mesh, reply| {
+            let present = api::version_of(&mesh.core.documents().desired(&device));
+            match precondition::check(if_match.as_deref(), &present) {
+                Ok(()) => mesh.set_desired(&login, &device, &patch, reply),
+                Err(outdated) => drop(reply.send(Err(outdated))),
+            }
+        })
+        .await
     }
 
     async fn report_state(&self, login: &Arc<str>, device: &str, patch: Json) -> Result<api::Reported, ApiError> {

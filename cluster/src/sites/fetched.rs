@@ -31,13 +31,16 @@ use millpond_store::Reader;
 use super::SiteReplicas;
 use crate::link::Receiving;
 
-const ALL_KINDS: [Missing; 4] = [Missing::Events, Missing::Panes, Missing::Alerts, Missing::Devices];
+const ALL_KINDS: [Missing; 5] =
+    [Missing::Events, Missing::Panes, Missing::Alerts, Missing::Devices, Missing::SharedState];
 
 /// What a node has of another site. Its functions block.
 pub struct Fetched {
     pub site: String,
     pub copies: Vec<Replica>,
     pub alert_details: Arc<Details>,
+    /// It has the rows of the site.
+    pub plane: millpond_actors::DataPlaneHandle,
     windows: Vec<WindowSpec>,
     replicas: Arc<SiteReplicas>,
     /// `None` at a node that has not invited the site.
@@ -60,6 +63,7 @@ impl Receiving {
             site: site.to_owned(),
             copies,
             alert_details: state.alerts.get(site).cloned().unwrap_or_default(),
+            plane: sites.own.node.clone(),
             windows,
             replicas: sites.replicas.clone(),
             lag: contact.as_ref().map_or(Some(UNHEARD), |contact| contact.lack(sites.env.now())),

@@ -296,7 +296,9 @@ async fn audited(
 async fn carry_out(node: &Services, action: Action, by: &str, seconds: f64) -> Result<(), ApiError> {
     match action {
         Action::Command { .. } | Action::Diagnose(_) => Ok(()),
-        Action::Desire { device, patch } => node.site.set_desired(&by.into(), &device, patch.into()).await.map(drop),
+        Action::Desire { device, patch } => {
+            node.site.set_desired(&by.into(), &device, patch.into(), None).await.map(drop)
+        }
         Action::Register { device, fields } => node.site.register_device(&device, fields).await.map(drop),
         Action::Quarantine { device, is_on } => node.devices.quarantine(&device, is_on).await.map(drop),
         Action::Acknowledge { alert, note, resolves } => {

@@ -1,4 +1,4 @@
-//! Gets back from a cloud what the site has lost: corrections, stored shifts, and then records.
+//! Gets back from a cloud what the site has lost: its rows, and then its records.
 //!
 //! One small piece is on its way at a time. It has the priority and the budget of the backlog, so live work goes first.
 
@@ -44,6 +44,7 @@ pub(super) struct Refiller {
 struct State {
     is_busy: bool,
     has_rows: bool,
+    has_mirrors: bool,
     lacking: Lacking,
 }
 
@@ -95,13 +96,15 @@ impl Refiller {
         self.show(&wanted);
         let mut state = self.state.lock();
         let needs_rows = !state.has_rows && (has_lost || !wanted.is_empty());
-        if state.is_busy || !needs_rows && wanted.is_empty() {
+        // The box before a new one may have had rows, and no record.
+        let needs_mirrors = !state.has_mirrors && self.line.sites.own.node.opened.boots == 1;
+        if state.is_busy || !needs_rows && !needs_mirrors && wanted.is_empty() {
             return;
         }
         state.is_busy = true;
         let me = self.clone();
         let work = session.clone().run_until_cancelled_owned(async move {
-            if me.fetch_all(needs_rows, wanted).await.is_none() {
+            if me.fetch_all(needs_rows, needs_mirrors, wanted).await.is_none() {
                 tracing::debug!(cloud = me.line.trusted.site, "a refill was interrupted; retrying");
             }
             me.state.lock().is_busy = false;
@@ -144,11 +147,14 @@ impl Refiller {
         });
     }
 
-    async fn fetch_all(&self, needs_rows: bool, wanted: Vec<Refill>) -> Option<()> {
+    async fn fetch_all(&self, needs_rows: bool, needs_mirrors: bool, wanted: Vec<Refill>) -> Option<()> {
         if needs_rows {
             rows::take_back(&self.line).await?;
             self.state.lock().has_rows = true;
+        } else if needs_mirrors {
+            rows::take_back_mirrors(&self.line).await?;
         }
+        self.state.lock().has_mirrors = true;
         for refill in wanted {
             self.fetch(refill).await?;
         }

@@ -169,6 +169,7 @@ impl TwoSites {
         let outside = world.add(host("outside", 1, None));
         let (mill, bakery) = (Authority::named(1, "mill"), Authority::named(2, "bakery"));
         let terms = || SharingPolicy {
+            paths: None,
             classes: Class::ALL.to_vec(),
             devices: vec!["press-*".to_owned()],
             ..SharingPolicy::default()

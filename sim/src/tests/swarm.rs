@@ -115,6 +115,12 @@ fn each_place_gives_the_same_answer_or_says_what_it_lacks() {
     do_no_harm("answers");
 }
 
+#[test]
+#[ignore = "slow: a long simulation"]
+fn state_survives_its_box_and_reaches_the_cloud() {
+    do_no_harm("state");
+}
+
 /// The swarm finds a bug within its first 100 seeds, in a run that is sound without it. To save time, the seeds whose
 /// scenarios have the `words` come first.
 fn finds(bug: Bug, words: &[&str]) {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use millpond_cluster::identity::{self, Mask, Masks, NodeIdentity, SharingPolicy, Trusted, fingerprint, is_address};
+use millpond_cluster::identity::{self, Mask, NodeIdentity, SharingPolicy, Trusted, fingerprint, is_address};
 use millpond_core::record::Class;
 use millpond_mesh::{identity::all_permits, sharing::mask::MASK_EXAMPLES};
 use serde_json::{Value, json};
@@ -32,6 +32,11 @@ pub struct Trust {
     /// Default for a new site: all devices. For a site that is already trusted, --devices '*' extends sharing to all devices.
     #[arg(long, value_name = "PATTERN,…", value_delimiter = ',')]
     devices: Vec<String>,
+    /// Paths of shared state that this site shares; `*` stands for any run of characters; `none` shares no path
+    ///
+    /// Default: all paths if the class `state` is shared for all devices and without masks, and otherwise none.
+    #[arg(long, value_name = "PATTERN,…", value_delimiter = ',')]
+    paths: Vec<String>,
     /// Mask metrics before they leave the site, as HOW:METRIC,…@DEVICE,…; may be repeated
     ///
     /// HOW is `drop`, `token` (replaces the value by a token), `round/DIGITS`, or `names` (replaces the names of devices by tokens). Without
@@ -95,7 +100,7 @@ pub fn trust(args: Trust) -> anyhow::Result<()> {
     let bytes = os::read(&args.certificate).map_err(|error| {
         UserError::new(format!("cannot read {}", args.certificate.display())).failure(Failure::NoInput).because(error)
     })?;
-    let nothing = SharingPolicy { classes: Vec::new(), devices: Vec::new(), masks: Masks::default() };
+    let nothing = SharingPolicy { devices: Vec::new(), ..SharingPolicy::default() };
     let new = Trusted::new(&String::from_utf8_lossy(&bytes), nothing).map_err(|error| {
         let told = UserError::new(format!("{} is not a valid certificate of a site", args.certificate.display()))
             .failure(Failure::BadInput);
@@ -149,6 +154,7 @@ pub fn trust(args: Trust) -> anyhow::Result<()> {
 struct Wanted {
     classes: Option<Vec<Class>>,
     devices: Option<Vec<String>>,
+    paths: Option<Vec<String>>,
     masks: Option<Vec<Mask>>,
     addresses: Option<Vec<String>>,
     take: Option<Vec<Class>>,
@@ -174,6 +180,7 @@ impl Wanted {
         Ok(Wanted {
             classes: classes("--classes", &args.classes)?,
             devices: named(&args.devices),
+            paths: list(&args.paths),
             masks: masks.transpose()?,
             addresses: list(&args.address),
             take: classes("--take", &args.take)?,
@@ -186,13 +193,14 @@ impl Wanted {
         let mut trusted = before.cloned().unwrap_or_else(|| {
             let all = self.uplink.as_ref().is_some_and(|uplink| !uplink.is_empty());
             let classes = if all { Class::ALL.to_vec() } else { vec![Class::Alert, Class::Pane] };
-            Trusted { terms: SharingPolicy { classes, devices: vec!["*".to_owned()], masks: Masks::default() }, ..new }
+            Trusted { terms: SharingPolicy { classes, ..SharingPolicy::default() }, ..new }
         });
         fn set<T>(field: &mut T, wanted: Option<T>) {
             wanted.into_iter().for_each(|wanted| *field = wanted);
         }
         set(&mut trusted.terms.classes, self.classes);
         set(&mut trusted.terms.devices, self.devices);
+        set(&mut trusted.terms.paths, self.paths.map(Some));
         set(&mut trusted.terms.masks.masks, self.masks);
         set(&mut trusted.addresses, self.addresses);
         set(&mut trusted.take, self.take);
@@ -212,6 +220,7 @@ fn changes(before: &Trusted, after: &Trusted) -> Vec<String> {
         [
             ("classes", names(&trusted.terms.classes)),
             ("devices", trusted.terms.devices.join(", ")),
+            ("paths", trusted.terms.shared_paths().join(", ")),
             ("masks", masks.join(", ")),
             ("fetched from", trusted.addresses.join(", ")),
             ("fetched classes", names(&trusted.take)),
@@ -260,6 +269,7 @@ pub fn trusts(args: &Trusts) -> anyhow::Result<()> {
             "site": trusted.site,
             "classes": classes(&trusted.terms.classes),
             "devices": trusted.terms.devices,
+            "paths": trusted.terms.shared_paths(),
             "masks": trusted.terms.masks.masks.iter().map(Mask::to_string).collect::<Vec<String>>(),
             "addresses": trusted.addresses,
             "take": if trusted.is_fetched() { classes(&trusted.take) } else { Vec::new() },
@@ -340,7 +350,7 @@ mod tests {
         let new = Trusted {
             site: "bakery".to_owned(),
             authority: authority.certificate().clone(),
-            terms: SharingPolicy { classes: Vec::new(), devices: Vec::new(), masks: Masks::default() },
+            terms: SharingPolicy { devices: Vec::new(), ..SharingPolicy::default() },
             addresses: Vec::new(),
             take: Class::ALL.to_vec(),
             uplink: Vec::new(),
@@ -387,7 +397,7 @@ mod tests {
         let second = told(Some(&first), args);
         assert_eq!(
             changes(&first, &second),
-            ["devices: press-* -> *", "masks: drop:x@* -> none", "uplink: a:1 -> none"]
+            ["devices: press-* -> *", "paths: none -> *", "masks: drop:x@* -> none", "uplink: a:1 -> none"]
         );
     }
 

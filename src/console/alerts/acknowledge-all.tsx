@@ -5,7 +5,8 @@ import { count } from '../format';
 import { Dialog, Field } from '../parts/action';
 import { can } from '../session';
 import { t } from '../texts';
-import type { FoundAlerts } from '../types';
+import type { Alert, FoundAlerts } from '../types';
+import { isWaiting } from './words';
 
 const PAGE_ALERTS = 10_000;
 /** Requests that are sent together share their commits, and do not each wait for the page to be drawn. */
@@ -32,12 +33,15 @@ export function AcknowledgeAll({ of, waiting, onChange }: Props) {
     const url = path(['alerts'], { ...of, limit: PAGE_ALERTS });
     try {
       let found: FoundAlerts;
+      let unseen: Alert[];
       do {
         found = await get<FoundAlerts>(url);
-        for (let at = 0; at < found.alerts.length; at += TOGETHER) {
-          await Promise.all(found.alerts.slice(at, at + TOGETHER).map(({ id }) => acknowledgeOne(id)));
+        // The alerts of an offline site stay in the list of a cloud.
+        unseen = found.alerts.filter((alert) => !isWaiting(alert, 'acknowledge'));
+        for (let at = 0; at < unseen.length; at += TOGETHER) {
+          await Promise.all(unseen.slice(at, at + TOGETHER).map(({ id }) => acknowledgeOne(id)));
         }
-      } while (found.total > found.alerts.length);
+      } while (unseen.length > 0 && found.total > found.alerts.length);
     } finally {
       onChange();
     }

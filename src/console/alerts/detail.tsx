@@ -7,7 +7,7 @@ import { HelpLink } from '../help/link';
 import { ofAlert } from '../help/topics';
 import { useLimits } from '../limits';
 import { Dialog, Field, useAction } from '../parts/action';
-import { Severe } from '../parts/alert-list';
+import { Severe, Waiting } from '../parts/alert-list';
 import { Badge, Card, Empty, Lasting, Loading, Problem, Time } from '../parts/basics';
 import { Chart } from '../parts/chart';
 import { Icon } from '../parts/icon';
@@ -20,7 +20,7 @@ import { trendOfAlarm } from '../trend/link';
 import type { Alert } from '../types';
 import { useUnitOf } from '../units';
 import { canShelve, ShelveDialog } from './mutes';
-import { messageOf, statusOf } from './words';
+import { isWaiting, messageOf, statusOf } from './words';
 
 /** The node resolves an alert in the last two cases. That of a rule is then out of service. */
 type Action = 'acknowledge' | 'resolve' | 'retire';
@@ -52,6 +52,7 @@ export function AlertDetail({ alert, back, onChange }: Props) {
         <Severe severity={alert.severity} />
         <Badge tone={status === 'ended' ? 'ok' : 'warning'}>{t.alerts.statuses[status]}</Badge>
         {alert.acknowledged_by && <Badge tone="info">{t.alerts.acknowledgedBy(alert.acknowledged_by)}</Badge>}
+        <Waiting alert={alert} />
       </div>
       {alert.note && <blockquote>{alert.note}</blockquote>}
       {alert.shelf && (
@@ -121,19 +122,19 @@ function Actions({ alert, onChange }: Omit<Props, 'back'>) {
   return (
     <>
       <div class="buttons">
-        {can('acknowledge') && isUnseen && (
+        {can('acknowledge') && isUnseen && !isWaiting(alert, 'acknowledge') && (
           <button type="button" class="primary" onClick={() => setOpen('acknowledge')}>
             <Icon name="ok" />
             {t.alerts.acknowledge}
           </button>
         )}
-        {canShelve(alert) && !alert.shelf && (
+        {canShelve(alert) && !alert.shelf && !isWaiting(alert, 'shelve') && (
           <button type="button" onClick={() => setOpen('shelve')}>
             <Icon name="mute" />
             {t.mutes.mute}
           </button>
         )}
-        {can('shelve') && isOwnShelf && (
+        {can('shelve') && isOwnShelf && !isWaiting(alert, 'unshelve') && (
           <button type="button" onClick={() => void unshelve()}>
             {t.mutes.end}
           </button>
@@ -144,7 +145,7 @@ function Actions({ alert, onChange }: Omit<Props, 'back'>) {
             {t.trend.open}
           </a>
         )}
-        {can('acknowledge') && isActive && (
+        {can('acknowledge') && isActive && !isWaiting(alert, 'resolve') && (
           <button type="button" class="plain end" onClick={() => setOpen(closing)}>
             {t.alerts[closing]}
           </button>

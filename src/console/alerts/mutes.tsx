@@ -43,8 +43,11 @@ export function Mutes({ mutes, onChange }: { mutes: Api.Mute[]; onChange: () => 
   );
 }
 
+/** The route that shelves one alert does not reach a cell below a site, and refuses a device with `*` in its name. */
+const canShelveAlone = ({ site, key }: Alert): boolean => can('shelve') && !site?.includes('/') && !key.includes('*');
+
 /** A cloud passes a mute on to the site. */
-export const canShelve = (alert: Alert): boolean => can('mute') || (can('shelve') && !alert.site);
+export const canShelve = (alert: Alert): boolean => can('mute') || canShelveAlone(alert);
 
 export function ShelveDialog({
   alert,
@@ -63,8 +66,10 @@ export function ShelveDialog({
     const scope = what.startsWith('/')
       ? { place: what.slice(1) }
       : { ...(what !== 'device' && { rule }), ...(what !== 'rule' && { device }) };
-    if (can('mute')) await send('POST', path(['mutes'], { site: alert.site }), { ...scope, for: time, note: reason });
-    else await send('POST', path(['alerts', alert.id, 'shelve']), { for: time, reason });
+    // At a cloud, a mute would also stay in the cloud's own list, which unshelving the alert does not change.
+    const isOneOfSite = what === 'both' && Boolean(alert.site) && canShelveAlone(alert);
+    if (isOneOfSite || !can('mute')) await send('POST', path(['alerts', alert.id, 'shelve']), { for: time, reason });
+    else await send('POST', path(['mutes'], { site: alert.site }), { ...scope, for: time, note: reason });
     onChange();
   };
   return (

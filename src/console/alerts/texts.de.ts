@@ -25,6 +25,12 @@ export const alerts: typeof english.alerts = {
     shelved: 'Zurückgestellt',
     out_of_service: 'Außer Betrieb',
   },
+  waiting: {
+    acknowledge: 'Quittierung wartet auf den Standort',
+    resolve: 'Beenden wartet auf den Standort',
+    shelve: 'Zurückstellen wartet auf den Standort',
+    unshelve: 'Zurückholen wartet auf den Standort',
+  },
   above: (metric, limit) => `${metric} über ${limit}`,
   below: (metric, limit) => `${metric} unter ${limit}`,
   silent: 'Sendet keine Daten',

@@ -25,6 +25,12 @@ export const alerts: typeof english.alerts = {
     shelved: 'Aplazada',
     out_of_service: 'Fuera de servicio',
   },
+  waiting: {
+    acknowledge: 'El reconocimiento espera al sitio',
+    resolve: 'El cierre espera al sitio',
+    shelve: 'El aplazamiento espera al sitio',
+    unshelve: 'La reactivación espera al sitio',
+  },
   above: (metric, limit) => `${metric} por encima de ${limit}`,
   below: (metric, limit) => `${metric} por debajo de ${limit}`,
   silent: 'No envía datos',

@@ -25,6 +25,12 @@ export const alerts = {
     shelved: 'Shelved',
     out_of_service: 'Out of service',
   },
+  waiting: {
+    acknowledge: 'Acknowledgement waits for the site',
+    resolve: 'Closing waits for the site',
+    shelve: 'Shelving waits for the site',
+    unshelve: 'Unshelving waits for the site',
+  },
   above: (metric: string, limit: string) => `${metric} above ${limit}`,
   below: (metric: string, limit: string) => `${metric} below ${limit}`,
   silent: 'Sends no data',

@@ -13,7 +13,10 @@ export function messageOf({ cause, key, metric, message }: Alert): string {
   return t.alerts[cause.type](metricLabel(key, metric), decimal(cause.limit));
 }
 
-/** The alerts of another site have only a state. */
+export const isWaiting = ({ waiting }: Alert, action: Api.WaitingInstruction['action']): boolean =>
+  waiting?.some((instruction) => instruction.action === action) ?? false;
+
+/** Not every response has the status of an alert. */
 export function statusOf({ status, state, acknowledged_by }: Alert): Api.AlertStatus {
   if (status) return status;
   if (state === 'firing') return acknowledged_by ? 'acknowledged' : 'unacknowledged';

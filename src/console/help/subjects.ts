@@ -110,6 +110,8 @@ export const SUBJECTS: Record<string, string> = {
   'guides/models': 'onnx, machine learning, ml, ai, inference, neural, tensorflow, pytorch, scikit',
 
   'guides/export': 'csv, download, spreadsheet, dump, extract, raw data, auditor, temperature log',
+  'guides/state': `crdt, shared state, key value, kv, shared counter, distributed counter, shared variable,
+    global variable, application state, concurrent value, conflict, etag, redis, etcd`,
   'guides/tables': 'tableau, qlik, bi, business intelligence, warehouse, analyst',
   'guides/history': `query, time weighted, mean, min, max, interpolate, resample, aggregate, run hour, runtime,
     running hour, operating hour, hour meter, integral, percentile, past value, value time, peak, standard deviation`,

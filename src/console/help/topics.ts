@@ -22,6 +22,7 @@ export const TOPICS = {
   makeType: 'guides/machine-types#make-a-type',
   addMachines: 'guides/machine-types#add-machines',
   otherSites: 'guides/other-sites#in-the-console',
+  state: 'guides/state',
 };
 
 export const OF_PAGES: Record<string, string> = {
@@ -37,6 +38,7 @@ export const OF_PAGES: Record<string, string> = {
   updates: 'operations/updates',
   sources: 'guides/connect/sources',
   sinks: 'guides/connect/sinks#when-the-destination-fails',
+  state: TOPICS.state,
   corrections: TOPICS.corrections,
   cloud: 'guides/fleet',
   setup: 'guides/plant',

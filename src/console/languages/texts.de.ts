@@ -42,6 +42,7 @@ export const texts: typeof english.texts = {
     updates: 'Updates',
     sources: 'Quellen',
     sinks: 'Ziele',
+    state: 'Geteilter Zustand',
     cloud: 'Cloud',
     audit: 'Protokoll',
     actors: 'Aktoren',
@@ -118,6 +119,7 @@ export const texts: typeof english.texts = {
     MP0223: 'Für diese Anmeldung laufen zu viele Anfragen',
     MP0224: 'Die Anfrage braucht zu viel Arbeitsspeicher',
     MP0225: 'Der Knoten gehört zu keinem Standort',
+    MP0226: 'Der Wert wurde inzwischen geändert',
   },
 
   keywords: {

@@ -41,6 +41,7 @@ export const texts: typeof english.texts = {
     updates: 'Actualizaciones',
     sources: 'Fuentes',
     sinks: 'Destinos',
+    state: 'Estado compartido',
     cloud: 'Nube',
     audit: 'Auditoría',
     actors: 'Actores',
@@ -117,6 +118,7 @@ export const texts: typeof english.texts = {
     MP0223: 'Este usuario tiene demasiadas solicitudes en curso',
     MP0224: 'La solicitud necesita demasiada memoria',
     MP0225: 'El nodo no pertenece a ningún sitio',
+    MP0226: 'El valor cambió mientras tanto',
   },
 
   keywords: {

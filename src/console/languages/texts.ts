@@ -54,6 +54,7 @@ export const texts = {
     updates: 'Updates',
     sources: 'Sources',
     sinks: 'Sinks',
+    state: 'Shared state',
     cloud: 'Cloud',
     audit: 'Audit',
     actors: 'Actors',
@@ -131,6 +132,7 @@ export const texts = {
     MP0223: 'Too many requests are running for this login',
     MP0224: 'The request needs too much memory',
     MP0225: 'The node belongs to no site',
+    MP0226: 'The value was changed in the meantime',
   } as Record<string, string>,
 
   /** What the node sends in English. */

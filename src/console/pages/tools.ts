@@ -12,4 +12,5 @@ export { Help } from './help';
 export { Sinks } from './sinks';
 export { SiteDevicePage } from './site-device';
 export { Sources } from './sources';
+export { SharedState } from './state';
 export { Updates } from './updates';

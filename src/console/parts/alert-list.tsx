@@ -7,12 +7,25 @@ import { href } from '../router';
 import { t } from '../texts';
 import type { Alert, Severity } from '../types';
 import { Badge, Lasting, Name, Time } from './basics';
+import { Icon } from './icon';
 
 /** The severity. A past one has its icon, but no color. */
 export const Severe = ({ severity, isPast }: { severity: Severity; isPast?: boolean }) => (
   <Badge tone={isPast ? 'off' : severity} icon={severity}>
     <span>{t.severity[severity]}</span>
   </Badge>
+);
+
+/** The actions that a cloud has accepted, and that the alert's site has not carried out yet. */
+export const Waiting = ({ alert }: { alert: Alert }) => (
+  <>
+    {[...new Set(alert.waiting?.map(({ action }) => action))].map((action) => (
+      <span key={action} class="badge warning waiting">
+        <Icon name="cloud" />
+        {t.alerts.waiting[action]}
+      </span>
+    ))}
+  </>
 );
 
 /** Open alerts come first, then the new ones. */
@@ -35,6 +48,7 @@ export const AlertList = ({ alerts, chosen, params }: ListProps) => (
           <span class="what">
             <Name text={messageOf(alert)} />
             <small>{detailsOf(alert).filter(Boolean).join(' · ')}</small>
+            <Waiting alert={alert} />
           </span>
           {alert.metric && (
             <span class="end">

@@ -10,6 +10,7 @@ const SHAPES = {
   grip: 'M4 6h12M4 10h12M4 14h12',
   sources: 'M3 10h9M8 6l4 4-4 4M12 3h5v14h-5',
   sinks: 'M8 10h9M13 6l4 4-4 4M8 3H3v14h5',
+  state: 'M8 3H6v5l-2 2 2 2v5h2M12 3h2v5l2 2-2 2v5h-2',
   firmware: 'M10 3v9M6 8l4 4 4-4M3 13v4h14v-4',
   updates: 'M16.5 10a6.5 6.5 0 1 1-2-4.7M15 2v4h-4',
   alerts: 'M10 3a5 5 0 0 0-5 5v3l-1.5 3h13L15 11V8a5 5 0 0 0-5-5zM8 17h4',

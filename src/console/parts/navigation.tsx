@@ -21,7 +21,7 @@ const GROUPS: Group[] = [
   { name: 'production', pages: ['plant', 'operate', 'alerts'] },
   { name: 'analysis', pages: ['reports', 'explore', 'export'] },
   { name: 'setup', pages: ['setup', 'devices', 'rules', 'sources', 'sinks', 'firmware'] },
-  { name: 'system', pages: ['overview', 'cloud', 'updates', 'audit', 'actors'] },
+  { name: 'system', pages: ['overview', 'cloud', 'state', 'updates', 'audit', 'actors'] },
 ];
 
 function isOffered(page: Page): boolean {
@@ -34,6 +34,7 @@ function isOffered(page: Page): boolean {
     case 'overview':
     case 'rules':
     case 'firmware':
+    case 'state':
       return !isLimited();
     case 'setup':
       return can('configure');

@@ -202,6 +202,8 @@ impl Login {
 
     /// Whether the login, under the name `client_id`, may publish on `topic`.
     pub fn may_publish(&self, client_id: &str, topic: &str) -> bool {
+        // One pattern permits the changes of a path by MQTT and by HTTP.
+        let topic = if topic.starts_with(crate::mqtt::STATE_CHANGES) { &topic[1..] } else { topic };
         // Brokers report the state of their bridges there.
         let is_allowed = !topic.starts_with("$SYS") || topic.starts_with("$SYS/broker/connection/");
         is_allowed && self.grants.publish(client_id, &self.name, topic)

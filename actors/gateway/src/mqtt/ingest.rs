@@ -19,6 +19,9 @@ use tokio::sync::oneshot;
 use super::topics::Address;
 use crate::untimed::Untimed;
 
+/// Begins the topics on which clients change shared state. No filter that begins with a wildcard matches them.
+pub(crate) const STATE_CHANGES: &str = "$state/";
+
 /// The purpose of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route<'a> {
@@ -32,6 +35,8 @@ pub(super) enum Route<'a> {
     Answered(&'a str, &'a str),
     /// The firmware of a device: `devices/{id}/firmware/report`.
     Firmware(&'a str),
+    /// A change of shared state: `$state/{path}`.
+    State(&'a str),
     /// Messages for subscribers.
     Other,
 }
@@ -44,7 +49,7 @@ impl Route<'_> {
 
     /// Whether its messages go to the site, and are never retained.
     pub fn is_report(self) -> bool {
-        matches!(self, Route::Reported(_) | Route::Answered(..))
+        matches!(self, Route::Reported(_) | Route::Answered(..) | Route::State(_))
     }
 }
 
@@ -52,7 +57,9 @@ pub(super) fn route(topic: &str) -> Route<'_> {
     if topic == "telemetry" {
         return Route::Many;
     }
-    let Some(rest) = topic.strip_prefix("devices/") else { return Route::Other };
+    let Some(rest) = topic.strip_prefix("devices/") else {
+        return topic.strip_prefix(STATE_CHANGES).map_or(Route::Other, Route::State);
+    };
     // For short names, a plain loop is faster than `split_once`.
     let Some(slash) = rest.bytes().position(|byte| byte == b'/') else { return Route::Other };
     let (device, rest) = (&rest[..slash], &rest[slash + 1..]);
@@ -154,7 +161,7 @@ impl Ingest {
                     delivery.device = Some(device);
                     decoder.decode(&delivery, payload)
                 }
-                (None, Route::Many | Route::Other) => decoder.decode(&delivery, payload),
+                (None, Route::Many | Route::State(_) | Route::Other) => decoder.decode(&delivery, payload),
                 // These get here only when the site has rejected them.
                 (None, Route::Reported(device) | Route::Firmware(device) | Route::Answered(device, _)) => {
                     delivery.device = Some(device);

@@ -258,7 +258,7 @@ impl Connection {
         known.is_obeyed = !known.telemetry && super::audited::addressee(name).is_some();
         known.allowed = self.login.may_publish(&self.client_id, name);
         if !known.allowed {
-            self.server.auth.log_denied(&self.login, name);
+            self.server.auth.log_denied(&self.login, if let Route::State(_) = route { &name[1..] } else { name });
         }
         // With `[[mqtt.topics]]` only a publish shows that a client may act for the device that it is named after.
         let device = known.address.as_ref().and_then(|address| address.device.as_deref()).filter(|_| known.allowed);

@@ -17,10 +17,12 @@ use millpond_api::{
 };
 use millpond_broker::{Client, Message, Will};
 use millpond_client::mqtt::codec::Text;
+use millpond_core::dead_letter::{self, DeadLetter, PayloadFormat};
 use millpond_env::Env;
 use millpond_query::ApiError;
 use parking_lot::Mutex;
 use serde_json::Value;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -170,6 +172,9 @@ impl Server {
         payload: Bytes,
         (login, login_id): (Arc<str>, Arc<str>),
     ) -> bool {
+        if let Route::State(path) = route(&topic) {
+            return self.change_state(path, &payload, login).await;
+        }
         let taken = match (route(&topic), serde_json::from_slice::<Value>(&payload)) {
             (Route::Reported(device), Ok(patch)) => self.report(&login_id, device, patch).await,
             (Route::Firmware(device), _) => self.report_firmware(device, &payload).await,
@@ -181,11 +186,46 @@ impl Server {
         };
         match taken {
             Ok(()) => true,
-            Err(ApiError::Invalid(_) | ApiError::NotFound(_) | ApiError::TooLarge(_)) => {
-                self.ingest(&topic, None, payload, login).await
-            }
-            Err(ApiError::Unavailable | ApiError::Unconfirmed(_) | ApiError::Busy(_) | ApiError::Failed(_)) => false,
+            Err(error) => error.is_final() && self.ingest(&topic, None, payload, login).await,
         }
+    }
+
+    /// A change that is refused becomes a dead letter with the reason.
+    async fn change_state(&self, path: &str, payload: &[u8], login: Arc<str>) -> bool {
+        let changed = match serde_json::from_slice(payload) {
+            Ok(change) => self.node.state.change(&login, path, change).await.map(drop),
+            Err(error) => Err(ApiError::Invalid(error.to_string())),
+        };
+        let refusal = match changed {
+            Err(error) if error.is_final() => error,
+            outcome => return outcome.is_ok(),
+        };
+        let received = self.env.wall();
+        let letter = DeadLetter {
+            received,
+            reason: dead_letter::Reason::Malformed,
+            detail: format!("the state `{path}` was not changed: {refusal}"),
+            device: String::new(),
+            login: login.to_string(),
+            listener: NAME.to_owned(),
+            format: PayloadFormat::Json,
+            payload: payload.to_vec(),
+            remembered: String::new(),
+        };
+        let Some(credit) = self.node.ingest.credit(payload.len()).await else { return false };
+        let (receipt, stored) = oneshot::channel();
+        self.node.ingest.submit(Submission {
+            batches: Vec::new(),
+            dead_letters: vec![letter],
+            source: Source { login, listener: NAME, sender: None },
+            received,
+            credit: Some(credit),
+            receipt,
+            keeper: None,
+            is_polled: false,
+            traces: Vec::new(),
+        });
+        matches!(stored.await, Ok(Receipt::Stored { .. }))
     }
 
     async fn report(&self, login: &Arc<str>, device: &str, patch: Value) -> Result<(), ApiError> {

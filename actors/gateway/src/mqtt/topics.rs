@@ -205,7 +205,7 @@ impl Topics {
             Route::Other => self.address(topic, user, client),
             Route::Device(device) => self.telemetry_address(topic, Some(device)),
             Route::Many => self.telemetry_address(topic, None),
-            Route::Reported(_) | Route::Answered(..) | Route::Firmware(_) => None,
+            Route::Reported(_) | Route::Answered(..) | Route::Firmware(_) | Route::State(_) => None,
         }
     }
 

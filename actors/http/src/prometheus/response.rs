@@ -52,7 +52,7 @@ impl From<ApiError> for Refused {
             ApiError::Unavailable | ApiError::Unconfirmed(_) | ApiError::Busy(_) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
             }
-            ApiError::Invalid(_) => (StatusCode::BAD_REQUEST, "bad_data"),
+            ApiError::Invalid(_) | ApiError::Outdated(_) => (StatusCode::BAD_REQUEST, "bad_data"),
             ApiError::NotFound(_) => (StatusCode::NOT_FOUND, "not_found"),
             ApiError::TooLarge(_) | ApiError::Failed(_) => (StatusCode::UNPROCESSABLE_ENTITY, "execution"),
         };

@@ -165,40 +165,66 @@ async fn act(call: Call, body: NoteBody, action: AlertAction) -> Result<WithInst
     Ok(WithInstruction { response, instruction: None })
 }
 
-/// The alert, if a mute of this site can name exactly its rule and its device.
-async fn shelvable(call: &Call) -> Result<Alert, Problem> {
+/// The alert, if a mute can name exactly its rule and its device. A cloud passes that on to the alert's site.
+async fn shelvable(call: &Call) -> Result<(Alert, Option<Target<'_>>), Problem> {
     let alert = one(call.clone()).await?;
-    if alert.site.is_some() || alert.key.contains('*') {
-        let why = "this alert is of another site, or its device has a `*` in its name: use POST /v1/mutes";
+    let target = Target::named(call, alert.site.clone()).filter(|target| !target.site.contains('/'));
+    if alert.site.is_some() && target.is_none() || alert.key.contains('*') {
+        let why = "this alert is of a site that this node does not steer, or its device has a `*` in its name: use POST /v1/mutes";
         return Err(ApiError::Invalid(why.to_owned()).into());
     }
-    Ok(alert)
+    Ok((alert, target))
 }
 
-async fn shelve(call: Call, JsonBody(Shelving { lasts, reason }): JsonBody<Shelving>) -> Result<Mute, Problem> {
+async fn shelve(
+    call: Call,
+    JsonBody(Shelving { lasts, reason }): JsonBody<Shelving>,
+) -> Result<WithInstruction<Mute>, Problem> {
     if reason.trim().is_empty() {
         return Err(Problem::new(Code::BadRequestBody).because("shelving needs a `reason`"));
     }
-    let alert = shelvable(&call).await?;
+    let (alert, target) = shelvable(&call).await?;
     let wanted = NewMute { rule: Some(alert.rule), device: Some(alert.key), place: None, lasts, note: Some(reason) };
     check_mute(&wanted)?;
-    Ok(call.node().notifications.mute(wanted, &call.who.login.name).await?)
+    let by = &call.who.login.name;
+    let Some(target) = target else {
+        return Ok(WithInstruction { response: call.node().notifications.mute(wanted, by).await?, instruction: None });
+    };
+    let NewMute { rule, device, note, .. } = wanted;
+    let action =
+        Action::Mute { rule: rule.clone(), device: device.clone(), note: note.clone(), seconds: lasts.as_secs_f64() };
+    let instruction = target.instruct(action).await?;
+    let since = call.wall().as_millis();
+    let until = since.saturating_add(lasts.as_millis());
+    let response =
+        Mute { by: by.to_string(), device, id: instruction.status.id.clone(), note, place: None, rule, since, until };
+    Ok(WithInstruction { response, instruction: Some(instruction) })
 }
 
-async fn unshelve(call: Call) -> Result<Mutes, Problem> {
-    let alert = shelvable(&call).await?;
-    let notifications = &call.node().notifications;
+async fn unshelve(call: Call) -> Result<WithInstruction<Mutes>, Problem> {
+    let (alert, target) = shelvable(&call).await?;
+    let is_its_own = |mute: &Mute| mute.rule.as_ref() == Some(&alert.rule) && mute.device.as_ref() == Some(&alert.key);
     let mut mutes = Vec::new();
-    for mute in notifications.mutes().await? {
-        if mute.rule.as_ref() == Some(&alert.rule) && mute.device.as_ref() == Some(&alert.key) {
-            mutes.push(notifications.unmute(&mute.id, &call.who.login.name).await?);
+    let mut instruction = None;
+    match target {
+        None => {
+            let notifications = &call.node().notifications;
+            for mute in notifications.mutes().await?.into_iter().filter(is_its_own) {
+                mutes.push(notifications.unmute(&mute.id, &call.who.login.name).await?);
+            }
         }
+        Some(target) if alert.shelf.as_ref().is_none_or(is_its_own) => {
+            mutes.extend(alert.shelf.clone());
+            let action = Action::Unmute { rule: Some(alert.rule.clone()), device: Some(alert.key.clone()) };
+            instruction = Some(target.instruct(action).await?);
+        }
+        Some(_) => {}
     }
     if let Some(wider) = alert.shelf.filter(|_| mutes.is_empty()) {
-        let why = format!("its mute also covers other alerts: end that with DELETE /v1/mutes/{}", wider.id);
+        let why = format!("its mute also covers other alerts: end that with DELETE /v1/mutes/{} at its site", wider.id);
         return Err(ApiError::Invalid(why).into());
     }
-    Ok(Mutes { mutes })
+    Ok(WithInstruction { response: Mutes { mutes }, instruction })
 }
 
 async fn state(call: Call, _: Value) -> Result<Value, ApiError> {

@@ -1,4 +1,4 @@
-//! Routes: rejected input. A dead letter stays at the node that received it, and each node lists those of all.
+//! Routes: rejected input. A dead letter belongs to one node, and each node lists those of all.
 //!
 //! In a site of several nodes, an identifier has a tag of its node above the node's own number. It fits the integers of
 //! JavaScript. An identifier without a tag is one of the node that is asked.

@@ -3,7 +3,8 @@
 use millpond_api::{
     devices::Fields,
     instructions::{Action, WithInstruction},
-    twins::Twin,
+    precondition,
+    twins::{Twin, version_of},
 };
 use millpond_query::ApiError;
 use serde_json::{Value, json};
@@ -19,10 +20,12 @@ async fn twin(call: Call) -> Result<Twin, Problem> {
     let device = call.path("device");
     // A device that logs in at the cloud is not the one of the same name at a site.
     let target = if call.who.may(Viewer) { Target::of(&call, device)? } else { None };
-    match target {
-        Some(target) => Ok(target.cloud.twin(&target.site, device)),
-        None => Ok(twin_here(&call, device).await?),
-    }
+    let twin = match target {
+        Some(target) => target.cloud.twin(&target.site, device),
+        None => twin_here(&call, device).await?,
+    };
+    call.set_version(&version_of(&twin.desired));
+    Ok(twin)
 }
 
 /// The site has no twin of a device that it knows only by its events: a node without peers records no home nodes, and a
@@ -58,12 +61,21 @@ async fn desired(call: Call, _: Value) -> Result<Value, ApiError> {
 
 async fn desire(call: Call, JsonBody(patch): JsonBody<Fields>) -> Result<WithInstruction<Twin>, Problem> {
     let device = call.path("device");
-    let Some(target) = Target::of(&call, device)? else {
-        let response = call.site().set_desired(call.who.login.id(), device, patch.into()).await?;
-        return Ok(WithInstruction { response, instruction: None });
+    let if_match = call.if_match.clone();
+    let changed = match Target::of(&call, device)? {
+        None => {
+            let response = call.site().set_desired(call.who.login.id(), device, patch.into(), if_match).await?;
+            WithInstruction { response, instruction: None }
+        }
+        // The audit trail lets only one change of a twin run at a time.
+        Some(target) => {
+            precondition::check(if_match.as_deref(), &version_of(&target.cloud.twin(&target.site, device).desired))?;
+            let instruction = Some(target.instruct(Action::Desire { device: device.to_owned(), patch }).await?);
+            WithInstruction { response: target.cloud.twin(&target.site, device), instruction }
+        }
     };
-    let instruction = Some(target.instruct(Action::Desire { device: device.to_owned(), patch }).await?);
-    Ok(WithInstruction { response: target.cloud.twin(&target.site, device), instruction })
+    call.set_version(&version_of(&changed.response.desired));
+    Ok(changed)
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -80,7 +92,7 @@ pub(super) fn routes() -> Vec<Route> {
             "patch",
             "/v1/devices/{device}/twin/desired",
             Operator,
-            "Merges a patch (RFC 7396) into the desired state.",
+            "Merges a patch (RFC 7396) into the desired state. `If-Match` can name the `ETag` of the twin.",
             desire,
         )
         .params(const { &[AT_SITE] })

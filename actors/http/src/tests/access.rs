@@ -55,9 +55,12 @@ async fn every_role_may_use_its_routes_and_no_others() {
             let header = format!("authorization: Bearer {name}\r\n");
             let answer = server.send(&route.method.to_uppercase(), &path, &header, b"").await;
             let is_refused = answer.status == 403 && answer.body.contains("MP0202");
+            // A login's topics decide about shared state, and a device has none for it.
+            let lacks_topic = route.path == "/v1/state/{path}"
+                && role < if route.method == "get" { Role::Viewer } else { Role::Admin };
             assert_eq!(
                 is_refused,
-                route.access.least().is_some_and(|least| role < least),
+                lacks_topic || route.access.least().is_some_and(|least| role < least),
                 "{name} {} {path}: {}",
                 route.method,
                 answer.body

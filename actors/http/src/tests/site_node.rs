@@ -133,7 +133,13 @@ impl TwinApi for MemorySite {
         Ok(self.twin_of(device))
     }
 
-    async fn set_desired(&self, _: &std::sync::Arc<str>, device: &str, patch: Value) -> Result<Twin, ApiError> {
+    async fn set_desired(
+        &self,
+        _: &std::sync::Arc<str>,
+        device: &str,
+        patch: Value,
+        _: Option<String>,
+    ) -> Result<Twin, ApiError> {
         self.called(format!("desired {device} {patch}"));
         Ok(self.twin_of(device))
     }

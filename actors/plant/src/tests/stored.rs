@@ -129,6 +129,24 @@ proptest! {
 }
 
 #[test]
+fn the_next_version_of_a_site_follows_what_its_cloud_has_completed() {
+    let packed = |day: &Day, known, now| match Packed::rows("press", day, None, known, now).pop() {
+        Some(crate::ledger::Row::Day(packed)) => packed,
+        other => panic!("{other:?}"),
+    };
+    let whole = computed(&first_history(), &made(0..5000));
+    let now = whole.end();
+    let first = packed(&whole, Default::default(), now);
+    let ahead = now.saturating_add(millpond_core::time::Span::from_secs(3600));
+    let from_less = packed(&computed(&first_history(), &made(2200..5000)), Default::default(), ahead);
+    let completed = from_less.clone().replacing(&first, now);
+    assert_eq!(completed.day().unwrap().shifts, whole.shifts);
+    // The site's next version has later seconds than the one that it replaces, and any checksum.
+    assert!(from_less.stamp < completed.stamp && completed.stamp.time() == from_less.stamp.time());
+    assert!(packed(&whole, from_less.stamp, now).stamp > completed.stamp);
+}
+
+#[test]
 fn a_shift_from_less_does_not_replace_one_from_more() {
     let whole = computed(&first_history(), &made(0..5000));
     let of_new_box = computed(&first_history(), &made(2200..5000));

@@ -1,18 +1,26 @@
-//! Every kind of shared row has a lawful join. Values come from small ranges, so that ties are frequent.
+//! Every kind of shared row has a lawful join, and does what the table of kinds declares. Values come from small ranges, so that ties are frequent.
 
 use std::fmt::Debug;
 
 use millpond_core::{
     alert::{Acknowledged, Alert, AlertState, Raiser},
+    dead_letter::{DeadLetter, PayloadFormat, Reason},
+    forgotten::{Forgotten, Tombstone},
     ids::Origin,
     ranges::RangeSet,
-    record::Hlc,
+    record::{Class, Hlc},
     rule::Severity,
     time::Timestamp,
 };
+use millpond_link::sites::rows::Permit;
 use millpond_mesh::{
     commands::{Command, CommandId, Entry, Status},
-    joined::Birth,
+    joined::{Birth, Join},
+    sharing::{
+        mask::{How, Mask, Masks},
+        policy::SharingPolicy,
+    },
+    state,
     twins::{Reported, Stamp},
 };
 use proptest::{collection::vec, option, prelude::*, sample::select, test_runner::TestRunner};
@@ -21,7 +29,13 @@ use serde_json::json;
 use super::*;
 use crate::{
     notifier::{marks::Mark, mutes::Mute, status},
-    site::{logbook::Note, positions::SourcePosition},
+    site::{
+        kinds::{Erased, Leaves},
+        letters::CopyKey,
+        logbook::Note,
+        mirrors::MirrorKey,
+        positions::SourcePosition,
+    },
 };
 
 fn check<T: Join + PartialEq + Debug>(value: impl Strategy<Value = T>) {
@@ -65,6 +79,10 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::Description => check(guess()),
             Kind::SourcePosition => check(position()),
             Kind::Reservation => check(reservation()),
+            Kind::Addition => check(addition()),
+            Kind::State => check(shared_state()),
+            // A dead letter never changes, and a mirrored row has the join of its own kind.
+            Kind::Letter | Kind::Mirror => {}
             Kind::Wish => {
                 check(wishes());
                 check(end());
@@ -90,6 +108,196 @@ fn a_change_is_the_same_after_the_store() {
     }
 }
 
+/// A version of a row, with its key.
+type Version = (Vec<u8>, Bytes);
+
+/// Versions of rows that name the device `press`, where the kind can. `None` for the kinds that their owners join.
+fn versions(kind: Kind) -> Option<BoxedStrategy<Version>> {
+    fn keyed<T: serde::Serialize + Debug + 'static>(
+        rows: impl Strategy<Value = T> + 'static,
+        key: fn(&T) -> Vec<u8>,
+    ) -> BoxedStrategy<Version> {
+        rows.prop_map(move |row| (key(&row), record::encode(&row).into())).boxed()
+    }
+    Some(match kind {
+        Kind::Mark
+        | Kind::Notification
+        | Kind::Receiver
+        | Kind::Alert
+        | Kind::Command
+        | Kind::Ended
+        | Kind::Reported => return None,
+        Kind::Mute => keyed(mute(), |mute| mute.id.clone().into()),
+        Kind::Note => keyed(note(), |_| b"scrap/press/1".into()),
+        Kind::Correction => keyed(correction(), correction::Row::key),
+        Kind::Plant => prop_oneof![day(), mark_of_entry()].prop_map(|row| (row.key(), row.encode().into())).boxed(),
+        Kind::Reservation => keyed(reservation(), |row| row.0.key.to_bytes().into()),
+        Kind::Wish => keyed(prop_oneof![wishes(), end()], wishes::Row::key),
+        Kind::Description => keyed(guess(), descriptions::Row::key),
+        Kind::SourcePosition => keyed(position(), |_| b"kafka".into()),
+        Kind::Addition => keyed(addition(), |_| state::Addition::key("press/scrap", "a").into()),
+        Kind::State => keyed(shared_state(), |_| b"press/scrap".into()),
+        Kind::Letter => keyed(letter(), |letter| CopyKey::new(Origin([1; 16]), 1, &record::encode(letter)).to_bytes()),
+        Kind::Mirror => {
+            let of_mill =
+                |(key, value): Version| (MirrorKey { site: "mill", kind: Kind::State, key: &key }.stored().1, value);
+            versions(Kind::State)?.prop_map(of_mill).boxed()
+        }
+    })
+}
+
+/// The rows of one kind at a node, or in a cloud's mirror.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Replica(BTreeMap<Vec<u8>, Bytes>);
+
+impl Replica {
+    fn store(&mut self, kind: Kind, (key, value): Version) {
+        let put = stored_as(kind).put(&key, value);
+        let joined = joined(&put, self.0.get(&key).map(|stored| &stored[..])).expect("it is well-formed");
+        self.0.extend(joined.map(|joined| (key, joined)));
+    }
+
+    fn take(&mut self, kind: Kind, other: &Replica) {
+        other.0.clone().into_iter().for_each(|version| self.store(kind, version));
+    }
+
+    /// What a mirror has of it.
+    fn permitted(&self, kind: Kind, policy: &SharingPolicy) -> Replica {
+        let Some(mirror) = declaration(kind).mirror() else { return Replica::default() };
+        let permit = Permit::new(mirror, policy);
+        let mut rows = self.0.clone();
+        rows.retain(|key, _| mirror.name_of(key).is_some_and(|name| permit.has(&name)));
+        Replica(rows)
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Write(Version),
+    /// Most sendings never happen, which is their loss.
+    SendTo(usize),
+    BackUp,
+    Restore,
+}
+
+fn keeps_its_declaration(kind: Kind, steps: Vec<(usize, Step)>) -> Result<(), TestCaseError> {
+    let mut nodes: [Replica; 3] = Default::default();
+    let mut backups = nodes.clone();
+    let mut acknowledged = Replica::default();
+    let mut restored = None;
+    for (at, step) in steps {
+        match step {
+            Step::Write(version) => {
+                // The acknowledgement waits for one copy.
+                for holder in [&mut acknowledged].into_iter().chain(nodes.get_disjoint_mut([at, (at + 1) % 3]).unwrap())
+                {
+                    holder.store(kind, version.clone());
+                }
+            }
+            Step::SendTo(peer) => {
+                let sent = nodes[at].clone();
+                nodes[peer].take(kind, &sent);
+            }
+            Step::BackUp => backups[at] = nodes[at].clone(),
+            // Only one box is lost. Its first backup is an empty disk.
+            Step::Restore if *restored.get_or_insert(at) == at => nodes[at] = backups[at].clone(),
+            Step::Restore => {}
+        }
+    }
+    for (to, from) in [(0, 1), (0, 2), (1, 0), (2, 0)] {
+        let sent = nodes[from].clone();
+        nodes[to].take(kind, &sent);
+    }
+    prop_assert_eq!(&nodes, &[acknowledged.clone(), acknowledged.clone(), acknowledged.clone()]);
+
+    let all = SharingPolicy { classes: Class::ALL.to_vec(), ..SharingPolicy::default() };
+    let in_cloud = acknowledged.permitted(kind, &all);
+    let mut new_box = backups[0].clone();
+    new_box.take(kind, &in_cloud);
+    prop_assert_eq!(&new_box.permitted(kind, &all), &in_cloud, "the refill");
+
+    let mask = Mask { devices: vec!["*".into()], metrics: Vec::new(), how: How::Token, digits: None, device: true };
+    let masked = SharingPolicy { masks: Masks { masks: vec![mask], secret: [7; 32] }, ..all.clone() };
+    for policy in [masked, SharingPolicy { devices: vec!["oven".into()], ..all }, SharingPolicy::default()] {
+        prop_assert_eq!(acknowledged.permitted(kind, &policy), Replica::default(), "{:?}", policy);
+    }
+
+    let forgotten = Forgotten::from_iter([Tombstone::new("press", Timestamp::from_millis(10))]);
+    let declared = declaration(kind);
+    if let Erased::Deleted(covers) = declared.erased {
+        prop_assert!(acknowledged.0.iter().all(|(key, value)| covers(key, value, &forgotten.by_time())));
+    }
+    match (declared.leaves, declared.erased) {
+        (Leaves::Mirrored(_, Some(covers)), _) => {
+            prop_assert!(in_cloud.0.iter().all(|(key, value)| covers(key, value, &forgotten.by_time())));
+            prop_assert!(in_cloud.0.iter().all(|(key, value)| !covers(key, value, &Forgotten::default().by_time())));
+        }
+        (Leaves::Mirrored(_, None), erased) => prop_assert!(matches!(erased, Erased::Never), "receivers keep them"),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Times and versions are drawn at random, as wrong clocks give them.
+#[test]
+fn every_kind_converges_survives_a_box_returns_and_is_withheld_and_erased_as_it_declares() {
+    for &kind in Kind::ALL {
+        let versions = versions(kind);
+        assert_eq!(versions.is_some(), matches!(declaration(kind).joined, Joined::InCommit(_)), "{kind:?}");
+        let Some(versions) = versions else { continue };
+        let step = prop_oneof![
+            3 => versions.prop_map(Step::Write),
+            2 => (0..3usize).prop_map(Step::SendTo),
+            1 => Just(Step::BackUp),
+            1 => Just(Step::Restore),
+        ];
+        let config = ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() };
+        let outcome =
+            TestRunner::new(config).run(&vec((0..3usize, step), 0..16), |steps| keeps_its_declaration(kind, steps));
+        outcome.unwrap_or_else(|failure| panic!("{kind:?}: {failure}"));
+    }
+}
+
+/// Each writer makes the same changes in all rows, and a row has the first few of some writers.
+fn shared_state() -> impl Strategy<Value = state::Row> {
+    let changes =
+        || [state::Change::Add(2), state::Change::Delete, state::Change::Put(json!(1)), state::Change::Put(json!(2))];
+    vec((0..3u64, 0..5usize), 0..3).prop_map(move |writers| {
+        let of_writer = |(writer, count): (u64, usize)| {
+            let author = state::Author { writer: state::Writer(writer), login: "anna", at: Timestamp(0) };
+            changes().iter().take(count).fold(state::Row::default(), |row, change| row.changed(author, change).unwrap())
+        };
+        writers.into_iter().map(of_writer).fold(state::Row::default(), |all, row| all.join(&row))
+    })
+}
+
+fn addition() -> impl Strategy<Value = state::Addition> {
+    (0..3u64, 1..3i64, time()).prop_map(|(writer, amount, at)| {
+        state::Addition::new("press/scrap", state::Row::default().last_addition(state::Writer(writer)), amount, at)
+    })
+}
+
+fn letter() -> impl Strategy<Value = DeadLetter> {
+    (time(), word()).prop_map(|(received, login)| DeadLetter {
+        received,
+        reason: Reason::Malformed,
+        detail: String::new(),
+        device: "press".into(),
+        login,
+        listener: "mqtt".into(),
+        format: PayloadFormat::Unknown,
+        payload: vec![0xc1],
+        remembered: String::new(),
+    })
+}
+
+fn mark_of_entry() -> impl Strategy<Value = ledger::Row> {
+    (0..2u64, 0..3u64).prop_map(|(node, count)| {
+        let change = ledger::Change::Entry;
+        ledger::Row::Mark(ledger::Mark { machine: "press".into(), change, date: Default::default(), node, count })
+    })
+}
+
 fn time() -> impl Strategy<Value = Timestamp> {
     (0..3i64).prop_map(Timestamp)
 }
@@ -102,7 +310,7 @@ fn mute() -> impl Strategy<Value = Mute> {
     (time(), word(), any::<bool>()).prop_map(|(until, by, is_ended)| Mute {
         id: "m".into(),
         rule: Some("hot".into()),
-        device: None,
+        device: Some("press".into()),
         place: None,
         since: Timestamp(0),
         until,

@@ -13,6 +13,7 @@
 //! 3. A request costs the receiver at most one pass over its shelf.
 
 mod kinds;
+mod mirror;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +25,10 @@ use std::{
 use millpond_core::ids::device_hash;
 use serde::{Deserialize, Serialize};
 
-pub use self::kinds::{Corrections, Days, Descriptions, Kind, Row, ShelfId, WishesOf};
+pub use self::{
+    kinds::{Corrections, Days, Descriptions, Kind, Row, ShelfId, WishesOf},
+    mirror::{Marks, Mirror, Permit},
+};
 
 /// The rows of one message have so many bytes, or are one row.
 pub const BYTES_MAX: usize = 64 << 10;

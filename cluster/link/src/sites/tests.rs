@@ -25,6 +25,7 @@ use super::*;
 
 fn terms(classes: &[Class], devices: &[&str]) -> SharingPolicy {
     SharingPolicy {
+        paths: None,
         classes: classes.to_vec(),
         devices: devices.iter().map(|&name| name.to_owned()).collect(),
         masks: Masks::default(),

@@ -192,8 +192,10 @@ impl Doc {
         let is_life = self.is_life(key);
         self.latest = values.iter().map(|value| value.hlc).max().unwrap_or_default().max(self.latest);
         let mut fresh = values.iter().filter(|value| !value.carried);
-        let contested = fresh.next().is_some_and(|first| fresh.any(|other| other.says() != first.says()));
-        if contested {
+        let differ = fresh.next().is_some_and(|first| fresh.any(|other| other.says() != first.says()));
+        // A node that has begun the epoch without knowing of a resolution brings the versions of the conflict along.
+        let is_resolution = |value: &Stamped| values.iter().all(|other| other.carried || value.beats(other, is_life));
+        if differ && !values.iter().any(|value| value.carried && is_resolution(value)) {
             self.contested.insert(key.to_string());
         } else {
             self.contested.remove(key);
@@ -219,6 +221,40 @@ impl Doc {
         }
         self.commit();
         taken
+    }
+
+    /// Writes the versions of an earlier epoch's conflicts again, where nothing later has replaced them. Each version gets an
+    /// actor of its own, so that they are concurrent here too.
+    pub fn take_over_conflicts(&mut self, earlier: &Doc, gone: impl Fn(&str) -> bool) {
+        let mut layers: Vec<Vec<(&str, Stamped)>> = Vec::new();
+        for key in earlier.contested.iter().filter(|key| !gone(key) && !self.contested.contains(*key)) {
+            let mut versions = earlier.values(key);
+            versions.retain(|version| !version.carried);
+            let present = self.view.get(key).map(|value| Stamped { carried: false, ..value.clone() });
+            if !present.is_some_and(|present| versions.contains(&present)) {
+                continue;
+            }
+            layers.resize_with(layers.len().max(versions.len()), Vec::new);
+            for (layer, version) in layers.iter_mut().zip(versions) {
+                layer.push((key, version));
+            }
+        }
+        if layers.is_empty() {
+            return;
+        }
+        let base = self.history.clone();
+        for (number, layer) in (0u32..).zip(layers) {
+            let actor = ActorId::from([base.get_actor().to_bytes(), &number.to_be_bytes()].concat());
+            let mut branch =
+                Doc { history: base.clone().with_actor(actor), ..Doc::new(self.slot, self.epoch, base.get_actor()) };
+            for (key, version) in layer {
+                branch.edit(Mono(0), key.to_owned(), version);
+            }
+            branch.commit();
+            let merged = self.history.merge(&mut branch.history);
+            debug_assert!(merged.is_ok(), "the branch has only new changes of a new actor");
+        }
+        self.absorb(&base.get_heads());
     }
 
     /// The rows that bring the disk up to date. `None` if nothing has changed or a save is running.

@@ -4,6 +4,7 @@
 //! site = "plant-8"
 //! classes = ["alert", "pane"]         # which records of this site its nodes may fetch
 //! devices = ["press-*", "oven-*"]     # from which devices; default: all
+//! paths = ["line-1/*"]                # which shared state; default: all with the class `state`, all devices and no mask
 //! addresses = ["10.1.0.5:7800"]       # where this node fetches that site's records; default: nowhere
 //! mutual = true                       # each site fetches over the connections that either one opens; default: false
 //! take = ["alert", "pane"]            # which classes it fetches; default: all that the other site permits
@@ -85,6 +86,8 @@ struct File {
     classes: Vec<Class>,
     #[serde(default = "all_devices")]
     devices: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    paths: Option<Vec<String>>,
     #[serde(default)]
     addresses: Vec<String>,
     #[serde(default, rename = "mutual", skip_serializing_if = "std::ops::Not::not")]
@@ -144,7 +147,7 @@ impl Trusted {
     /// See [`Trusted::new`].
     pub fn with_defaults(authority: &str, uplink: Vec<String>) -> Result<Trusted, BadTrust> {
         let classes = if uplink.is_empty() { vec![Class::Alert, Class::Pane] } else { all_classes() };
-        let terms = SharingPolicy { classes, devices: all_devices(), masks: Masks::default() };
+        let terms = SharingPolicy { classes, ..SharingPolicy::default() };
         Ok(Trusted { uplink, ..Trusted::new(authority, terms)? })
     }
 
@@ -155,10 +158,10 @@ impl Trusted {
             permits.retain(|permit| all_permits().contains(&permit.as_str()));
         }
         let is_valid = |policy: &PublicPolicy| policy.masks.iter().all(|mask| mask.problem().is_none());
-        let Some(PublicPolicy { classes, devices, masks }) = predecessor.policy.clone().filter(is_valid) else {
+        let Some(PublicPolicy { classes, devices, paths, masks }) = predecessor.policy.clone().filter(is_valid) else {
             return self.terms.devices.clear();
         };
-        self.terms = SharingPolicy { classes, devices, masks: Masks { masks, secret: NO_SECRET } };
+        self.terms = SharingPolicy { classes, devices, paths, masks: Masks { masks, secret: NO_SECRET } };
         draw_secret(&mut self.terms.masks, None, rng);
     }
 
@@ -199,9 +202,23 @@ impl Trusted {
     fn file(&self) -> File {
         let Trusted { site, authority, terms, addresses, is_mutual, take, uplink, budget, permit } = self.clone();
         let authority = pem::encode(pem::CERTIFICATE, &authority);
-        let SharingPolicy { classes, devices, masks: Masks { masks: mask, secret } } = terms;
+        let SharingPolicy { classes, devices, paths, masks: Masks { masks: mask, secret } } = terms;
         let secret = (secret != NO_SECRET).then(|| hex::encode(secret));
-        File { classes, devices, addresses, is_mutual, take, uplink, authority, site, secret, budget, permit, mask }
+        File {
+            classes,
+            devices,
+            paths,
+            addresses,
+            is_mutual,
+            take,
+            uplink,
+            authority,
+            site,
+            secret,
+            budget,
+            permit,
+            mask,
+        }
     }
 
     /// Reads the file `name`.
@@ -233,8 +250,10 @@ impl Trusted {
                 "a mask with how = \"token\" needs a `secret`; `millpond site trust` makes one".to_owned(),
             ));
         }
-        let trusted =
-            Trusted::new(&file.authority, SharingPolicy { classes: file.classes, devices: file.devices, masks })?;
+        let trusted = Trusted::new(
+            &file.authority,
+            SharingPolicy { classes: file.classes, devices: file.devices, paths: file.paths, masks },
+        )?;
         if trusted.site != file.site || file.site != site {
             return Err(wrong(format!("the certificate belongs to {}", trusted.site)));
         }
@@ -296,7 +315,12 @@ mod tests {
             device: how == How::Token,
         };
         let masks = Masks { masks: vec![mask(How::Token, None), mask(How::Round, Some(-1))], secret: [0xa5; 32] };
-        let terms = SharingPolicy { classes: vec![Class::Pane], devices: vec!["oven-*".to_owned()], masks };
+        let terms = SharingPolicy {
+            classes: vec![Class::Pane],
+            devices: vec!["oven-*".to_owned()],
+            paths: Some(vec!["line-1/*".to_owned()]),
+            masks,
+        };
         let (authority, addresses) = (authority.certificate().clone(), vec!["oven.example:7800".to_owned()]);
         Trusted {
             is_mutual: true,

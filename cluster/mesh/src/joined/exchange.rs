@@ -137,7 +137,9 @@ impl Table {
             bytes += entry.bytes;
             batch.rows.push((key, entry.births.clone()));
         }
-        batch.completes = (!is_next_prompt(peer)).then_some(self.version);
+        // The one kind that may wait has prompt kinds on both sides.
+        let has_prompt = is_next_prompt(peer) || peer.unsent.last().is_some_and(|key| key.kind.is_prompt());
+        batch.completes = (!has_prompt).then_some(self.version);
         Some(batch)
     }
 

@@ -26,6 +26,14 @@ pub enum Kind {
     Wish = 13,
     Description = 14,
     SourcePosition = 15,
+    /// The id of an addition. It comes before its counter, so that no node has the addition without the id.
+    Addition = 16,
+    /// What applications share at a path.
+    State = 17,
+    /// The copy of a dead letter.
+    Letter = 18,
+    /// A row of another site.
+    Mirror = 19,
 }
 
 impl Kind {
@@ -42,7 +50,10 @@ impl Kind {
 
     /// Whether its rows have births. An old row of the other kinds is harmless: it says itself when it is over.
     pub fn can_end(self) -> bool {
-        matches!(self, Kind::Notification | Kind::Alert | Kind::Command | Kind::Reported)
+        matches!(
+            self,
+            Kind::Notification | Kind::Alert | Kind::Command | Kind::Reported | Kind::Addition | Kind::Letter
+        )
     }
 
     /// A device can come back, and a node may hear of its deletion only after its new reports. So only the node at which

@@ -26,6 +26,14 @@ impl<R: RngExt> MeshCore<R> {
             me: self.me.origin,
             name: self.name.clone(),
             has_peers: self.has_peers || self.roster.iter().next().is_some(),
+            peers: members.len(),
+            removed: self
+                .roster
+                .iter()
+                .map(|member| member.origin)
+                .filter(|origin| !members.contains(origin))
+                .collect(),
+            copies: self.replication.awaited_peers().min(live.len()),
             live: is_current.then(|| live.into_iter().collect()),
             is_outnumbered,
             lacks_definitions: !self.is_in_step(time)

@@ -122,6 +122,9 @@ pub fn trust(mut later: Trusted, earlier: Trusted) -> Trusted {
     if later.permit != earlier.permit {
         later.permit = Some(later.permits().into_iter().filter(|word| earlier.may(word)).collect());
     }
+    if later.terms.paths != earlier.terms.paths {
+        later.terms.paths = Some(common(&later.terms.shared_paths(), &earlier.terms.shared_paths(), '*'));
+    }
     later.terms.classes.retain(|class| earlier.terms.classes.contains(class));
     later.terms.devices = common(&later.terms.devices, &earlier.terms.devices, '*');
     let (masks, more) = (&mut later.terms.masks, earlier.terms.masks);

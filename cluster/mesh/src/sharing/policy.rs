@@ -49,6 +49,9 @@ pub struct SharingPolicy {
     /// Patterns of device names, with `*` for any run of characters. An empty list permits no device.
     #[serde(default = "all_devices")]
     pub devices: Vec<String>,
+    /// Patterns of the paths of shared state. Without them, all paths are permitted if all else is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paths: Option<Vec<String>>,
     /// The masks for the permitted records.
     #[serde(default, skip_serializing_if = "Masks::is_empty")]
     pub masks: Masks,
@@ -59,6 +62,8 @@ pub struct SharingPolicy {
 pub struct PublicPolicy {
     pub classes: Vec<Class>,
     pub devices: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paths: Option<Vec<String>>,
     pub masks: Vec<Mask>,
 }
 
@@ -72,14 +77,14 @@ impl PublicPolicy {
             return None;
         }
         let classes = Class::ALL.into_iter().filter(|class| !withheld.contains(class)).collect();
-        Some(PublicPolicy { classes, devices: all_devices(), masks: Vec::new() })
+        Some(PublicPolicy { classes, devices: all_devices(), paths: None, masks: Vec::new() })
     }
 }
 
 impl Default for SharingPolicy {
     /// No classes, all devices.
     fn default() -> SharingPolicy {
-        SharingPolicy { classes: Vec::new(), devices: all_devices(), masks: Masks::default() }
+        SharingPolicy { classes: Vec::new(), devices: all_devices(), paths: None, masks: Masks::default() }
     }
 }
 
@@ -112,7 +117,8 @@ impl SharingPolicy {
     }
 
     pub fn public(&self) -> PublicPolicy {
-        PublicPolicy { classes: self.classes.clone(), devices: self.devices.clone(), masks: self.masks.masks.clone() }
+        let SharingPolicy { classes, devices, paths, masks } = self.clone();
+        PublicPolicy { classes, devices, paths, masks: masks.masks }
     }
 
     pub fn has_device(&self, device: &str) -> bool {
@@ -122,6 +128,17 @@ impl SharingPolicy {
     /// Whether the values that people have set in twins and in the registry are permitted. Masks cannot be applied to them.
     pub fn has_settings(&self) -> bool {
         self.has(Class::State) && self.masks.is_empty()
+    }
+
+    /// Whether the site's mutes, and the present values of its alerts, are permitted.
+    pub fn has_mutes(&self) -> bool {
+        self.has(Class::Alert) && self.has_texts()
+    }
+
+    /// The patterns of the permitted paths of shared state. No mask applies to its values, so only named paths cross one.
+    pub fn shared_paths(&self) -> Vec<String> {
+        let is_all_shared = self.has(Class::State) && self.has_texts();
+        self.paths.clone().unwrap_or_else(|| if is_all_shared { vec!["*".to_owned()] } else { Vec::new() })
     }
 
     /// Whether the panes of a window are permitted, at least those of permitted devices.

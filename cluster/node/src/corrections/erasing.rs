@@ -113,6 +113,7 @@ impl Erasing {
             self.plane.erase_days(site, stone).await?;
         }
         if !site.is_empty() {
+            self.plane.erase_shared_rows(site, forgotten).await?;
             return self.plane.erase_corrections(site, forgotten).await;
         }
         let applied = std::mem::replace(&mut *self.applied_to_local.lock(), forgotten.clone());
@@ -124,6 +125,7 @@ impl Erasing {
     async fn erase_rows(&self, forgotten: &Forgotten) -> Result<(), ApiError> {
         self.plane.erase_corrections("", forgotten).await?;
         self.plane.erase_alerts_and_letters(forgotten).await?;
+        self.plane.erase_shared_rows("", forgotten).await?;
         notes::erase(&self.plane, forgotten).await?;
         self.erase_retained(forgotten.clone(), LocalMessages::Keep).await
     }

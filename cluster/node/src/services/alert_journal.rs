@@ -1,10 +1,11 @@
 //! The journal of alerts: of the node's own site, of a site that it fetches and, in a cloud, of the sites that deliver.
 
+use millpond_actors::site::shelves::Shelves;
 use std::collections::BTreeMap;
 
 use millpond_api::{
     alert_journal::{AlertJournalApi, JournalQuery},
-    alerts::{Alert, AlertApi, AlertQuery, Match, OF_SITE},
+    alerts::{Alert, AlertApi, AlertQuery, OF_SITE},
 };
 use millpond_cloud::Cloud;
 use millpond_cluster::sites::fetched::{self, AlertChoice, Fetched};
@@ -35,17 +36,25 @@ pub(super) struct Alerts {
 }
 
 impl Alerts {
-    fn shown(&self, site: &str, found: &[alert::Alert], details: &Details) -> Result<Vec<Alert>, ApiError> {
+    fn shown(
+        &self,
+        site: &str,
+        found: &[alert::Alert],
+        details: &Details,
+        shelves: &Shelves,
+    ) -> Result<Vec<Alert>, ApiError> {
         let Some(JournalQuery { of, meter, .. }) = &self.journal else {
-            return Ok(found.iter().map(|alert| Alert::from(alert).detailed(alert, details)).collect());
+            return Ok(found
+                .iter()
+                .map(|alert| shelves.shown(&shelves.matched(None, alert)).detailed(alert, details))
+                .collect());
         };
         let matches = of.filter();
         let mut shown = Vec::new();
         let is_named = |id: &str| of.id.as_ref().is_none_or(|asked| asked.split_once(OF_SITE) == Some((site, id)));
         for alert in found.iter().filter(|alert| matches(site, alert) && is_named(&alert.id)) {
             meter.add(size_of::<Alert>() + alert.message.len())?;
-            let listed = Alert::listed(&Match { site: Some(site), alert, status: alert.status(false) });
-            shown.push(listed.detailed(alert, details));
+            shown.push(shelves.shown(&shelves.matched(Some(site), alert)).detailed(alert, details));
         }
         Ok(shown)
     }
@@ -89,14 +98,17 @@ impl Reader for Alerts {
         let mut all = Listed::complete(Vec::new());
         for site in sites {
             let found = cloud.alerts_of_site(&site, self.choice.clone()).await?.noting(&mut all.warnings);
-            all.items.extend(self.shown(&site, &found, &cloud.alert_details(&site))?);
+            let mut shown = self.shown(&site, &found, &cloud.alert_details(&site), &cloud.plane().shelves(&site)?)?;
+            cloud.add_waiting(&site, &mut shown).await?;
+            all.items.extend(shown);
         }
         Ok(all)
     }
 
     fn of_fetched(&self, fetched: &Fetched) -> Result<Listed<Alert>, ApiError> {
         let found = fetched::alerts(&fetched.copies, &BTreeMap::new(), &BTreeMap::new(), &self.choice)?;
-        self.shown(&fetched.site, &found, &fetched.alert_details).map(Listed::complete)
+        self.shown(&fetched.site, &found, &fetched.alert_details, &fetched.plane.shelves(&fetched.site)?)
+            .map(Listed::complete)
     }
 }
 

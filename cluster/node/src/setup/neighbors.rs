@@ -35,7 +35,10 @@ impl Setup {
                 .files(move |env| identity::remove_trusted(env.disk.as_ref(), &trusted.site).map(|_| shown(&trusted)))
                 .await;
         };
-        trusted.terms = self.with_secret(policy, Some(&trusted.terms.masks))?;
+        trusted.terms = SharingPolicy {
+            paths: trusted.terms.paths.take(),
+            ..self.with_secret(policy, Some(&trusted.terms.masks))?
+        };
         self.files(move |env| identity::save_trusted(env.disk.as_ref(), &trusted).map(|()| shown(&trusted))).await
     }
 
@@ -47,7 +50,7 @@ impl Setup {
 }
 
 pub(super) fn shown(trusted: &Trusted) -> Neighbor {
-    let SharingPolicy { classes, devices, masks } = trusted.terms.clone();
+    let SharingPolicy { classes, devices, masks, .. } = trusted.terms.clone();
     Neighbor {
         site: trusted.site.clone(),
         is_fetched: trusted.is_fetched(),
@@ -65,7 +68,7 @@ fn checked(Policy { classes, devices, masks }: Policy) -> Result<SharingPolicy, 
         mask => mask.map_err(|why| invalid(format!("{text}: {why}; {MASK_EXAMPLES}"))),
     };
     let masks = Masks { masks: masks.iter().map(read).collect::<Result<_, _>>()?, ..Masks::default() };
-    Ok(SharingPolicy { classes, devices, masks })
+    Ok(SharingPolicy { classes, devices, paths: None, masks })
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ impl Reporter {
         let mut nodes = self.peers.as_ref().map(|(peers, _)| peers.clone()).unwrap_or_default();
         nodes.retain(|name, _| members.iter().any(|member| member.name == *name));
         nodes.insert(node.peers.me().name, node.status.health_for_cloud().await);
-        let shares_values = trusted.terms.has(record::Class::Alert) && trusted.terms.has_texts();
+        let shares_values = trusted.terms.has_mutes();
         let alerts = if shares_values { sites.own.node.alert_details().await.ok() } else { Some(Default::default()) };
         let alerts = alerts.or_else(|| Some(self.told.as_ref()?.0.alerts.clone())).unwrap_or_default();
         let is_at_any = |health: &&str| nodes.values().any(|node| node.health == *health);
@@ -66,6 +66,7 @@ impl Reporter {
             health: ["failing", "degraded"].into_iter().find(is_at_any).unwrap_or("ok").to_owned(),
             nodes,
             alerts,
+            shares_mutes: shares_values,
             unmet: Some(unmet),
             permits: trusted.permits(),
             sharing: Some(json!(trusted.terms.public()))
@@ -80,7 +81,8 @@ impl Reporter {
 
     fn consider(&mut self, report: SiteReport, now: Mono) {
         let is_due = self.told.as_ref().is_none_or(|(told, at)| {
-            let essence = |report: &SiteReport| SiteReport { alerts: Default::default(), ..cut(report.clone(), 0) };
+            let essence =
+                |report: &SiteReport| SiteReport { alerts: report.alerts.only_causes(), ..cut(report.clone(), 0) };
             let has_values = told.alerts != report.alerts && report.pause_s == 0;
             let patience = if has_values { VALUES_EVERY } else { TEXTS_EVERY };
             *told != report && (now.since(*at) >= patience || essence(told) != essence(&report))

@@ -168,7 +168,7 @@ impl Keeper {
                         "the cloud shows an outdated value"
                     );
                 }
-                Err(Failure::NoResponse) => return Err(ApiError::Unavailable),
+                Err(Failure::NoResponse | Failure::Unknown) => return Err(ApiError::Unavailable),
             }
         }
         Ok(())

@@ -38,6 +38,7 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
         for warning in &last.warnings {
             let excused = awaited.filter(|_| warning.ends_with("it is still delivering"));
             let excused = excused.or_else(|| is_true_for_good(evidence, warning));
+            let excused = excused.or_else(|| names_unknown_end(evidence, warning));
             lasting.add_unless(excused.or_else(|| names_last_copy(evidence, warning)), || warning.clone());
         }
         for (round, totals) in rounds.iter().filter(|(_, totals)| totals.warnings.is_empty()) {
@@ -68,6 +69,16 @@ fn is_true_for_good(evidence: &Evidence, warning: &str) -> Option<Excused> {
         let node = wipe.fault.node().filter(|node| warning.contains(&format!("results of {node} from before")))?;
         faults::lost_with_disk(evidence, node, Instant(wipe.at_ns.saturating_sub(1)))
     })
+}
+
+/// No one can ever tell whether a node that acknowledged without its peers had more on its lost disk.
+fn names_unknown_end(evidence: &Evidence, warning: &str) -> Option<Excused> {
+    let is_of = |node: &str| {
+        warning.contains(&format!("events of {node} from")) && warning.ends_with("may be lost with its disk")
+    };
+    let mut losses =
+        evidence.injections.iter().filter(|of| matches!(of.fault, Fault::Wipe { .. } | Fault::Destroy { .. }));
+    losses.find(|loss| loss.fault.node().is_some_and(is_of)).map(|loss| Excuse::NotCopiedYet.by(loss.fault.name()))
 }
 
 /// A file of the archive has rotted, and its site had lost those results with a disk before.

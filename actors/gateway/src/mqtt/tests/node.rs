@@ -210,7 +210,7 @@ impl TwinApi for FakeSite {
         Err(ApiError::Unavailable)
     }
 
-    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value) -> Result<Twin, ApiError> {
+    async fn set_desired(&self, _: &Arc<str>, _: &str, _: Value, _: Option<String>) -> Result<Twin, ApiError> {
         Err(ApiError::Unavailable)
     }
 

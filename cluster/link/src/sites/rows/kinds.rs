@@ -8,9 +8,15 @@
 //! | descriptions | machine or type | a hash | to all receivers | the meanings of shared events, masked like them. Types, places and attributes only with the site's state, without masks |
 //! | tombstones | device | its time | to all receivers | those of shared devices, masked like them |
 //! | wishes | device | a hash | both ways, between a site and its cloud | what the cloud may set; the site's own values only with its state, without masks |
+//! | entries, and their marks | subject, machine, time | a hash | to clouds | like shifts |
+//! | mutes | id | a hash | to all receivers | all, if the alerts of all devices are shared without masks |
+//! | state | path | a hash | to all receivers | the paths that it names |
+//!
+//! The last three are [mirrors](super::Mirror).
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
+use bytes::Bytes;
 use millpond_core::{
     correction,
     correction::Entry,
@@ -19,6 +25,7 @@ use millpond_core::{
     ids::device_hash,
     plant::clock::Date,
     record,
+    record::Class,
 };
 use millpond_mesh::{
     identity::is_file_name,
@@ -30,7 +37,7 @@ use millpond_mesh::{
 use millpond_plant::ledger::{Packed, Stamps};
 use serde::{Deserialize, Serialize};
 
-use super::{Difference, ERASED, Key, Mark, Shelf};
+use super::{Difference, ERASED, Key, Mark, Permit, Shelf};
 use crate::uplink::{wishes, wishes::Wishes};
 
 /// So many cells may lie between a site and a cloud that has its rows.
@@ -45,6 +52,10 @@ pub enum Kind {
     Descriptions,
     Stops,
     Tombstones,
+    Entries,
+    EntryMarks,
+    Mutes,
+    State,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -63,6 +74,8 @@ pub enum Row {
     Day(Packed),
     Wishes(String, Wishes),
     Described(Described),
+    /// Its name and its value.
+    Mirrored(String, Bytes),
 }
 
 pub struct Corrections(BTreeMap<Key, Entry>);
@@ -84,16 +97,39 @@ impl Kind {
     /// Whether the sender stores its row at the receiver.
     pub fn is_due(self, difference: &Difference) -> bool {
         // The site's description applies, also after a restore.
-        if self == Kind::Descriptions { difference.own.is_some() } else { difference.is_newer_here() }
+        let is_unordered = self == Kind::Descriptions || self.is_mirror();
+        if is_unordered { difference.own.is_some() } else { difference.is_newer_here() }
+    }
+
+    /// Whether a site that has lost rows fetches the receiver's row.
+    pub fn is_lacking(self, difference: &Difference) -> bool {
+        if self.is_mirror() { difference.theirs.is_some() } else { difference.is_newer_there() }
+    }
+
+    /// The class of records that a receiver must take to take these rows.
+    pub fn class(self) -> Option<Class> {
+        match self {
+            Kind::Corrections | Kind::Shifts | Kind::Stops | Kind::Descriptions | Kind::Entries | Kind::EntryMarks => {
+                Some(Class::Raw)
+            }
+            Kind::Mutes => Some(Class::Alert),
+            Kind::State => Some(Class::State),
+            Kind::Wishes | Kind::Tombstones => None,
+        }
     }
 
     /// Whether a site that has lost its rows takes them back from a cloud. Masked corrections are not its own.
     pub fn is_returned(self, policy: &SharingPolicy) -> bool {
         match self {
             Kind::Corrections => policy.masks.is_empty(),
-            Kind::Shifts | Kind::Wishes => true,
-            Kind::Descriptions | Kind::Stops | Kind::Tombstones => false,
+            Kind::Shifts | Kind::Stops | Kind::Wishes => true,
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => Permit::new(self, policy).has_any(),
+            Kind::Descriptions | Kind::Tombstones => false,
         }
+    }
+
+    pub fn is_only_for_clouds(self) -> bool {
+        matches!(self, Kind::Wishes | Kind::Entries | Kind::EntryMarks)
     }
 
     /// Whether a cell passes on those of its sites.
@@ -110,7 +146,7 @@ impl ShelfId {
     /// The site under whose name a receiver keeps these rows. `None` if it takes none.
     pub fn site_at_receiver(&self, sender: &str, is_cloud: bool) -> Option<String> {
         if self.of.is_empty() {
-            return (is_cloud || self.kind != Kind::Wishes).then(|| sender.to_owned());
+            return (is_cloud || !self.kind.is_only_for_clouds()).then(|| sender.to_owned());
         }
         let is_path = self.of.split('/').all(is_file_name) && self.of.split('/').count() <= LEVELS_MAX;
         (is_cloud && is_path && self.kind.is_passed_on()).then(|| format!("{sender}/{}", self.of))
@@ -125,6 +161,7 @@ impl ShelfId {
             Row::Day(_) => matches!(self.kind, Kind::Shifts | Kind::Stops),
             Row::Wishes(..) => self.kind == Kind::Wishes,
             Row::Described(_) => self.kind == Kind::Descriptions,
+            Row::Mirrored(..) => self.kind.is_mirror(),
         }
     }
 }
@@ -134,7 +171,7 @@ impl Row {
         match self {
             Row::Correction(entry) => Corrections::key_of(entry),
             Row::Day(day) => (day.machine.clone(), day.date.0),
-            Row::Wishes(device, _) => (device.clone(), 0),
+            Row::Wishes(name, _) | Row::Mirrored(name, _) => (name.clone(), 0),
             Row::Described(described) => Descriptions::key_of(described),
         }
     }

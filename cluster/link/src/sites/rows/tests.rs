@@ -45,6 +45,7 @@ struct Books {
     days: BTreeMap<Key, Packed>,
     wishes: BTreeMap<String, Wishes>,
     descriptions: BTreeMap<Subject, Described>,
+    mirrored: BTreeMap<String, bytes::Bytes>,
     /// That of a site.
     policy: Option<SharingPolicy>,
 }
@@ -62,6 +63,12 @@ impl Books {
             Kind::Corrections => see(&self.corrections(filter)),
             Kind::Tombstones => see(&Corrections::tombstones(&self.book(), filter)),
             Kind::Descriptions => see(&self.descriptions()),
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                let mut marks = Marks::default();
+                self.mirrored.iter().for_each(|(name, value)| marks.set(name.clone(), Some(value)));
+                let permit = self.policy.as_ref().map(|policy| Permit::new(kind, policy));
+                see(&Mirror { marks: Some(&marks), permit: permit.as_ref() })
+            }
             Kind::Shifts | Kind::Stops => {
                 let mut stamps = Stamps::new();
                 for day in self.days.values() {
@@ -111,6 +118,9 @@ impl Books {
         let descriptions = self.descriptions();
         let row = |key: &Key| match kind {
             Kind::Descriptions => descriptions.row(key),
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                self.mirrored.get(&key.0).map(|value| Row::Mirrored(key.0.clone(), value.clone()))
+            }
             Kind::Corrections => corrections.row(key),
             Kind::Tombstones => Corrections::tombstones(&self.book(), filter).row(key),
             Kind::Shifts | Kind::Stops => self.days.get(key).cloned().map(Row::Day),
@@ -131,6 +141,10 @@ impl Books {
                 self.days.insert(key, day);
             }
             Row::Day(_) => {}
+            Row::Mirrored(name, value) => {
+                let known = self.mirrored.entry(name).or_default();
+                *known = value.max(known.clone());
+            }
             Row::Described(row) => {
                 let stored = Descriptions::received(self.catalog().of(""), "", row);
                 self.descriptions.insert(stored.subject.clone(), stored);
@@ -257,6 +271,11 @@ impl Pair {
                     content,
                 }));
             }
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                let name =
+                    if self.kind == Kind::Entries { format!("scrap/{device}/{at}") } else { format!("{device}/{at}") };
+                self.site.join(Row::Mirrored(name, format!("{:03} {NAME_ON_BADGE}", self.clock).into()));
+            }
             Kind::Wishes if variant.is_multiple_of(2) => {
                 let patch = json!({ BADGE: self.clock });
                 let wishes =
@@ -305,7 +324,7 @@ impl Pair {
                 assert!(some.iter().all(|row| ShelfId::own(kind).admits(row)));
                 self.call(&some, |cloud| some.iter().cloned().for_each(|row| cloud.join(row)))?;
             }
-            let lacking = keys(&Difference::is_newer_there);
+            let lacking = keys(&|difference| kind.is_lacking(difference));
             if fetches && !lacking.is_empty() {
                 let book = self.site.book();
                 for row in self.call(&lacking, |cloud| cloud.rows(kind, None, &lacking))? {
@@ -390,13 +409,17 @@ proptest! {
             let shared = pair.site.marks(kind, Some(&pair.filter()));
             let stored = pair.cloud.marks(kind, None);
             // A restored site does not get these back, so the receiver may have later ones.
-            let keeps_later = matches!(kind, Kind::Stops | Kind::Tombstones);
+            let keeps_later = kind == Kind::Tombstones;
             let has = |key, mark| stored.get(key) == Some(mark) || keeps_later && stored.get(key) > Some(mark);
             prop_assert!(shared.iter().all(|(key, mark)| has(key, mark)), "{:?} lacks rows", kind);
             if hidden.is_empty() && kind.is_returned(&pair.policy) {
                 // An undoing whose correction both sides have lost is of no use.
                 let is_of_use = |(name, _): &&Key| kind != Kind::Corrections || stored.contains_key(&(name.clone(), 1));
                 prop_assert!(stored.keys().filter(is_of_use).all(|key| shared.contains_key(key)), "{:?} are not returned", kind);
+            }
+            // A mute has no more than the alerts to which it applies.
+            if kind == Kind::Mutes && pair.policy.has_mutes() {
+                continue;
             }
             // Alerts and panes have names too.
             let has_names = kind == Kind::Tombstones && !pair.policy.has(Class::Raw);

@@ -167,6 +167,34 @@ fn epoch(site: &Site, node: usize) -> u32 {
 }
 
 #[test]
+fn a_conflict_outlasts_epochs_until_it_is_resolved() {
+    let mut site = site_for_epochs(3, 2);
+    site.settles_within(1_000).expect("they agree");
+    site.cut(0, 1);
+    site.edit(0, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "hot", "first"));
+    site.edit(1, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "hot", "second"));
+    site.run(1_000);
+    site.settles_within(3_000).expect("they agree");
+    let conflicts = site.docs(0).conflicts();
+    assert_eq!(conflicts.len(), 1);
+    fill(&mut site, 0);
+    site.settles_within(10_000).expect("they agree");
+    assert_eq!(
+        (epoch(&site, 1), site.docs(0).conflicts(), site.docs(1).conflicts()),
+        (1, conflicts.clone(), conflicts.clone())
+    );
+
+    // Each side begins the next epoch, and only one of them knows the resolution.
+    site.cut(0, 1);
+    site.edit(1, |docs, now, wall| docs.resolve(now, wall, &conflicts[0], 1)).expect("it runs").expect("there is one");
+    fill(&mut site, 0);
+    fill(&mut site, 1);
+    site.settles_within(10_000).expect("they agree");
+    assert_eq!((epoch(&site, 0), site.docs(0).conflicts(), site.docs(1).conflicts()), (2, Vec::new(), Vec::new()));
+    assert_eq!(site.docs(0).text(Kind::Rules, "hot").map(Into::into), conflicts[0].versions[1].value);
+}
+
+#[test]
 fn a_long_document_goes_on_in_its_next_epoch_and_no_edit_is_lost() {
     let mut site = site_for_epochs(6, 3);
     site.edit(2, |docs, now, wall| docs.put_text(now, wall, Kind::Rules, "kept", "from the start"));

@@ -172,7 +172,7 @@ impl Server {
 fn refusal(error: ApiError) -> Refusal {
     match error {
         ApiError::NotFound(_) => (NotFound, "no such command, device or file"),
-        ApiError::Invalid(_) => (BadRequest, "the payload is invalid"),
+        ApiError::Invalid(_) | ApiError::Outdated(_) => (BadRequest, "the payload is invalid"),
         ApiError::TooLarge(_) => {
             (BadRequest, "the twin exceeds memory.device_twin_bytes_max or memory.twins_bytes_max")
         }
