@@ -17,6 +17,7 @@ pub mod supervision;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use millpond_store::DeadLetterLimits;
 use std::{io, sync::Arc};
 
 use millpond_api::Publisher;
@@ -338,6 +339,7 @@ async fn open_store(env: &Env, settings: &Settings) -> Result<(Store, Opened), O
     let device = device(&env.disk, STORE_FILE);
     let log = log_device(&env.disk);
     let mut options = Options { cache_bytes: settings.store.cache_bytes as usize, ..Options::default() };
+    options.dead_letters = DeadLetterLimits::beside_events(settings.retention.raw.max_bytes);
     options.epoch = Some(EpochId(env.rng("epoch").random_range(1..=u64::MAX)));
     if let Some((_, founds)) = settings.enrolled() {
         options.fresh_incarnation = founds;

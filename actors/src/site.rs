@@ -2,13 +2,17 @@
 
 mod corrections;
 pub mod descriptions;
+pub mod devices;
+pub mod firmware;
 pub mod kinds;
 pub mod lacks;
 mod ledger;
 pub(crate) mod letters;
 pub mod logbook;
+mod losses;
 pub mod mirrors;
 pub mod names;
+pub mod of_cloud;
 pub mod positions;
 pub mod rows;
 pub mod shelves;
@@ -31,7 +35,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_mesh::joined::{Change, Kind};
-use millpond_store::{Commit, Opened, ReadError, Reader};
+use millpond_store::{Commit, Opened, ReadError, Reader, RowKind};
 use parking_lot::{Mutex, RwLock};
 
 use self::{lacks::Lacks, rows::SharedRows, tenants::Tenants};
@@ -132,8 +136,8 @@ impl Site {
         self.env.timeout(COPIES_TIMEOUT, copied).await.is_ok()
     }
 
-    /// A node that has just joined does not know the level yet, and must not lose a dead letter for that.
-    pub(crate) fn copies_letters(&self) -> bool {
+    /// Whether dead letters and losses get copies. A node that has just joined does not know the level yet, and makes them.
+    pub(crate) fn makes_copies(&self) -> bool {
         let has_level = !self.knows_level() || self.level() >= kinds::declaration(Kind::Letter).since;
         self.view.read().0.has_peers && has_level
     }
@@ -141,11 +145,15 @@ impl Site {
     /// Completes the shared rows of a commit, whose first dead letter gets the number `next_letter`. Pass the result to
     /// [`SharedRows::committed`].
     pub(crate) fn stage(&self, commit: &mut Commit, next_letter: u64, reader: &Reader) -> Vec<Change> {
-        if !commit.dead_letters.is_empty() && self.copies_letters() {
+        if !commit.dead_letters.is_empty() && self.makes_copies() {
             letters::add_copies(commit, self.view().me, next_letter);
         }
         if !commit.forget_dead_letters.is_empty() && self.rows.table().usage(Kind::Letter).rows > 0 {
             letters::delete_copies(commit, self.view().me, reader);
+        }
+        let changes_losses = commit.puts.iter().any(|put| RowKind::Loss.key_in(put.table, &put.key).is_some());
+        if changes_losses && self.makes_copies() {
+            commit.puts.extend(self.copy_of_losses());
         }
         self.rows.stage(&mut commit.puts, reader)
     }

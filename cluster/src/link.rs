@@ -11,6 +11,7 @@
 
 pub(crate) mod calls;
 mod days;
+mod devices;
 mod feeding;
 mod guest;
 pub(crate) mod host;

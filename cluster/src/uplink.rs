@@ -8,6 +8,7 @@ pub(crate) mod cloud_definitions;
 pub(crate) mod cloud_entries;
 mod instructions;
 mod progress;
+mod recovery;
 mod refill;
 mod revocations;
 
@@ -198,6 +199,8 @@ async fn deliver_over(
     env.spawn(async { _ = following.await });
     let exchanging = session.clone().run_until_cancelled_owned(revocations::exchange(line.clone()));
     env.spawn(async { _ = exchanging.await });
+    let copying = session.clone().run_until_cancelled_owned(recovery::keep_copy(line.clone()));
+    env.spawn(async { _ = copying.await });
     rows::deliver(env, &line, session);
     let mut nodes = CloudNodes::default();
     loop {

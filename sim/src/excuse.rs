@@ -98,11 +98,11 @@ impl Excuse {
             Excuse::CloneUnseen => restores("no one notices a copy of the only box"),
             Excuse::CloneStopped => restores("What it has not delivered when it stops waits on its disk"),
             Excuse::RecordOnLostDisk => {
-                Limit { page: "errors/MP0408.md", words: "If the disk of its node is lost, only the alert remains" }
+                Limit { page: "errors/MP0408.md", words: "Without a copy, only the alert outlasts the disk" }
             }
             Excuse::NotCopiedYet => site("events that a node has acknowledged without a peer"),
             Excuse::EditNotShared => {
-                site("edits, acknowledgements of alerts and mutes that it took while it was alone")
+                site("acknowledgements of alerts and mutes stay with it if it took them while it was alone")
             }
             Excuse::TooManyDisksLost => site("more than `replicas` disks are lost before the copies are made again"),
             Excuse::ReplicaAtCapacity => site("history that exceeded the capacity of its replica"),

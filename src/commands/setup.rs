@@ -84,6 +84,9 @@ pub struct Args {
     /// Connect the site to a cloud, with the ticket that `millpond cloud --invite` or `millpond site invite` printed
     #[arg(long, value_name = "TICKET")]
     cloud: Option<String>,
+    /// Recovery key of the box that this one replaces, which `millpond site key` printed there. The site's configuration then comes back from the cloud
+    #[arg(long, value_name = "KEY", requires = "cloud", value_parser = site::recovery::recovery_key)]
+    key: Option<millpond_mesh::shared::sealing::Secret>,
     /// Then run the node, as `millpond edge --config FILE` does
     #[arg(long)]
     start: bool,
@@ -214,7 +217,7 @@ async fn enter_site(args: &Args, data: &Path, name: String, invitation: Option<&
             site::connect(data, &ticket).await?;
         }
     }
-    Ok(())
+    args.key.map_or(Ok(()), |key| site::recovery::recover(data, key))
 }
 
 fn places(args: &Args) -> anyhow::Result<Places> {

@@ -2,6 +2,7 @@
 
 mod diagnostics;
 mod life;
+pub mod recovery;
 mod trust;
 
 use std::{path::Path, process::ExitCode};
@@ -32,6 +33,7 @@ use crate::{
   millpond site trust plant-8.crt --classes alert,pane --devices 'press-*'
   millpond site trust plant-8.crt --address 10.1.0.5:7800   changes only the address
   millpond site trust plant-8.crt --devices '*'             shares all devices from now on
+  millpond site key                                         prints the key that a new box needs
   millpond site trusts
   millpond site distrust plant-8
 
@@ -80,6 +82,8 @@ enum What {
     ///
     /// For a site that is already trusted, the command changes only the options that you give. To share more with it, name what you add: --devices
     /// '*' for all devices, --classes alert,state,pane,raw for all classes, --mask none to mask nothing.
+    Key(recovery::Key),
+    Recover(recovery::Recover),
     Trust(trust::Trust),
     /// Show the trusted sites, and what this site shares with each
     Trusts(trust::Trusts),
@@ -136,6 +140,8 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         What::Support { output, args } => args.save(output).await?,
         What::Connect { ticket, place } => connect(&place.data, &invitation::read(&ticket, true)?).await?,
         What::List(args) => return super::sites::run(args).await,
+        What::Key(args) => args.run()?,
+        What::Recover(args) => args.run()?,
         What::Trust(args) => trust::trust(args)?,
         What::Trusts(args) => trust::trusts(&args)?,
         What::Distrust(args) => trust::distrust(&args)?,
@@ -168,6 +174,8 @@ pub async fn connect(data: &Path, ticket: &Token) -> anyhow::Result<()> {
         cloud.site,
         cloud.uplink.join(", ")
     );
+    eprintln!("Keep this recovery key away from the box. A new box needs it to get the configuration from the cloud:");
+    eprintln!("  {}", me.sealing_key().as_recovery_key());
     if ticket.replaces.is_some() {
         eprintln!("Like the box before it, it permits the cloud: {}.", cloud.permits().join(", "));
         let identity::SharingPolicy { devices, masks, .. } = &cloud.terms;

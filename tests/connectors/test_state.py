@@ -311,6 +311,37 @@ class DeadLetters(Site):
         until_all(nodes, rejected, ["press-1", "press-3"])
 
 
+class Losses(Site):
+    def test_a_loss_outlives_the_store_of_its_node_and_the_node_itself(self) -> None:
+        nodes = north, south, west = self.site("mqtt.session_messages_max = 100\n")
+        run("mosquitto_sub", "-h", "127.0.0.1", "-p", south.mqtt, "-i", "archiver", "-c", "-q", 1, "-t", "pictures", "-E")
+        run("mosquitto_pub", "-h", "127.0.0.1", "-p", south.mqtt, "-q", 1, "-t", "pictures", "-m", "x", "--repeat", 126)
+
+        def losses(node: Node) -> list[tuple[str, int]]:
+            return [(loss["whose"], loss["count"]) for loss in node.call("/v1/losses")["losses"]]
+
+        def restart_south(without_store: bool) -> None:
+            # The response comes when the peers have all rows so far.
+            change(south, "barrier", add=1)
+            south.kill()
+            for store in south.data.glob("**/*.redb") if without_store else []:
+                store.unlink()
+            south.start()
+            until("the site", lambda: is_whole(south, 3))
+
+        until_all(nodes, losses, [("archiver", 26)])
+        south.restart()
+        for without_store in (False, True):
+            restart_south(without_store)
+            until_all(nodes, lambda node: [loss for loss in losses(node) if loss[0] == "archiver"], [("archiver", 26)])
+        change(south, "barrier", add=1)
+        lose(south, "south", north)
+        north.cli("node", "remove", "south")
+        until_all((north, west), lambda node: [loss for loss in losses(node) if loss[0] == "archiver"], [("archiver", 26)])
+        west.cli("losses", "--acknowledge")
+        until_all((north, west), losses, [])
+
+
 class Clouds(Case):
     def site_and_cloud(self, config: str) -> tuple[Node, Node]:
         cloud = Node(self, "", "cloud", role="cloud")
@@ -374,3 +405,57 @@ class Clouds(Case):
         until_all([new], lambda node: sum(row["scrap"] for row in node.call(report)["rows"]), 40)
         change(new, "line-1/scrap", add=4)
         until_all([cloud], lambda node: values(node, "site=mill"), {"line-1/scrap": 7, "line-1/speed": 120})
+
+    def until_cloud_has_copy(self, mill: Node, cloud: Node) -> None:
+        """No route shows the encrypted copy. It is renewed as often as desired states, so two further changes of one come after it."""
+        for _ in range(2):
+            mark = mill.call("/v1/devices/probe/twin/desired", {"mark": os.urandom(4).hex()}, "PATCH")["desired"]
+            until_all([cloud], lambda node: call(node, "GET", "/v1/devices/probe/twin?site=mill").body.get("desired"), mark)
+
+    def test_a_new_box_gets_the_configuration_with_its_key_and_the_cloud_cannot_read_it(self) -> None:
+        old, cloud = self.site_and_cloud("")
+        rule = b'when = { type = "threshold", metric = "oil", op = ">", value = 70.0 }'
+        assert call(old, "PUT", "/v1/site/definitions/rules/overheated", rule).status == 200
+        old.call("/v1/site/config/machines/kiln", {"label": "Second kiln"}, "PUT")
+        old.call("/v1/devices/spare", {"serial": "A7-0815"}, "PUT")
+        key = run(MILLPOND, "site", "key", "--data", old.data).strip()
+        self.until_cloud_has_copy(old, cloud)
+        assert "spare" in [device["device_id"] for device in cloud.call("/v1/devices")["devices"]]
+        old.kill()
+        shutil.rmtree(old.data)
+        assert not [file for file in cloud.data.rglob("*") if file.is_file() and b"overheated" in file.read_bytes()]
+
+        def configured(node: Node) -> list[Any]:
+            rules = [text["name"] for text in node.call("/v1/site/definitions/rules")["texts"]]
+            return [rules, call(node, "GET", "/v1/site/config/machines/kiln").status, call(node, "GET", "/v1/devices/spare").body.get("serial")]
+
+        ticket = cloud.cli("site", "replace", "mill", "--address", cloud.site).strip()
+        run(MILLPOND, "site", "init", "mill", "--node", "new", "--data", self.folder / "new")
+        run(MILLPOND, "site", "connect", ticket, "--data", self.folder / "new")
+        new = Node(self, "", "new")
+        # A box without the key has a copy of its own, and leaves that of the old one alone.
+        assert call(new, "PUT", "/v1/site/definitions/rules/recent", rule).status == 200
+        self.until_cloud_has_copy(new, cloud)
+        assert configured(new) == [["recent"], 404, None]
+        self.assertRaisesRegex(Exception, "mistyped", run, MILLPOND, "site", "recover", key[:-1], "--data", new.data)
+        run(MILLPOND, "site", "recover", key, "--data", new.data)
+        until_all([new], configured, [["overheated", "recent"], 200, "A7-0815"])
+
+    def test_a_restored_box_learns_from_its_cloud_what_was_revoked_and_forgotten(self) -> None:
+        mill, cloud = self.site_and_cloud("")
+        mill.call("/v1/telemetry", {"device": "badge", "ts": START, "n": 1})
+        until("the event", lambda: call(cloud, "GET", "/v1/devices/badge").status == 200)
+        mill.kill()
+        backup = shutil.copytree(mill.data, self.folder / "backup")
+        mill.start()
+        mill.call("/v1/certificates/press-1/revoke", {})
+        revoked = mill.call("/v1/site/definitions/configuration")
+        mill.cli("device", "forget", "badge")
+        self.until_cloud_has_copy(mill, cloud)
+        mill.kill()
+        shutil.rmtree(mill.data)
+        shutil.copytree(backup, mill.data)
+        mill.start()
+        until_all([mill], lambda node: node.call("/v1/site/definitions/configuration")["texts"], revoked["texts"])
+        assert "press-1" in str(revoked)
+        until("the erasure", lambda: not call(mill, "GET", f"/v1/query?device_id=badge&metric=n&start={START}").body.get("points"))

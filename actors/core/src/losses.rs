@@ -149,6 +149,19 @@ impl Losses {
         }
     }
 
+    /// Adds an open loss from the copy of a node's record. Of an earlier record of this node, it adds only what is missing.
+    pub fn adopt(&mut self, entry: &LossEntry, node: &str, is_own: bool) {
+        let known = self.entry(&entry.cause).filter(|_| is_own);
+        if known.is_some_and(|known| known.revision >= entry.revision && known.first <= entry.last) {
+            return;
+        }
+        let counted = known.filter(|known| known.first <= entry.last).map_or(0, LossEntry::count);
+        // The losses of the own store follow its counters, which lack these.
+        let LossCause { what, whose, why } = &entry.cause;
+        let cause = if whose.is_empty() { what.of(node, &format!("{why}, at {node}")) } else { entry.cause.clone() };
+        self.note(entry.last, cause, entry.count().saturating_sub(counted));
+    }
+
     /// Also one that is acknowledged.
     pub fn entry(&self, cause: &LossCause) -> Option<&LossEntry> {
         self.position(cause).map(|at| &self.entries[at])

@@ -43,6 +43,9 @@ pub struct Notice {
     /// The events were accepted between these times, in epoch milliseconds.
     pub after: Option<i64>,
     pub before: Option<i64>,
+    /// For a lost journal whose end is unknown: when its node accepted the last events that are known. No waiting ends it.
+    #[serde(skip)]
+    pub known_until: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,6 +153,7 @@ impl Default for Notice {
             times: ALWAYS,
             after: None,
             before: None,
+            known_until: None,
         }
     }
 }

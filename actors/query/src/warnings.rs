@@ -28,6 +28,9 @@ pub struct Warning {
     /// Only what the node accepted before this time, in epoch milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<i64>,
+    /// For a lost journal whose end is unknown: when its node accepted the last events that are known. No waiting ends it.
+    #[serde(skip)]
+    pub known_until: Option<Timestamp>,
     /// It names doubts of figures that the response has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<Reason>,
@@ -50,7 +53,7 @@ pub struct Listed<T> {
 impl Warning {
     /// A warning that is not limited to a time.
     pub fn new(node: String, missing: Missing, message: String) -> Warning {
-        Warning { node, missing, after: None, before: None, doubt: None, message }
+        Warning { node, missing, after: None, before: None, known_until: None, doubt: None, message }
     }
 
     /// A notice in a response of this kind.
@@ -60,6 +63,7 @@ impl Warning {
             missing,
             after: notice.after,
             before: notice.before,
+            known_until: notice.known_until,
             doubt: (notice.code == Code::Misdated).then_some(Reason::Clock),
             message: notice.text.clone(),
         }

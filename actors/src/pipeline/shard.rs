@@ -618,7 +618,7 @@ impl State {
                 if tainted && counts.relies_on_others() {
                     ticket.refused(self.refused_for);
                 }
-                if counts.rejected > 0 && !ticket.is_polled && self.args.site.copies_letters() {
+                if counts.rejected > 0 && !ticket.is_polled && self.args.site.makes_copies() {
                     with_letters.push((ticket, counts));
                 } else {
                     self.args.acks.stored(verdict.through, ticket, counts);

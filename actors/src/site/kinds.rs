@@ -1,5 +1,6 @@
-//! The table of the kinds of shared rows. A kind does not compile until it says how it is joined, what of it leaves the site,
-//! and how it is erased and limited. The code that stores, sends, refills and erases rows reads that here.
+//! The table of the kinds of state that are no journal: documents and shared rows. A kind does not compile until it says how it
+//! is joined, what of it leaves the site, and how it is erased and limited. The code that stores, sends, refills and erases
+//! state reads that here.
 //!
 //! All kinds are copied in one way: each commit is sent to all linked peers, and an acknowledgement
 //! [waits](super::Site::until_rows_have_copies) for as many as `site.ack` asks for.
@@ -9,8 +10,14 @@ use millpond_core::{
     correction, dead_letter::DeadLetter, description::rows as descriptions, forgotten::Coverage, level::Level,
     plant::clock::Date, record, time::Timestamp,
 };
-use millpond_link::{sites::rows::Kind as ShelfKind, uplink::wishes};
+use millpond_link::{
+    sealed::Sealed,
+    sites::rows::Kind as ShelfKind,
+    uplink::{rollout, wishes},
+};
 use millpond_mesh::{
+    devices::check_name,
+    documents,
     joined::{Join, Kind},
     state,
 };
@@ -18,7 +25,17 @@ use millpond_plant::ledger;
 use millpond_store::RowKind;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{letters::CopyKey, logbook::Note, mirrors::MirrorKey, names, positions::SourcePosition};
+use super::{
+    devices::DeviceRow,
+    firmware,
+    letters::CopyKey,
+    logbook::Note,
+    losses::OpenLosses,
+    mirrors::MirrorKey,
+    names,
+    of_cloud::{ReportRow, SinkRow},
+    positions::SourcePosition,
+};
 use crate::notifier::mutes::Mute;
 
 pub struct Declaration {
@@ -27,6 +44,8 @@ pub struct Declaration {
     pub since: Level,
     pub joined: Joined,
     pub leaves: Leaves,
+    /// The shelves that change what a policy lets out. Each says whether a cloud gives it back.
+    pub shelves: &'static [ShelfKind],
     pub erased: Erased,
     pub limited: Limited,
 }
@@ -50,8 +69,8 @@ pub enum Leaves {
     Never,
     /// In records of the journal. A cloud gives those back.
     AsRecords,
-    /// On shelves that change what a policy lets out. Each says whether a cloud gives it back.
-    OnShelves(&'static [ShelfKind]),
+    /// Only on the shelves of its declaration.
+    OnShelves,
     /// Unchanged, where a policy permits it. A cloud gives it back. Receivers delete the rows that tombstones cover.
     Mirrored(ShelfKind, Option<CoversFn>),
 }
@@ -81,6 +100,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<Mute>),
             leaves: Leaves::Mirrored(ShelfKind::Mutes, Some(covers_mute)),
+            shelves: &[],
             erased: Erased::Deleted(covers_mute),
             limited: Limited::Until(|value| Some(record::decode::<Mute>(value).ok()?.until)),
         },
@@ -96,6 +116,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<Note>),
             leaves: Leaves::Mirrored(ShelfKind::Entries, Some(covers_entry)),
+            shelves: &[],
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },
@@ -103,16 +124,17 @@ pub const fn declaration(kind: Kind) -> Declaration {
             stored_as: RowKind::Correction,
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<correction::Row>),
-            leaves: Leaves::OnShelves(&[ShelfKind::Corrections, ShelfKind::Tombstones]),
+            leaves: Leaves::OnShelves,
+            shelves: &[ShelfKind::Corrections, ShelfKind::Tombstones],
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },
-        // Days and stops have the shelves `Shifts` and `Stops`.
         Kind::Plant => Declaration {
             stored_as: RowKind::Plant,
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<ledger::Row>),
             leaves: Leaves::Mirrored(ShelfKind::EntryMarks, Some(covers_mark)),
+            shelves: &[ShelfKind::Shifts, ShelfKind::Stops],
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },
@@ -121,6 +143,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<names::Row>),
             leaves: Leaves::Never,
+            shelves: &[],
             erased: Erased::Never,
             limited: Limited::ByOwner,
         },
@@ -128,7 +151,8 @@ pub const fn declaration(kind: Kind) -> Declaration {
             stored_as: RowKind::Wish,
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<wishes::Row>),
-            leaves: Leaves::OnShelves(&[ShelfKind::Wishes]),
+            leaves: Leaves::OnShelves,
+            shelves: &[ShelfKind::Wishes],
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },
@@ -136,7 +160,8 @@ pub const fn declaration(kind: Kind) -> Declaration {
             stored_as: RowKind::Description,
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<descriptions::Row>),
-            leaves: Leaves::OnShelves(&[ShelfKind::Descriptions]),
+            leaves: Leaves::OnShelves,
+            shelves: &[ShelfKind::Descriptions],
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },
@@ -145,6 +170,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<SourcePosition>),
             leaves: Leaves::Never,
+            shelves: &[],
             erased: Erased::Never,
             limited: Limited::ByOwner,
         },
@@ -153,6 +179,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::SHARED_STATE,
             joined: Joined::InCommit(join::<state::Addition>),
             leaves: Leaves::Never,
+            shelves: &[],
             erased: Erased::Never,
             limited: Limited::To { rows: 500_000, bytes: 256 << 20 },
         },
@@ -161,6 +188,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::SHARED_STATE,
             joined: Joined::InCommit(join::<state::Row>),
             leaves: Leaves::Mirrored(ShelfKind::State, None),
+            shelves: &[],
             erased: Erased::Never,
             limited: Limited::To { rows: 250_000, bytes: 64 << 20 },
         },
@@ -170,6 +198,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::SHARED_STATE,
             joined: Joined::InCommit(join_letter),
             leaves: Leaves::Never,
+            shelves: &[],
             erased: Erased::Deleted(covers_letter),
             limited: Limited::ByOwner,
         },
@@ -179,14 +208,83 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::SHARED_STATE,
             joined: Joined::InCommit(join_mirrored),
             leaves: Leaves::Never,
+            shelves: &[],
             erased: Erased::ByOwner,
             limited: Limited::To { rows: 10_000_000, bytes: 4000 << 20 },
+        },
+        // A site and its cloud exchange the entries that concern that site.
+        Kind::Firmware => of_peers(RowKind::Firmware, join::<firmware::Entry>, Erased::ByOwner),
+        Kind::DefinitionSet => of_peers(RowKind::CloudDefinitions, join::<Sealed>, Erased::Never),
+        Kind::Rollout => of_peers(RowKind::CloudRollout, join::<rollout::Rollout>, Erased::Never),
+        Kind::RolloutSite => of_peers(RowKind::CloudSite, join::<rollout::Site>, Erased::Never),
+        // The next report of the site replaces it.
+        Kind::SiteReport => of_peers(RowKind::CloudReport, join::<ReportRow>, Erased::ByOwner),
+        Kind::SinkProgress => of_peers(RowKind::CloudSink, join::<SinkRow>, Erased::Never),
+        // A cloud gets the losses with the site's report.
+        Kind::Losses => {
+            Declaration { since: Level::SHARED_STATE, ..of_peers(RowKind::LossCopy, join::<OpenLosses>, Erased::Never) }
+        }
+        // The next copy lacks the values of a forgotten device.
+        Kind::Recovery => Declaration {
+            stored_as: RowKind::Recovery,
+            since: Level::SHARED_STATE,
+            joined: Joined::InCommit(join::<Sealed>),
+            leaves: Leaves::Mirrored(ShelfKind::Recovery, None),
+            shelves: &[],
+            erased: Erased::ByOwner,
+            limited: Limited::ByOwner,
+        },
+        Kind::Device => Declaration {
+            stored_as: RowKind::SharedDevice,
+            since: Level::SHARED_STATE,
+            joined: Joined::InCommit(join::<DeviceRow>),
+            leaves: Leaves::Mirrored(ShelfKind::Devices, Some(covers_device)),
+            shelves: &[],
+            erased: Erased::Deleted(covers_device),
+            limited: Limited::ByOwner,
         },
     }
 }
 
+/// What leaves the site of a kind of documents. All are joined by automerge, lose the values of a device with its life, and
+/// are limited when they are edited.
+pub struct OfDocuments {
+    /// A cloud has them in so many rows of the kind [`Kind::Recovery`], and gives them back.
+    pub sealed_parts: u16,
+    /// Receivers can read some of their values, in rows of the kind [`Kind::Device`].
+    pub is_about_devices: bool,
+}
+
+pub const fn of_documents(kind: documents::Kind) -> OfDocuments {
+    use documents::Kind::{Configuration, Desired, DeviceTypes, Registry, Rules, Schemas, Windows};
+    match kind {
+        Registry | Desired => OfDocuments { sealed_parts: documents::DEVICE_SHARDS, is_about_devices: true },
+        Rules | Windows | Schemas | DeviceTypes => OfDocuments { sealed_parts: 64, is_about_devices: false },
+        Configuration => OfDocuments { sealed_parts: 256, is_about_devices: false },
+    }
+}
+
+/// All shelves on which rows leave a site.
+pub fn shelves() -> impl Iterator<Item = ShelfKind> {
+    let declared = Kind::ALL.iter().map(|kind| declaration(*kind));
+    declared.flat_map(|declared| declared.mirror().into_iter().chain(declared.shelves.iter().copied()))
+}
+
+/// A kind that only the nodes of one site or cloud have. Version 0.5 reads its rows, or has the same in files.
+const fn of_peers(stored_as: RowKind, join: JoinFn, erased: Erased) -> Declaration {
+    Declaration { joined: Joined::InCommit(join), ..of_owner(stored_as, Leaves::Never, erased) }
+}
+
 const fn of_owner(stored_as: RowKind, leaves: Leaves, erased: Erased) -> Declaration {
-    Declaration { stored_as, since: Level::LOWEST, joined: Joined::ByOwner, leaves, erased, limited: Limited::ByOwner }
+    Declaration {
+        stored_as,
+        since: Level::LOWEST,
+        joined: Joined::ByOwner,
+        leaves,
+        shelves: &[],
+        erased,
+        limited: Limited::ByOwner,
+    }
 }
 
 impl Declaration {
@@ -246,6 +344,34 @@ impl Joinable for Mute {
 }
 
 impl Joinable for Note {}
+
+impl Joinable for Sealed {}
+
+impl Joinable for OpenLosses {}
+
+impl Joinable for ReportRow {}
+
+impl Joinable for SinkRow {}
+
+impl Joinable for rollout::Site {}
+
+impl Joinable for rollout::Rollout {
+    fn fits(&self, key: &[u8]) -> bool {
+        self.key() == key
+    }
+}
+
+impl Joinable for firmware::Entry {
+    fn fits(&self, key: &[u8]) -> bool {
+        self.key().as_bytes() == key
+    }
+}
+
+impl Joinable for DeviceRow {
+    fn fits(&self, key: &[u8]) -> bool {
+        str::from_utf8(key).is_ok_and(|name| check_name(name).is_ok())
+    }
+}
 
 impl Joinable for SourcePosition {}
 
@@ -312,4 +438,9 @@ fn covers_mark(_: &[u8], value: &[u8], forgotten: &Coverage<'_>) -> bool {
 
 fn covers_letter(_: &[u8], value: &[u8], forgotten: &Coverage<'_>) -> bool {
     record::decode::<DeadLetter>(value).is_ok_and(|letter| forgotten.covers(&letter.device, letter.received))
+}
+
+fn covers_device(key: &[u8], value: &[u8], forgotten: &Coverage<'_>) -> bool {
+    let row = str::from_utf8(key).ok().zip(record::decode::<DeviceRow>(value).ok());
+    row.is_some_and(|(device, row)| forgotten.covers(device, row.at))
 }

@@ -182,15 +182,18 @@ impl Round {
 }
 
 impl DataPlaneHandle {
-    /// Keeps an owner and a copy for each dead letter, as long as the node runs.
-    pub async fn keep_letters(self) {
+    /// Keeps an owner and a copy for each dead letter and each loss, as long as the node runs.
+    pub async fn keep_copies(self) {
         // What the last comparison that found nothing was made for.
         let mut compared = None;
         loop {
             self.env.sleep(LOOK_EVERY).await;
             let view = self.site.view();
-            if !self.site.copies_letters() || !self.site.knows_level() || !view.is_current() {
+            if !self.site.makes_copies() || !self.site.knows_level() || !view.is_current() {
                 continue;
+            }
+            if let Err(error) = self.settle_losses(&view).await {
+                tracing::debug!(%error, "the copies of losses could not be compared; retrying");
             }
             let occasion = Some((self.site.rows.stray_letters(), view.removed.clone(), view.is_first()));
             match self.settle_letters(&view, compared != occasion).await {

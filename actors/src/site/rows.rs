@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+use serde::{Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,
     ops::ControlFlow,
@@ -61,8 +62,10 @@ pub struct SharedRows {
     wishes: RwLock<wishes::Book>,
     catalog: RwLock<Catalog>,
     mirrors: RwLock<Mirrors>,
-    /// The rows of shared state that the node's clients have not been told yet, by path.
-    changed_states: Mutex<BTreeMap<Bytes, Bytes>>,
+    /// The rows that their owners have not taken yet, by key.
+    untaken: Mutex<BTreeMap<Kind, BTreeMap<Bytes, Bytes>>>,
+    /// A random number for this start of the node.
+    pub run: u64,
     /// Counts the arrivals of copies of dead letters whose node is this one, or a removed one.
     stray_letters: AtomicU64,
     pub names: Arc<Names>,
@@ -78,15 +81,17 @@ pub struct SharedRows {
 impl SharedRows {
     /// Reads all shared rows. No commit may be under way.
     pub(super) fn open(env: &Env, reader: &Reader) -> Result<SharedRows, ReadError> {
+        let run = env.rng("rows").random();
         let rows = SharedRows {
+            run,
             env: env.clone(),
-            table: Mutex::new(Table::new(env.rng("rows").random())),
+            table: Mutex::new(Table::new(run)),
             corrections: RwLock::default(),
             ledger: RwLock::default(),
             wishes: RwLock::default(),
             catalog: RwLock::default(),
             mirrors: RwLock::default(),
-            changed_states: Mutex::default(),
+            untaken: Mutex::default(),
             stray_letters: AtomicU64::new(0),
             names: Arc::new(Names::of_site()),
             guesses: Arc::default(),
@@ -127,7 +132,15 @@ impl SharedRows {
                 self.guesses.saved(&row);
                 self.catalog.write().add(row);
             }
-            Kind::State => _ = self.changed_states.lock().insert(key.bytes.clone(), value.clone()),
+            Kind::State
+            | Kind::Firmware
+            | Kind::DefinitionSet
+            | Kind::Rollout
+            | Kind::RolloutSite
+            | Kind::SiteReport
+            | Kind::SinkProgress => {
+                self.untaken.lock().entry(key.kind).or_default().insert(key.bytes.clone(), value.clone());
+            }
             _ => {}
         }
         Ok(())
@@ -135,10 +148,6 @@ impl SharedRows {
 
     pub fn mirrors(&self) -> RwLockReadGuard<'_, Mirrors> {
         self.mirrors.read()
-    }
-
-    pub(super) fn take_changed_states(&self) -> BTreeMap<Bytes, Bytes> {
-        std::mem::take(&mut self.changed_states.lock())
     }
 
     pub(crate) fn note_stray_letter(&self) {
@@ -263,6 +272,16 @@ impl SharedRows {
 }
 
 impl DataPlaneHandle {
+    /// The rows of a kind that have changed since its owner last asked, with their keys. The first time that is all.
+    pub fn changed_rows<T: Serialize + DeserializeOwned>(&self, kind: Kind) -> Vec<(Bytes, T)> {
+        let changed = self.site.rows.untaken.lock().remove(&kind).unwrap_or_default();
+        let rows = Rows::<T>::new(stored_as(kind));
+        changed
+            .into_iter()
+            .filter_map(|(key, value)| rows.decode(&self.reader, &key, &value).map(|row| (key, row)))
+            .collect()
+    }
+
     /// Writes those of the shared rows that change something.
     ///
     /// # Errors
@@ -286,7 +305,7 @@ fn stored_as(kind: Kind) -> RowKind {
     declaration(kind).stored_as
 }
 
-fn decoded<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, Malformed> {
+fn decoded<T: DeserializeOwned>(value: &[u8]) -> Result<T, Malformed> {
     record::decode(value).map_err(|_| Malformed)
 }
 

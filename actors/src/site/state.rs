@@ -118,8 +118,7 @@ fn uncopied() -> ApiError {
 async fn publish(plane: &DataPlaneHandle, publisher: &dyn Publisher) {
     loop {
         let changed = plane.site.rows.changed();
-        for (path, value) in plane.site.rows.take_changed_states() {
-            let Some(row) = STATES.decode(&plane.reader, &path, &value) else { continue };
+        for (path, row) in plane.changed_rows::<Row>(Kind::State) {
             let state = shown(&String::from_utf8_lossy(&path), &row);
             let json = || serde_json::to_vec(&state).expect("JSON values always encode").into();
             let payload = if state.of_type.is_some() { json() } else { Bytes::new() };

@@ -44,6 +44,15 @@ pub struct DeadLetterLimits {
     pub bytes_max: u64,
 }
 
+impl DeadLetterLimits {
+    /// A sixteenth of the quota of events. The count is limited too, because peers have an index of their copies in memory.
+    pub fn beside_events(quota: u64) -> DeadLetterLimits {
+        let least = DeadLetterLimits::default();
+        let bytes_max = least.bytes_max.max(quota / 16);
+        DeadLetterLimits { count_max: (least.count_max * (bytes_max / least.bytes_max)).min(1_000_000), bytes_max }
+    }
+}
+
 impl Default for DeadLetterLimits {
     fn default() -> DeadLetterLimits {
         DeadLetterLimits { count_max: 100_000, bytes_max: 64 << 20 }

@@ -28,6 +28,16 @@ pub enum RowKind {
     Broker,
     /// The account of a site's journal, in its replica at a cloud.
     CloudAccount,
+    /// A definition set of a cloud, encrypted.
+    CloudDefinitions,
+    /// What a site has reported to a cloud about itself.
+    CloudReport,
+    /// A rollout of definitions.
+    CloudRollout,
+    /// How far a sink of a cloud is in one journal.
+    CloudSink,
+    /// What the nodes of a site have reported about the definitions of a cloud.
+    CloudSite,
     /// What a cloud has saved of the results of that journal.
     CloudState,
     Checkpoint,
@@ -57,6 +67,8 @@ pub enum RowKind {
     Level,
     /// An entry of the record of losses.
     Loss,
+    /// The copy of the open losses of any node of the site.
+    LossCopy,
     /// The periods in which a wrong clock has dated readings.
     Misdated,
     /// That a notification has left the outbox.
@@ -76,6 +88,8 @@ pub enum RowKind {
     Poison,
     Promise,
     Receiver,
+    /// A part of the encrypted copy of the site's configuration.
+    Recovery,
     /// Which numbers records had before a restore was detected.
     Renumbered,
     Reported,
@@ -88,6 +102,8 @@ pub enum RowKind {
     Session,
     /// The last record that became final while a peer was away.
     Settled,
+    /// What the site has set for a device, as its receivers get it.
+    SharedDevice,
     /// How far the sinks of peers have come.
     SinkCursors,
     /// How far the site has read a source.
@@ -114,6 +130,11 @@ impl RowKind {
             RowKind::Births => (Table::Meta, b"births/"),
             RowKind::Broker => (Table::Broker, b""),
             RowKind::CloudAccount => (Table::Meta, b"cloud/account"),
+            RowKind::CloudDefinitions => (Table::Meta, b"cloud definitions/"),
+            RowKind::CloudReport => (Table::Meta, b"cloud report/"),
+            RowKind::CloudRollout => (Table::Meta, b"cloud rollout/"),
+            RowKind::CloudSink => (Table::Meta, b"cloud sink/"),
+            RowKind::CloudSite => (Table::Meta, b"cloud site/"),
             RowKind::CloudState => (Table::Meta, b"cloud/state/"),
             RowKind::Checkpoint => (Table::Checkpoints, b""),
             RowKind::Clock => (Table::Meta, b"clock"),
@@ -136,6 +157,7 @@ impl RowKind {
             RowKind::MemberAddress => (Table::Meta, b"peer/"),
             RowKind::MemberName => (Table::Meta, b"name/"),
             RowKind::Mirror => (Table::Meta, b"mirror/"),
+            RowKind::LossCopy => (Table::Meta, b"losses of/"),
             RowKind::Misdated => (Table::Meta, b"misdated"),
             RowKind::Mute => (Table::Meta, b"mute/"),
             RowKind::Note => (Table::Meta, b"logbook/"),
@@ -145,6 +167,7 @@ impl RowKind {
             RowKind::Poison => (Table::Meta, b"poison/"),
             RowKind::Promise => (Table::Meta, b"promise/"),
             RowKind::Receiver => (Table::Meta, b"receiver/"),
+            RowKind::Recovery => (Table::Meta, b"recovery/"),
             RowKind::Renumbered => (Table::Meta, b"renumbered/"),
             RowKind::Reported => (Table::Twins, b""),
             RowKind::Reservation => (Table::Meta, b"reservation/"),
@@ -152,6 +175,7 @@ impl RowKind {
             RowKind::Schema => (Table::Meta, b"schema/"),
             RowKind::Session => (Table::Sessions, b""),
             RowKind::Settled => (Table::Meta, b"settled"),
+            RowKind::SharedDevice => (Table::Meta, b"shared device/"),
             RowKind::SinkCursors => (Table::Meta, b"forwarded"),
             RowKind::SourcePosition => (Table::Meta, b"position/"),
             RowKind::State => (Table::Meta, b"state/"),

@@ -1,5 +1,6 @@
-//! Which site has which devices: those for which a node has recorded a home, and those with events.
+//! Which site has which devices: those for which a node has recorded a home, those with events, and registered ones.
 
+use millpond_link::sites::rows::Kind as ShelfKind;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -7,6 +8,7 @@ use std::{
 
 use millpond_actors::{
     journal::{
+        read::unreadable,
         search::{Journal, devices_in},
         units::metric_units,
     },
@@ -161,8 +163,8 @@ pub(crate) async fn has_events(
     }
 }
 
-async fn sites_by_device(cloud: &Arc<Context>, tenant: &str, names: Option<&[String]>) -> Result<Sighted, ApiError> {
-    let names = names.map(|names| Arc::new(BTreeSet::from_iter(names.iter().cloned())));
+async fn sites_by_device(cloud: &Arc<Context>, tenant: &str, only: Option<&[String]>) -> Result<Sighted, ApiError> {
+    let names = only.map(|names| Arc::new(BTreeSet::from_iter(names.iter().cloned())));
     let is_wanted = |name: &str| names.as_ref().is_none_or(|names| names.contains(name));
     let of_tenant = tenant.to_owned();
     let wanted = names.clone();
@@ -183,6 +185,13 @@ async fn sites_by_device(cloud: &Arc<Context>, tenant: &str, names: Option<&[Str
             devices.entry(name.to_owned()).or_default().insert(site.to_owned());
         }
     });
+    let mut sites = Vec::from_iter(cloud.plane.site.rows.mirrors().sites(ShelfKind::Devices).map(str::to_owned));
+    sites.retain(|site| cloud.is_of(Some(tenant), site));
+    for site in sites {
+        for name in cloud.plane.registered_at(&site, only).map_err(unreadable)? {
+            devices.entry(name).or_default().insert(site.clone());
+        }
+    }
     Ok((devices, warnings))
 }
 

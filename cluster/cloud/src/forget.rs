@@ -20,7 +20,7 @@ use crate::{
     Cloud, corrections,
     devices::has_events,
     erasing::ends_of_replicas,
-    peers::{FETCH, FORGET},
+    peers::{FORGET, IS_UP},
     shifts,
 };
 
@@ -54,7 +54,7 @@ pub(crate) async fn forget(cloud: &Cloud, scope: &Scope, device: &str) -> Result
         None => Ok(()),
     };
     // Forgetting empties the replicas, from which an absent peer has yet to copy the events of other devices.
-    of_all(cloud.context.peers().ask(FETCH, &()).await?)?;
+    of_all(cloud.context.peers().ask(IS_UP, &()).await?)?;
     let mut forget =
         Forget { device: device.to_owned(), tenant: cloud.context.tenant_in(scope), site: scope.site.clone() };
     match &forget.site {

@@ -1,5 +1,6 @@
 //! Queues the [instructions](millpond_api::instructions) for sites, hands them out, and stores their outcomes.
 
+use millpond_mesh::twins::patched;
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::{
@@ -138,7 +139,9 @@ impl InstructionApi for Cloud {
     }
 
     fn twin(&self, site: &str, device: &str) -> Twin {
-        let desired = Json::from(wishes::of_device(&self.context, site, device).desired());
+        // A wish that the site has not applied yet covers what was set there.
+        let of_site = self.context.plane.device_row(site, device).ok().flatten().unwrap_or_default().desired;
+        let desired = patched(of_site.into(), &wishes::of_device(&self.context, site, device).desired().into());
         let known = self
             .context
             .facts

@@ -34,6 +34,7 @@ mod fleet;
 mod forget;
 mod instructions;
 mod metrics;
+mod migrate;
 mod notices;
 mod owner;
 mod peers;
@@ -73,7 +74,6 @@ use millpond_query::ApiError;
 use millpond_store::ReadError;
 use tokio_util::sync::CancellationToken;
 
-pub use self::peers::REPORTS_FILE;
 use crate::{
     archive::{Archive, Archiver, Keeper},
     context::{Actors, Context},
@@ -83,7 +83,7 @@ use crate::{
     rollouts::Control,
 };
 pub use crate::{
-    rollouts::{heads::head_file, rollouts_file},
+    migrate::{REPORTS_FILE, head_file, rollouts_file},
     saved::last_exclusion,
 };
 
@@ -193,9 +193,11 @@ impl Cloud {
             let unless_started = actors.stop.clone().drop_guard();
             let metrics = Metrics::new(&running.registry)?;
             let unreadable = |error: StateFileError| CloudError::Control(std::io::Error::other(error));
-            let reports = peers::reports_file(&env).load().await.map_err(unreadable)?.unwrap_or_default();
+            let reports = migrate::reports_file(&env).load().await.map_err(unreadable)?.unwrap_or_default();
+            let mut presence = Presence::new(reports, env.now());
+            presence.add_reports(peers::changed_reports(running));
             let mut sinks = sinks::Sinks::default();
-            sinks.merge(sinks::file(&env).load().await.map_err(unreadable)?.unwrap_or_default());
+            sinks.merge(migrate::sinks_file(&env).load().await.map_err(unreadable)?.unwrap_or_default());
             let owner = Some(settings.owner.clone());
             let options = Options { location: settings.location.clone(), owner, ..Options::default() };
             let lakes = store.map(|store| Lakes::unread(store, options));
@@ -203,7 +205,7 @@ impl Cloud {
                 Some(lakes) => Archive::open_all(running, &settings, lakes, &actors).await?,
                 None => Default::default(),
             };
-            let control = Control::start(&env, keys, settings.clone(), metrics.clone(), &actors).await;
+            let control = Control::start(running, keys, settings.clone(), metrics.clone(), &actors).await;
             let (windows, of_windows) = Windows::open(running, &actors)?;
             let (saver, of_saver) = saved::round::Saving::new();
             let finder = Inbox::default();
@@ -213,7 +215,7 @@ impl Cloud {
                 run: env.wall().0,
                 me: running.opened.origin,
                 threads: Arc::new(Threads::new(&env, THREADS)),
-                presence: actors.owner("presence", Presence::new(reports, env.now())),
+                presence: actors.owner("presence", presence),
                 facts: actors.owner("facts", facts::Table::open(&replicas)?),
                 sinks: actors.owner("sinks", sinks),
                 council: actors.owner("council", Default::default()),
@@ -240,6 +242,7 @@ impl Cloud {
                 mesh,
                 links,
             });
+            sinks::follow_rows(&context).await.map_err(|error| CloudError::Actor(error.to_string()))?;
             owner::follow(&context);
             context.windows.seed(&context).await.map_err(CloudError::Totals)?;
             let parts = intake::Parts {

@@ -1,12 +1,17 @@
-//! Keeps the nodes of a cloud alike: each fetches from the others what they know of sites and rollouts. The one with the
-//! lowest origin advances the rollouts and raises the alerts for silent sites.
+//! Tells the nodes of a cloud which of them are up, and which sites each one hears. The one with the lowest origin advances
+//! the rollouts and raises the alerts for silent sites. What lasts is in shared rows.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use millpond_actors::supervision::{Inbox, Subject};
+use bytes::Bytes;
+use millpond_actors::{
+    DataPlaneHandle,
+    site::of_cloud::ReportRow,
+    supervision::{Inbox, Subject},
+};
 use millpond_api::{
     alerts::AlertApi,
     built_in_alerts,
@@ -14,11 +19,12 @@ use millpond_api::{
     peers::Answers,
 };
 use millpond_cluster::intake::SinksOfPeer;
-use millpond_core::{ids::Origin, time::Span};
-use millpond_env::{Encoding, Env, StateFile};
-use millpond_link::uplink::buckets::Buckets;
+use millpond_core::{ids::Origin, record, time::Span};
+use millpond_link::uplink::rollout::{Rollout, Seen};
 use millpond_macros::boxed_async;
+use millpond_mesh::{definitions::order::Text, joined::Kind};
 use millpond_query::ApiError;
+use millpond_store::RowKind;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -26,36 +32,38 @@ use crate::{
     api::Ledgers,
     diagnostics, fleet,
     forget::{Forget, forget_here},
-    instructions,
+    instructions, migrate,
     presence::{self, Presence, Reports, SILENT_RULE},
-    rollouts::peers::{Has, Shared},
     saved::inherit,
     sinks,
 };
 
 const CLOUD: &str = "question/cloud";
-/// How often a node with peers fetches, and how often one without looks for silent sites.
+/// How often a node with peers feels their pulses, and how often one without looks for silent sites.
 const EVERY: [Span; 2] = [Span::from_secs(1), Span::from_secs(5)];
 
-/// By peer: the run of it that has responded last.
-type Cursors = BTreeMap<String, i64>;
-
-const NEWS: Call<Known, News> = Call::json(CLOUD).variant("news");
-/// The rollouts have changed.
-pub(crate) const FETCH: Call<(), ()> = Call::json(CLOUD).variant("fetch");
+const PULSE: Call<Asker, Pulse> = Call::json(CLOUD).variant("news");
+pub(crate) const IS_UP: Call<(), ()> = Call::json(CLOUD).variant("fetch");
 /// A site has a new instruction.
 pub(crate) const AWAIT: Call<NewInstruction, ()> = Call::json(CLOUD).variant("await");
 /// Of one site, or of all.
 pub(crate) const LEDGERS: Call<Option<String>, Ledgers> = Call::json(CLOUD).variant("ledgers");
 pub(crate) const FORGET: Call<Forget, ()> = Call::json(CLOUD).variant("forget").within(Span::from_secs(600));
 
-#[derive(Serialize, Deserialize)]
-struct Known {
-    cursors: Cursors,
+/// Version 0.5 needs the last three fields. With their defaults it sends all that it has.
+#[derive(Default, Serialize, Deserialize)]
+struct Asker {
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_rows: bool,
+    cursors: BTreeMap<String, i64>,
     reports: i64,
-    #[serde(default, skip_serializing_if = "Buckets::is_empty")]
-    report_buckets: Buckets,
-    rollouts: Has,
+    rollouts: KnownRollouts,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct KnownRollouts {
+    digest: u64,
+    heads: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -64,11 +72,15 @@ pub(crate) struct NewInstruction {
     pub site: String,
 }
 
+/// What a node knows only while it runs.
 #[derive(Serialize, Deserialize)]
-struct News {
+struct Pulse {
+    /// It is false for version 0.5, whose rollouts and reports are no shared rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_rows: bool,
     run: i64,
     presence: presence::Shared,
-    rollouts: Shared,
+    rollouts: OfRollouts,
     /// The digest of the tenants.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tenants: Option<u64>,
@@ -77,19 +89,28 @@ struct News {
     tables: bool,
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct OfRollouts {
+    seen: Vec<Seen>,
+    can_lead: bool,
+    /// Only version 0.5 sends these two.
+    rollouts: Vec<Rollout>,
+    heads: BTreeMap<String, Arc<Vec<Text>>>,
+}
+
 /// What this node concludes from the responses of its peers.
 #[derive(Default)]
 pub(crate) struct Council {
-    cursors: Cursors,
     /// The digest of the tenants, if all peers that respond have the same.
     pub agreed_tenants: Option<u64>,
     /// Whether this node leads the peers that respond.
     pub leads: bool,
+    /// The name of a peer of version 0.5. Such a node leads, because it would not learn what this one does.
+    pub earlier_peer: Option<String>,
 }
 
 struct Vote {
     peer: Origin,
-    run: i64,
     tenants: Option<u64>,
     can_lead: bool,
 }
@@ -97,24 +118,16 @@ struct Vote {
 impl Council {
     /// Returns whether the agreement on the tenants has changed.
     fn count(&mut self, me: Origin, tenants: u64, votes: &[Vote]) -> bool {
-        self.cursors.extend(votes.iter().map(|vote| (vote.peer.to_string(), vote.run)));
-        self.leads = votes.iter().all(|vote| vote.peer > me || !vote.can_lead);
+        self.leads = self.earlier_peer.is_none() && votes.iter().all(|vote| vote.peer > me || !vote.can_lead);
         let agreed = votes.iter().all(|vote| vote.tenants == Some(tenants)).then_some(tenants);
         std::mem::replace(&mut self.agreed_tenants, agreed) != agreed
     }
 }
 
-/// What the sites have last reported, in the data directory.
-pub const REPORTS_FILE: &str = "control/sites.json";
-
-pub(crate) fn reports_file(env: &Env) -> StateFile<Reports> {
-    StateFile::new(env, REPORTS_FILE, Encoding::Json)
-}
-
 fn handlers() -> Handlers<Cloud> {
     Handlers::<Cloud>::default()
-        .on(NEWS, async |cloud, _, known| news(&cloud.context, known).await)
-        .on(FETCH, async |cloud, _, ()| fetch(&cloud).await)
+        .on(PULSE, async |cloud, _, asker| Ok(pulse(&cloud.context, &asker)))
+        .on(IS_UP, async |_, _, ()| Ok(()))
         .on(AWAIT, async |cloud, _, new| instructions::await_instruction(&cloud.context, &new.site, &new.id).await)
         .on(LEDGERS, async |cloud, _, site| Ok(cloud.ledgers_here(site.as_deref()).await))
         .on(FORGET, async |cloud, _, forget| forget_here(&cloud, &forget).await.map(drop))
@@ -125,80 +138,112 @@ fn handlers() -> Handlers<Cloud> {
 pub(crate) fn join(cloud: &Cloud, alerts: Arc<dyn AlertApi>) {
     let context = &cloud.context;
     context.peers().serve(handlers().with(cloud.clone()));
-    let saved_reports = context.presence.read().digest();
-    let saved_sinks = context.sinks.read().of_peers.clone();
-    let watch = Watch { cloud: cloud.clone(), alerts, raised: BTreeSet::new(), saved_reports, saved_sinks };
+    let watch = Watch {
+        cloud: cloud.clone(),
+        alerts,
+        raised: BTreeSet::new(),
+        written_reports: BTreeMap::new(),
+        written_sinks: SinksOfPeer::new(),
+        has_deleted_files: false,
+    };
     context.actors.start("peers", Inbox::default(), watch);
 }
 
-async fn news(cloud: &Context, known: Known) -> Result<News, ApiError> {
-    let is_new_run = known.cursors.get(&cloud.me.to_string()) != Some(&cloud.run);
-    let rollouts = cloud.control.share(known.rollouts, is_new_run).await?;
-    let presence = cloud.presence.read().share(known.reports, &known.report_buckets, cloud.env.now());
-    Ok(News { run: cloud.run, presence, rollouts, tenants: Some(cloud.settings.tenants.digest()), tables: true })
+fn pulse(cloud: &Context, asker: &Asker) -> Pulse {
+    let can_lead = asker.has_rows && cloud.control.can_lead();
+    Pulse {
+        has_rows: true,
+        run: cloud.run,
+        presence: cloud.presence.read().share(cloud.env.now()),
+        rollouts: OfRollouts { seen: cloud.control.seen(), can_lead, ..OfRollouts::default() },
+        tenants: Some(cloud.settings.tenants.digest()),
+        tables: true,
+    }
 }
 
-async fn ask_for_news(cloud: &Context) -> Result<Answers<News>, ApiError> {
-    let rollouts = cloud.control.has().await?;
-    let cursors = cloud.council.read().cursors.clone();
-    let reports = cloud.presence.read().digest();
-    let report_buckets = cloud.presence.read().buckets();
-    cloud.peers().ask(NEWS, &Known { cursors, reports, report_buckets, rollouts }).await
+async fn ask_for_pulses(cloud: &Context) -> Result<Answers<Pulse>, ApiError> {
+    cloud.peers().ask(PULSE, &Asker { has_rows: true, ..Asker::default() }).await
 }
 
 /// The names of the peers that do not respond. `None` when this node is stopping.
 pub(crate) async fn silent(cloud: &Cloud) -> Option<Vec<String>> {
     cloud.intake.meet_peers().await;
-    let missing = ask_for_news(&cloud.context).await.ok()?.missing;
+    let missing = ask_for_pulses(&cloud.context).await.ok()?.missing;
     Some(missing.into_iter().map(|(peer, _)| peer.name).collect())
 }
 
-/// Runs in the task of its caller, so that two nodes can wait for each other's news.
-pub(crate) async fn fetch(Cloud { context: cloud, intake }: &Cloud) -> Result<(), ApiError> {
-    let given = ask_for_news(cloud).await?.given;
+/// The reports of sites whose rows have changed since the last time.
+pub(crate) fn changed_reports(plane: &DataPlaneHandle) -> Reports {
+    let report = |(site, row): (Bytes, ReportRow)| {
+        Some((String::from_utf8_lossy(&site).into_owned(), (row.arrived_ms, serde_json::from_slice(&row.json).ok()?)))
+    };
+    plane.changed_rows(Kind::SiteReport).into_iter().filter_map(report).collect()
+}
+
+/// Learns what the peers hear, and what they have stored. It runs in the task of its caller, so that two nodes can wait for
+/// each other.
+pub(crate) async fn feel_pulses(Cloud { context: cloud, intake }: &Cloud) -> Result<(), ApiError> {
+    let given = ask_for_pulses(cloud).await?.given;
     let arrived = cloud.env.now();
     let mut votes = Vec::new();
     let mut of_presence = Vec::new();
-    let mut of_rollouts = Vec::new();
-    for (peer, News { run, presence, rollouts, tenants, .. }) in given {
-        votes.push(Vote { peer: peer.origin, run, tenants, can_lead: rollouts.can_lead });
+    let mut seen = Vec::new();
+    let mut earlier_peer = None;
+    for (peer, Pulse { has_rows, presence, rollouts, tenants, .. }) in given {
+        votes.push(Vote { peer: peer.origin, tenants, can_lead: rollouts.can_lead });
         of_presence.push((peer.origin, presence));
-        of_rollouts.push(rollouts);
+        seen.extend(rollouts.seen);
+        if !has_rows {
+            cloud.control.add(rollouts.rollouts, rollouts.heads);
+            earlier_peer = Some(peer.name);
+        }
     }
     let peers = Vec::from_iter(votes.iter().map(|vote| vote.peer));
     intake.follow(peers.clone());
 
     let me = cloud.me;
     let tenants = cloud.settings.tenants.digest();
-    if cloud.council.ask(move |council| council.count(me, tenants, &votes)).await? {
+    let count = move |council: &mut Council| {
+        council.earlier_peer = earlier_peer;
+        council.count(me, tenants, &votes)
+    };
+    if cloud.council.ask(count).await? {
         cloud.archives.iter().for_each(|archive| archive.look_for_moves());
     }
+    let plane = cloud.plane.clone();
     let merge = move |presence: &mut Presence| {
         presence.peers = peers;
+        presence.add_reports(changed_reports(&plane));
         of_presence.into_iter().for_each(|(peer, theirs)| presence.merge(peer, theirs, arrived));
     };
     cloud.presence.ask(merge).await?;
-    let leads = cloud.council.read().leads;
-    cloud.control.merge(of_rollouts, leads).await
+    sinks::follow_rows(cloud).await?;
+    // The rows first, so that a node which begins to lead knows what its predecessor has done.
+    cloud.control.follow_rows(&cloud.mesh).await?;
+    cloud.control.see(seen, cloud.council.read().leads);
+    Ok(())
 }
 
-/// The actor that fetches regularly, saves what has changed, and raises the alerts for silent sites.
+/// The actor that feels the pulses regularly, stores what has changed, and raises the alerts for silent sites.
 struct Watch {
     cloud: Cloud,
     alerts: Arc<dyn AlertApi>,
     /// An alert is raised once for each silence, so that a person can resolve it.
     raised: BTreeSet<String>,
-    /// The digest of those on disk.
-    saved_reports: i64,
-    saved_sinks: SinksOfPeer,
+    /// By site, when the report arrived that this start has last stored.
+    written_reports: BTreeMap<String, i64>,
+    written_sinks: SinksOfPeer,
+    has_deleted_files: bool,
 }
 
 #[boxed_async]
 impl Subject for Watch {
     async fn tick(&mut self) -> Option<Span> {
         let cloud = self.cloud.context.clone();
-        if fetch(&self.cloud).await.is_ok() {
-            self.save(&cloud).await;
+        if feel_pulses(&self.cloud).await.is_ok() {
+            if let Ok(Err(error)) = cloud.env.timeout(EVERY[1], self.save(&cloud)).await {
+                tracing::warn!(%error, "the reports of the sites and the progress of sinks could not be saved");
+            }
             let now = cloud.env.now();
             cloud.diagnostics.tell(move |received| received.forget_old(now));
             // The next round tries these again.
@@ -210,19 +255,36 @@ impl Subject for Watch {
 }
 
 impl Watch {
-    async fn save(&mut self, cloud: &Context) {
-        let of_peers = cloud.sinks.read().of_peers.clone();
-        if of_peers != self.saved_sinks && sinks::file(&cloud.env).save(of_peers.clone()).await.is_ok() {
-            self.saved_sinks = of_peers;
-        }
-        let digest = cloud.presence.read().digest();
-        if digest != self.saved_reports {
-            let reports = cloud.presence.read().reports.clone();
-            match reports_file(&cloud.env).save(reports).await {
-                Ok(()) => self.saved_reports = digest,
-                Err(error) => tracing::warn!(%error, "the reports of the sites could not be saved"),
+    async fn save(&mut self, cloud: &Context) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let sinks = cloud.sinks.read().all(!cloud.plane.progress.is_alone());
+        let mut puts = sinks::puts(&cloud.settings.region, &self.written_sinks, &sinks);
+        let has_other_sinks = !puts.is_empty();
+        let mut reports = Vec::new();
+        for (site, (arrived_ms, report)) in &cloud.presence.read().reports {
+            if self.written_reports.get(site) != Some(arrived_ms) {
+                let row = ReportRow { arrived_ms: *arrived_ms, json: serde_json::to_vec(report)?.into() };
+                puts.push(RowKind::CloudReport.put(site.as_bytes(), record::encode(&row).into()));
+                reports.push((site.clone(), *arrived_ms));
             }
         }
+        if !puts.is_empty() {
+            cloud.plane.store_rows(puts).await?;
+        }
+        if migrate::are_needed(&cloud.plane) {
+            if has_other_sinks {
+                migrate::sinks_file(&cloud.env).save(sinks.clone()).await?;
+            }
+            if !reports.is_empty() {
+                let all = cloud.presence.read().reports.clone();
+                migrate::reports_file(&cloud.env).save(all).await?;
+            }
+        } else if !self.has_deleted_files && cloud.control.has_rows() {
+            migrate::delete(&cloud.env).await?;
+            self.has_deleted_files = true;
+        }
+        self.written_sinks = sinks;
+        self.written_reports.extend(reports);
+        Ok(())
     }
 
     async fn tell_of_silence(&mut self, cloud: &Context) -> Result<(), ApiError> {
@@ -253,7 +315,7 @@ mod tests {
     #[test]
     fn the_lowest_node_that_can_leads_and_tenants_need_all_votes() {
         let [low, me, high] = [1, 2, 3].map(|byte| Origin([byte; 16]));
-        let vote = |peer, tenants, can_lead| Vote { peer, run: 1, tenants, can_lead };
+        let vote = |peer, tenants, can_lead| Vote { peer, tenants, can_lead };
         let mut council = Council::default();
         assert!(council.count(me, 7, &[vote(low, Some(7), false), vote(high, Some(7), true)]));
         assert_eq!((council.leads, council.agreed_tenants), (true, Some(7)));
@@ -265,8 +327,8 @@ mod tests {
     #[test]
     fn every_call_has_its_released_bytes() {
         let mut golden = Golden::new(include_str!("../../../tests/golden/calls/cloud.tsv"));
-        golden.check(NEWS);
-        golden.check(FETCH);
+        golden.check(PULSE);
+        golden.check(IS_UP);
         golden.check(AWAIT);
         golden.check(LEDGERS);
         golden.check(FORGET);

@@ -8,7 +8,6 @@ use millpond_core::{
     notice::{Code, Notice, OF_EVENTS},
     time::{Mono, Span, Timestamp},
 };
-use millpond_link::uplink::buckets::Buckets;
 use millpond_query::warnings::{Missing, Warning};
 use serde::{Deserialize, Serialize};
 
@@ -36,10 +35,12 @@ pub struct Presence {
     pub peers: Vec<Origin>,
 }
 
+/// What a node tells its peers with each pulse.
 #[derive(Serialize, Deserialize)]
 pub struct Shared {
     /// The ms since this node itself has heard each site.
     heard: BTreeMap<String, i64>,
+    /// Only version 0.5 sends any. They are shared rows.
     reports: Reports,
 }
 
@@ -151,24 +152,10 @@ impl Presence {
         }
     }
 
-    pub fn digest(&self) -> i64 {
-        self.reports.values().fold(0, |sum, (at, _)| sum.wrapping_mul(31).wrapping_add(*at))
-    }
-
-    pub fn buckets(&self) -> Buckets {
-        Buckets::of(self.reports.iter().map(|(site, (at, _))| (site, *at as u64)))
-    }
-
-    /// For a peer whose reports have this digest and these buckets.
-    pub fn share(&self, digest: i64, buckets: &Buckets, now: Mono) -> Shared {
-        let mut reports = Reports::new();
-        if digest != self.digest() {
-            let is_sent = self.buckets().to_send(buckets);
-            let sent = self.reports.iter().filter(|(site, _)| is_sent(site));
-            reports.extend(sent.map(|(site, report)| (site.clone(), report.clone())));
-        }
+    pub fn share(&self, now: Mono) -> Shared {
         let heard = self.heard.iter().filter(|(_, (_, by))| by.is_none());
-        Shared { heard: heard.map(|(site, (at, _))| (site.clone(), now.since(*at).as_millis())).collect(), reports }
+        let heard = heard.map(|(site, (at, _))| (site.clone(), now.since(*at).as_millis())).collect();
+        Shared { heard, reports: Reports::new() }
     }
 
     pub fn merge(&mut self, peer: Origin, Shared { heard, reports }: Shared, now: Mono) {
@@ -180,6 +167,11 @@ impl Presence {
                 self.heard.insert(site, (at, Some(peer)));
             }
         }
+        self.add_reports(reports);
+    }
+
+    /// Keeps the later ones.
+    pub fn add_reports(&mut self, reports: Reports) {
         for (site, report) in reports {
             if self.reports.get(&site).is_none_or(|(known, _)| *known < report.0) {
                 self.reports.insert(site, report);

@@ -104,10 +104,6 @@ impl Receiver for Receiving {
         self.cloud.sinks.read().forwarded(&self.cloud.settings.sinks, journal_id)
     }
 
-    fn share_sinks(&self, version: &mut u64) -> SinksOfPeer {
-        self.cloud.sinks.read().share(version)
-    }
-
     fn merge_sinks(&self, theirs: SinksOfPeer) {
         if !theirs.is_empty() {
             self.cloud.sinks.tell(|sinks| sinks.merge(theirs));

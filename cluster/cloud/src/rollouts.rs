@@ -1,50 +1,47 @@
-//! Definitions for the sites: the shell around [`Rollouts`]. It stores definition sets and rollouts on this node's
-//! disk, sends them to the nodes of the sites, and receives their reports.
-//!
-//! ```text
-//!   control/rollouts.json     the state of all rollouts, replaced as a whole
-//!   control/head-HASH.json    a definition set, written before a rollout refers to it, with sealed entries
-//! ```
+//! Definitions for the sites: the shell around [`Rollouts`]. It stores definition sets and rollouts as shared [`rows`], sends
+//! them to the nodes of the sites, and receives their reports.
 //!
 //! Invariants
 //! 1. Sites are sent only what is on disk, so that after a crash the cloud wants the same definitions as before.
-//! 2. While the state of the rollouts is damaged, sites are sent nothing and keep their definitions.
+//! 2. While the only state of the rollouts is a damaged file of version 0.5, sites are sent nothing and keep their definitions.
 
 mod api;
-pub(crate) mod heads;
-pub(crate) mod peers;
+pub(crate) mod rows;
 mod site_stream;
 
 use std::{
-    collections::BTreeMap,
     io,
     sync::{Arc, Weak},
 };
 
-use millpond_actors::supervision::{Inbox, Mailbox, Published, Subject, View};
+use millpond_actors::{
+    DataPlaneHandle,
+    supervision::{Inbox, Mailbox, Published, Subject, View},
+};
 use millpond_api::cloud::AppliedDefinitions;
+use millpond_cluster::mesh::MeshApi;
 use millpond_core::{backoff::Backoff, time::Span};
-use millpond_env::{Encoding, Env, StateFile, StateFileError};
-use millpond_link::uplink::rollout::{Effect, Rollouts};
+use millpond_env::Env;
+use millpond_link::uplink::rollout::{Effect, Rollout, Rollouts, Seen};
 use millpond_macros::boxed_async;
 use millpond_mesh::{
-    definitions::order::{Knowledge, Order, Text},
+    definitions::order::{Knowledge, Order},
     shared::sealing::Keyring,
 };
 use millpond_query::ApiError;
+use millpond_store::Put;
 use tokio::sync::Notify;
 
-use crate::{Settings, context::Actors, metrics::Metrics};
+use self::rows::{Heads, Rows};
+use crate::{Settings, context::Actors, metrics::Metrics, migrate};
 
-const ROLLOUTS: &str = "control/rollouts.json";
 const TICK: Span = Span::from_secs(1);
-/// Each write has all sites, so with more of them it collects more changes.
+/// Each write compares all sites, so with more of them it collects more changes.
 const PAUSE_PER_SITE: Span = Span(500_000);
 
 /// The address of the actor that owns the rollouts, and what it publishes.
 pub(super) struct Control {
     env: Env,
-    keys: Keyring,
     settings: Settings,
     metrics: Metrics,
     keeper: Mailbox<Keeper>,
@@ -57,7 +54,7 @@ struct State {
     rollouts: Rollouts,
     /// As they were after the change `kept`.
     on_disk: Rollouts,
-    heads: BTreeMap<String, Arc<Vec<Text>>>,
+    heads: Heads,
     /// The number of changes so far.
     changed: u64,
     /// The number of the last change that is on disk.
@@ -71,13 +68,15 @@ struct Keeper {
     writer: Mailbox<Writer>,
     /// Tasks to wake when `kept` increases.
     listeners: Vec<Weak<Notify>>,
-    /// What peers compare, with the number of the change after which it was computed.
-    marks: Option<(u64, peers::Marks)>,
+    rows: Rows,
+    /// What this start has stored.
+    written: Rollouts,
 }
 
 /// The actor that writes each change to disk.
 struct Writer {
-    env: Env,
+    plane: DataPlaneHandle,
+    files: migrate::RolloutFiles,
     metrics: Metrics,
     keeper: Mailbox<Keeper>,
     state: View<State>,
@@ -101,7 +100,27 @@ impl Keeper {
         (outcome, state.changed)
     }
 
+    /// Adds what peers have stored.
+    fn read_rows(&mut self) {
+        let mut effects = Vec::new();
+        {
+            let State { rollouts, heads, .. } = &mut *self.state.change();
+            self.rows.read_into(rollouts, heads, &mut effects);
+        }
+        self.change(|_, _, out| out.append(&mut effects));
+    }
+
+    /// The number of the last change, the state after it, and what stores that. `None` when it is on disk.
+    fn unsaved(&mut self) -> Option<(u64, Rollouts, Heads, Vec<Put>)> {
+        let state = self.state.read();
+        (state.changed > state.kept).then(|| {
+            let puts = self.rows.puts(&self.written, &state.rollouts, &state.heads);
+            (state.changed, state.rollouts.clone(), state.heads.clone(), puts)
+        })
+    }
+
     fn note_kept(&mut self, change: u64, rollouts: Rollouts) {
+        self.written.clone_from(&rollouts);
         let mut state = self.state.change();
         state.on_disk = rollouts;
         state.kept = change;
@@ -121,18 +140,19 @@ impl Subject for Keeper {
 impl Subject for Writer {
     /// Further changes must not end its pauses, so it sleeps itself.
     async fn tick(&mut self) -> Option<Span> {
-        let (changed, rollouts) = {
-            let state = self.state.read();
-            (state.changed > state.kept).then(|| (state.changed, state.rollouts.clone()))?
-        };
+        let (changed, rollouts, heads, puts) = self.keeper.ask(Keeper::unsaved).await.ok()??;
         let mut pause = Span(PAUSE_PER_SITE.0 * rollouts.sites().count() as i64);
-        if let Err(error) = rollouts_file(&self.env).save(rollouts.clone()).await {
+        let stored = async {
+            self.plane.store_rows(puts).await.map_err(|error| error.to_string())?;
+            self.files.follow(&self.plane, &rollouts, &heads).await.map_err(|error| error.to_string())
+        };
+        if let Err(error) = stored.await {
             tracing::error!(%error, "the rollouts could not be saved; retrying before sites get them");
             pause = Backoff::QUICK.max;
         } else if self.keeper.ask(move |keeper| keeper.note_kept(changed, rollouts)).await.is_ok() {
             measure(&self.metrics, &self.state.read().rollouts);
         }
-        self.env.sleep(pause).await;
+        self.plane.env.sleep(pause).await;
         Some(Span::ZERO)
     }
 }
@@ -143,40 +163,95 @@ impl Control {
     /// # Errors
     /// When the state cannot be read.
     pub async fn start(
-        env: &Env,
+        plane: &DataPlaneHandle,
         keys: Keyring,
         settings: Settings,
         metrics: Metrics,
         actors: &Actors,
     ) -> io::Result<Control> {
-        let (mut rollouts, is_damaged) = match rollouts_file(env).load_intact().await {
-            Err(StateFileError::Damaged(_)) => (Rollouts::default(), true),
-            loaded => (loaded.map_err(io::Error::other)?.unwrap_or_default(), false),
-        };
-        let heads = heads::load_all(env, &keys).await?;
+        let env = &plane.env;
+        let (files, of_file, mut heads) = migrate::RolloutFiles::read(env, keys.clone()).await?;
+        let has_damaged_file = of_file.is_none();
+        let mut rollouts = of_file.unwrap_or_default();
+        let mut rows = Rows::new(plane.clone(), keys);
+        rows.read_into(&mut rollouts, &mut heads, &mut Vec::new());
+        let is_damaged = has_damaged_file && rollouts.all().next().is_none();
         rollouts.wake(env.wall().as_millis());
         for site in settings.tenants.of_file() {
             rollouts.site(&site, &settings.site(&site).tenant);
             metrics.begin_at_zero(&site);
         }
         measure(&metrics, &rollouts);
-        let published = Published::new(State { on_disk: rollouts.clone(), rollouts, heads, changed: 0, kept: 0 });
+        // The first write stores what only the files had.
+        let published = Published::new(State { on_disk: rollouts.clone(), rollouts, heads, changed: 1, kept: 0 });
         let state = published.view();
         let of_keeper = Inbox::default();
         let of_writer = Inbox::default();
         let keeper = of_keeper.mailbox();
         let writer = of_writer.mailbox();
-        actors.start(
-            "rollouts",
-            of_keeper,
-            Keeper { env: env.clone(), state: published, writer, listeners: Vec::new(), marks: None },
-        );
+        let written = Rollouts::default();
+        let subject = Keeper { env: env.clone(), state: published, writer, listeners: Vec::new(), rows, written };
+        actors.start("rollouts", of_keeper, subject);
         if !is_damaged {
-            let writer =
-                Writer { env: env.clone(), metrics: metrics.clone(), keeper: keeper.clone(), state: state.clone() };
-            actors.start("file of rollouts", of_writer, writer);
+            let writer = Writer {
+                plane: plane.clone(),
+                files,
+                metrics: metrics.clone(),
+                keeper: keeper.clone(),
+                state: state.clone(),
+            };
+            actors.start("rows of rollouts", of_writer, writer);
         }
-        Ok(Control { env: env.clone(), keys, settings, metrics, keeper, state, is_damaged })
+        Ok(Control { env: env.clone(), settings, metrics, keeper, state, is_damaged })
+    }
+
+    /// Returns when the rollouts have all that peers have stored at this node.
+    pub async fn follow_rows(&self, mesh: &MeshApi) -> Result<(), ApiError> {
+        let read = |keeper: &mut Keeper| {
+            keeper.read_rows();
+            keeper.rows.lacks_keys()
+        };
+        if self.keeper.ask(read).await? {
+            let keys = mesh.keys().await?;
+            self.keeper.tell(|keeper| keeper.rows.keys = keys);
+            self.keeper.ask(read).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the rows have all that the files of version 0.5 had at the start.
+    pub fn has_rows(&self) -> bool {
+        self.state.read().kept > 0
+    }
+
+    pub fn can_lead(&self) -> bool {
+        !self.is_damaged
+    }
+
+    /// The nodes of sites that are connected to this node.
+    pub fn seen(&self) -> Vec<Seen> {
+        self.state.read().rollouts.seen()
+    }
+
+    /// Takes what all peers that respond have seen, and whether this node advances the rollouts.
+    pub fn see(&self, seen: Vec<Seen>, leads: bool) {
+        self.note(move |rollouts, now_ms, out| {
+            rollouts.see(seen, out);
+            rollouts.lead(now_ms, leads);
+        });
+    }
+
+    /// Takes rollouts and definition sets that are no rows yet.
+    pub fn add(&self, rollouts: Vec<Rollout>, mut heads: Heads) {
+        self.keeper.tell(move |keeper| {
+            heads.retain(|head, _| !keeper.state.read().heads.contains_key(head));
+            let has_news = !heads.is_empty();
+            keeper.state.change().heads.append(&mut heads);
+            keeper.change(|own, _, out| {
+                out.extend(has_news.then_some(Effect::Keep));
+                own.merge(rollouts, out);
+            });
+        });
     }
 
     /// Returns the outcome of the change when it is on disk.
@@ -294,8 +369,4 @@ fn state_of(rollouts: &Rollouts, site: &str) -> &'static str {
         None if at.connected == 0 => STATES[1],
         None => STATES[2],
     }
-}
-
-pub fn rollouts_file(env: &Env) -> StateFile<Rollouts> {
-    StateFile::new(env, ROLLOUTS, Encoding::Json)
 }

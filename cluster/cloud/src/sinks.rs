@@ -1,5 +1,9 @@
-//! Gives the replicas to the cloud's sinks. Peers learn how far each sink is, so that they can continue it.
+//! Gives the replicas to the cloud's sinks. How far each sink is becomes shared rows, so that peers can continue it.
 
+use millpond_actors::site::of_cloud::{SinkPlace, SinkRow};
+use millpond_mesh::joined::Kind;
+use millpond_query::ApiError;
+use millpond_store::{Put, RowKind};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -7,73 +11,103 @@ use std::{
 
 use millpond_actors::journal::feed::{CloudFeeds, Cursors, Feed, Forwarded, Ready};
 use millpond_cluster::intake::{Row, SinkKey, SinkProgress, SinksOfPeer};
-use millpond_core::{ids::Seq, record::Class};
-use millpond_env::{Encoding, Env, StateFile};
+use millpond_core::{
+    ids::{Incarnation, Origin, Seq},
+    record::{self, Class},
+};
 use millpond_macros::boxed_async;
 use millpond_mesh::replication::JournalId;
 
-use crate::Cloud;
+use crate::{Cloud, Context};
 
 #[derive(Default)]
 pub(crate) struct Sinks {
     /// The sinks of this node, and what each has reported since the start.
     own: SinksOfPeer,
-    pub of_peers: SinksOfPeer,
-    /// Counts the changes.
-    version: u64,
+    /// What the shared rows have, and what version 0.5 has told.
+    pub shared: SinksOfPeer,
 }
 
-pub(crate) fn file(env: &Env) -> StateFile<SinksOfPeer> {
-    StateFile::new(env, "control/sinks", Encoding::MessagePack)
-}
-
-/// Returns whether `known` has changed.
-fn raise(known: &mut SinksOfPeer, more: SinksOfPeer) -> bool {
-    let mut has_changed = false;
-    let mut raise = |seq: &mut Seq, to: Seq| (has_changed, *seq) = (has_changed || to > *seq, to.max(*seq));
+fn raise(known: &mut SinksOfPeer, more: SinksOfPeer) {
     for (key, SinkProgress { saved, forwarded }) in more.into_iter().filter(|((_, variant), _)| variant.is_some()) {
         let known = known.entry(key).or_default();
         for (journal, ends) in saved {
-            known.saved.entry(journal).or_default().iter_mut().zip(ends).for_each(|(seq, to)| raise(seq, to));
+            known.saved.entry(journal).or_default().iter_mut().zip(ends).for_each(|(seq, to)| *seq = to.max(*seq));
         }
-        forwarded.into_iter().for_each(|(journal, to)| raise(known.forwarded.entry(journal).or_default(), to));
+        for (journal, to) in forwarded {
+            known.forwarded.entry(journal).and_modify(|seq| *seq = to.max(*seq)).or_insert(to);
+        }
     }
-    has_changed
+}
+
+fn row_of(progress: &SinkProgress, journal: &(Origin, Incarnation)) -> SinkRow {
+    let saved = progress.saved.get(journal).copied().unwrap_or_default();
+    SinkRow { saved, forwarded: progress.forwarded.get(journal).copied().unwrap_or_default() }
+}
+
+/// What brings the shared rows from `written` to `all`.
+pub(crate) fn puts(region: &str, written: &SinksOfPeer, all: &SinksOfPeer) -> Vec<Put> {
+    let mut puts = Vec::new();
+    for (key, progress) in all {
+        let (sink, Some(variant)) = key.clone() else { continue };
+        for journal in BTreeSet::from_iter(progress.saved.keys().chain(progress.forwarded.keys())) {
+            let row = row_of(progress, journal);
+            if written.get(key).map(|written| row_of(written, journal)).unwrap_or_default() != row {
+                let place = SinkPlace { region: region.to_owned(), sink: sink.clone(), variant, journal: *journal };
+                puts.push(RowKind::CloudSink.put(&record::encode(&place), record::encode(&row).into()));
+            }
+        }
+    }
+    puts
+}
+
+/// Returns when the sinks know all that peers have stored at this node.
+pub(crate) async fn follow_rows(cloud: &Context) -> Result<(), ApiError> {
+    let plane = cloud.plane.clone();
+    let region = cloud.settings.region.clone();
+    let read = move |sinks: &mut Sinks| {
+        for (key, SinkRow { saved, forwarded }) in plane.changed_rows(Kind::SinkProgress) {
+            let Some(place) = record::decode::<SinkPlace>(&key).ok().filter(|place| place.region == region) else {
+                continue;
+            };
+            let progress =
+                SinkProgress { saved: [(place.journal, saved)].into(), forwarded: [(place.journal, forwarded)].into() };
+            sinks.merge([((place.sink, Some(place.variant)), progress)].into());
+        }
+    };
+    cloud.sinks.ask(read).await
 }
 
 impl Sinks {
-    /// Nothing, if the peer has this version.
-    pub fn share(&self, version: &mut u64) -> SinksOfPeer {
-        let mut all = SinksOfPeer::new();
-        if std::mem::replace(version, self.version) != self.version {
-            all.clone_from(&self.of_peers);
+    /// With the progress of this node, if it has peers that could continue it.
+    pub fn all(&self, has_peers: bool) -> SinksOfPeer {
+        let mut all = self.shared.clone();
+        if has_peers {
             raise(&mut all, self.own.clone());
         }
         all
     }
 
     pub fn merge(&mut self, shared: SinksOfPeer) {
-        self.version += u64::from(raise(&mut self.of_peers, shared));
+        raise(&mut self.shared, shared);
     }
 
     /// None of these sinks waits for the events of a journal up to this record.
     pub fn forwarded(&self, names: &[String], JournalId { origin, incarnation }: JournalId) -> Seq {
         let of_sink = |name: &str| {
             let (key, own) = self.own.iter().find(|(key, _)| key.0 == name)?;
-            let known = self.of_peers.get(key).into_iter().chain([own]);
+            let known = self.shared.get(key).into_iter().chain([own]);
             known.filter_map(|of| of.forwarded.get(&(origin, incarnation))).max().copied()
         };
         names.iter().map(|sink| of_sink(sink).unwrap_or_default()).min().unwrap_or(Seq(u64::MAX))
     }
 
     fn note_forwarded(&mut self, key: SinkKey, through: Forwarded) {
-        let known = &mut self.own.entry(key).or_default().forwarded;
-        self.version += u64::from(std::mem::replace(known, through) != *known);
+        self.own.entry(key).or_default().forwarded = through;
     }
 
     fn note_saved(&mut self, key: SinkKey, cursors: Cursors) {
         self.own.entry(key).or_default().saved = cursors;
-        self.version += 1;
     }
 }
 
@@ -97,8 +131,10 @@ impl Feed for SinkFeed {
         let Cloud { context: cloud, intake } = &self.cloud;
         if self.key.1.is_some() {
             intake.meet_peers().await;
+            // It fails only when the node is stopping.
+            let _ = follow_rows(cloud).await;
         }
-        let done = cloud.sinks.read().of_peers.get(&self.key).map(|of| of.saved.clone()).unwrap_or_default();
+        let done = cloud.sinks.read().shared.get(&self.key).map(|of| of.saved.clone()).unwrap_or_default();
         let commit = cloud.archive(Class::Raw).map(|archive| archive.lake().newest()).unwrap_or_default();
         let with_tombstones = BTreeSet::from_iter(commit.forgotten.iter().filter_map(|stone| stone.site.as_deref()));
         let (mut forgotten, mut journals) = (BTreeMap::new(), Vec::new());

@@ -16,7 +16,7 @@ fn a_site_is_silent_later_when_its_node_of_the_cloud_has_failed() {
     let peer = Origin([1; 16]);
     let [mut here, mut there] = [(); 2].map(|()| Presence::new(Reports::new(), at(0)));
     there.hear("mill", Origin([2; 16]), true, at(10));
-    here.merge(peer, there.share(0, &Default::default(), at(11)), at(11));
+    here.merge(peer, there.share(at(11)), at(11));
     assert_eq!([50, 60, 130].map(|s| here.is_silent("mill", at(s))), [Some(false), None, Some(true)]);
     here.peers.push(peer);
     assert_eq!(here.is_silent("mill", at(60)), Some(true));

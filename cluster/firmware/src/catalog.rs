@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use millpond_api::firmware::{FirmwarePhase as Phase, FirmwarePolicy, FirmwareStep as Step, Signed};
+pub use millpond_actors::site::firmware::{Device, Entry, Image, Rollout, Steering};
 use millpond_core::{
     ids::{Origin, device_hash},
     limits::DEVICE_NAME_BYTES_MAX,
     time::Mono,
 };
-use serde::{Deserialize, Serialize};
+use millpond_mesh::joined::Join;
 
 use crate::{conditions, pieces::File, signature::is_label};
 
@@ -16,132 +16,6 @@ use crate::{conditions, pieces::File, signature::is_label};
 const ENTRIES_MAX: usize = 1_000_000;
 pub const REASON_BYTES_MAX: usize = 200;
 pub const KEYS_MAX: usize = 16;
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Image {
-    pub signed: Signed,
-    pub file: File,
-    /// By earlier version.
-    pub deltas: BTreeMap<String, File>,
-    pub added: i64,
-    pub is_removed: bool,
-}
-
-impl Image {
-    pub fn files(&self) -> impl Iterator<Item = &File> {
-        self.deltas.values().chain([&self.file])
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Rollout {
-    pub id: String,
-    pub owner: Origin,
-    pub begun: i64,
-    pub device_type: String,
-    pub version: String,
-    pub policy: FirmwarePolicy,
-    pub phase: Phase,
-    pub why: String,
-    /// From 1.
-    pub wave: usize,
-    /// The waves so far have the devices up to this rank, and `size` is their number in all sites.
-    pub through: u64,
-    pub size: usize,
-    /// Only rollouts of the program have it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub steering: Option<Steering>,
-}
-
-/// It merges apart from the rest of its rollout. The order of the fields decides which of two counts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Steering {
-    /// Counts pausing and resuming, so it is odd during a pause.
-    pub switches: u32,
-    pub why: String,
-    /// An operator has resumed the rollout in spite of this number of failed nodes.
-    pub excused: usize,
-    /// The salt of the site that is the first wave.
-    pub canary: u64,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Device {
-    /// Both are empty for the node's own site.
-    pub site: String,
-    pub tenant: String,
-    pub name: String,
-    /// Distinguishes devices with the same name in different sites.
-    pub salt: u64,
-    pub device_type: String,
-    pub version: String,
-    /// The rollout to which `previous`, `step` and `reason` belong.
-    pub rollout: String,
-    pub previous: String,
-    pub step: Step,
-    pub reason: String,
-    /// Epoch milliseconds, but later than the entry that this one replaces.
-    pub changed: i64,
-    pub changed_by: Option<Origin>,
-    /// A node that cannot update itself. `reason` says why.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub refuses: bool,
-    /// The `update.keys` of a node. Empty if its version does not report them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub keys: Vec<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Entry {
-    Image(Box<Image>),
-    Rollout(Box<Rollout>),
-    Device(Box<Device>),
-}
-
-impl Entry {
-    pub fn key(&self) -> String {
-        match self {
-            Entry::Image(image) => format!("i/{}/{}", image.signed.device_type, image.signed.version),
-            Entry::Rollout(rollout) => format!("r/{}", rollout.id),
-            Entry::Device(device) => format!("d/{}/{}", device.site, device.name),
-        }
-    }
-
-    /// `None` when it adds nothing to the old one.
-    fn after(self, old: &Entry) -> Option<Entry> {
-        let replaces = self.replaces(old);
-        let (Entry::Rollout(new), Entry::Rollout(old)) = (&self, old) else { return replaces.then_some(self) };
-        let mut joined = if replaces { new.clone() } else { old.clone() };
-        joined.steering = new.steering.clone().max(old.steering.clone());
-        (joined != *old).then_some(Entry::Rollout(joined))
-    }
-
-    fn replaces(&self, old: &Entry) -> bool {
-        match (self, old) {
-            (Entry::Image(a), Entry::Image(b)) => {
-                (a.added, a.is_removed, &a.file.name) > (b.added, b.is_removed, &b.file.name)
-            }
-            (Entry::Rollout(a), Entry::Rollout(b)) => (a.phase, a.wave, &a.why) > (b.phase, b.wave, &b.why),
-            (Entry::Device(a), Entry::Device(b)) => (a.changed, a.changed_by) > (b.changed, b.changed_by),
-            _ => false,
-        }
-    }
-
-    fn is_valid(&self) -> bool {
-        match self {
-            Entry::Image(of) => {
-                is_label(&of.signed.device_type) && is_label(&of.signed.version) && of.files().all(File::is_valid)
-            }
-            Entry::Rollout(of) => is_label(&of.id) && conditions::check(&of.policy).is_ok(),
-            Entry::Device(of) => {
-                let texts = [&of.site, &of.name, &of.device_type, &of.version, &of.rollout, &of.previous];
-                let are_short = texts.into_iter().chain(&of.keys).all(|text| text.len() <= DEVICE_NAME_BYTES_MAX);
-                are_short && of.reason.len() <= REASON_BYTES_MAX && of.keys.len() <= KEYS_MAX
-            }
-        }
-    }
-}
 
 struct Row {
     entry: Entry,
@@ -189,10 +63,10 @@ impl Catalog {
         let has_room = self.rows.len() < ENTRIES_MAX || !matches!(entry, Entry::Device(_));
         let old = self.rows.get(&entry.key());
         let entry = match old {
-            Some(old) => entry.after(&old.entry),
+            Some(old) => Some(old.entry.join(&entry)).filter(|joined| *joined != old.entry),
             None => has_room.then_some(entry),
         };
-        let Some(entry) = entry.filter(Entry::is_valid) else { return false };
+        let Some(entry) = entry.filter(is_valid) else { return false };
         if let (Entry::Rollout(rollout), None) = (&entry, old) {
             // A site gets the images of a type with its first rollout.
             let images = Vec::from_iter(self.all_images().filter(|image| rollout.needs(image)).cloned());
@@ -259,5 +133,19 @@ impl Catalog {
     pub fn device(&self, name: &str) -> Option<(&Device, Mono)> {
         let row = self.rows.get(&format!("d//{name}"))?;
         if let Entry::Device(device) = &row.entry { Some((device, row.since)) } else { None }
+    }
+}
+
+fn is_valid(entry: &Entry) -> bool {
+    match entry {
+        Entry::Image(of) => {
+            is_label(&of.signed.device_type) && is_label(&of.signed.version) && of.files().all(File::is_valid)
+        }
+        Entry::Rollout(of) => is_label(&of.id) && conditions::check(&of.policy).is_ok(),
+        Entry::Device(of) => {
+            let texts = [&of.site, &of.name, &of.device_type, &of.version, &of.rollout, &of.previous];
+            let are_short = texts.into_iter().chain(&of.keys).all(|text| text.len() <= DEVICE_NAME_BYTES_MAX);
+            are_short && of.reason.len() <= REASON_BYTES_MAX && of.keys.len() <= KEYS_MAX
+        }
     }
 }

@@ -1,12 +1,15 @@
-//! Exchanges the catalog with other nodes. Peers share all entries. A cloud gets the devices of a site, and sends the
-//! rollouts for that site with their images.
+//! Exchanges the catalog with a cloud. That gets the devices of a site, and sends the rollouts for that site with their images.
+//!
+//! Peers have the entries as shared rows. They tell each other only which clouds they reach and which files they want.
 
+use millpond_core::level::Level;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use bytes::Bytes;
+use millpond_actors::site::firmware::matches;
 use millpond_api::firmware::FirmwarePhase::Running;
 use millpond_cluster::{
     identity::Trusted,
@@ -26,7 +29,6 @@ use crate::{
     program::NODE_MARK,
     progress::Time,
     service::{Service, TICK},
-    waves::matches,
 };
 
 /// Maximum number of entries in a message. An image counts as many.
@@ -148,7 +150,13 @@ impl Responder for Service {
                 None => {
                     (page.clouds, page.wanted) =
                         (state.site.clouds.keys().cloned().collect(), state.site.wanted.clone());
-                    state.catalog.page(after, |_| true)
+                    // Version 0.5 takes no such rows, and it takes part in the update that replaces it.
+                    let may_have_earlier_peer = self.node.site.level() < Level::SHARED_STATE;
+                    if may_have_earlier_peer {
+                        state.catalog.page(after, |_| true)
+                    } else {
+                        (Vec::new(), state.catalog.head())
+                    }
                 }
             };
             (page.cursor.epoch, page.has_more) = (self.epoch, page.cursor.change < state.catalog.head());

@@ -75,6 +75,7 @@ pub async fn start(node: &DataPlaneHandle, parts: Parts<'_>) -> Result<(Rollouts
     let [waves, requests, peers, clouds, files] = [(); 5].map(|()| parts.mesh.firmware_links());
     let service = Arc::new(Service::open(node, parts).await?);
     service.spawn("rollout", move |service| service.run(waves.clone()));
+    service.spawn("rows", Service::follow_rows);
     service.spawn("responses", move |service| requests.clone().serve(service));
     service.spawn("exchange with peers", move |service| exchange::with_peers(service, peers.clone()));
     service.spawn("exchange with clouds", move |service| exchange::with_clouds(service, clouds.clone()));

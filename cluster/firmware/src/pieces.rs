@@ -3,40 +3,12 @@
 use std::{collections::BTreeSet, io, ops::Range};
 
 use bytes::Bytes;
+pub use millpond_actors::site::firmware::{FILE_BYTES_MAX, File, PIECE_BYTES, hash};
 use millpond_env::{Disk, Env};
 use millpond_query::ApiError;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
-pub const PIECE_BYTES: usize = 256 << 10;
-pub const FILE_BYTES_MAX: u64 = 2 << 30;
 const FOLDER: &str = "firmware";
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct File {
-    pub name: String,
-    pub size: u64,
-    pub pieces: Vec<String>,
-}
-
-impl File {
-    pub fn new(size: u64, pieces: Vec<String>) -> File {
-        File { name: format!("{}.bin", &hash(pieces.concat().as_bytes())[..32]), size, pieces }
-    }
-
-    pub fn is_valid(&self) -> bool {
-        (1..=FILE_BYTES_MAX).contains(&self.size) && self.pieces.len() as u64 == self.size.div_ceil(PIECE_BYTES as u64)
-    }
-
-    /// The hash and the size of each piece.
-    pub fn parts(&self) -> impl Iterator<Item = (&String, usize)> {
-        self.pieces.iter().enumerate().map(|(at, hash)| (hash, PIECE_BYTES.min(self.size as usize - at * PIECE_BYTES)))
-    }
-}
-
-pub fn hash(content: &[u8]) -> String {
-    blake3::hash(content).to_string()
-}
 
 pub struct Pieces {
     env: Env,

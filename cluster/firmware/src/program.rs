@@ -35,6 +35,7 @@ pub mod watch;
 
 use std::{io, ops::Range};
 
+pub(crate) use millpond_actors::site::firmware::{NODE_MARK, PROGRAM_TYPE as TYPE, is_program};
 use millpond_macros::boxed_async;
 
 use self::{facts::Facts, watch::Message};
@@ -44,15 +45,6 @@ pub use self::{
 };
 
 pub const PROGRAM_BYTES_MAX: u64 = 256 << 20;
-/// The type of the rollouts. Images and nodes have their architecture after it.
-const TYPE: &str = "millpond.program";
-/// Among the devices, the name of a node begins with this. That of a device cannot.
-pub(crate) const NODE_MARK: char = '#';
-
-pub(crate) fn is_program(device_type: &str) -> bool {
-    device_type.starts_with(TYPE)
-}
-
 /// The type of the images for an architecture.
 pub fn image_type(architecture: &str) -> String {
     format!("{TYPE}.{architecture}")

@@ -1,5 +1,6 @@
 //! Serves operators and devices, and saves the catalog.
 
+use millpond_mesh::joined::Kind;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -21,7 +22,6 @@ use millpond_cluster::sites::FirmwareLinks;
 use millpond_core::{
     duty::Duty,
     ids::{Origin, device_hash},
-    record::Class,
     time::Span,
 };
 use millpond_env::Env;
@@ -70,8 +70,7 @@ pub struct State {
     pub site: Site,
     /// Counts the files that became complete.
     pub fetched: u64,
-    /// The last change that was passed to the store, and the last one on disk.
-    written: u64,
+    /// The last change that is on disk.
     saved: u64,
     /// Devices that use MQTT, with their last report and the version that they were offered.
     subscribers: BTreeMap<String, (FirmwareReport, Option<String>)>,
@@ -81,16 +80,10 @@ impl Service {
     pub async fn open(running: &DataPlaneHandle, Parts { publisher, mesh }: Parts<'_>) -> Result<Service, ApiError> {
         let (env, settings) = (&running.env, running.settings.now());
         let site = settings.site().unwrap_or_default();
-        let (reader, mut catalog) = (running.reader.clone(), Catalog::new(running.opened.origin, site));
-        let entries = env.unblock(move || ENTRIES.values(&reader)).await.ok_or(ApiError::Unavailable)?;
-        for entry in entries.map_err(|error| ApiError::Failed(error.to_string()))? {
-            if !catalog.merge(env.now(), entry) {
-                tracing::warn!("skipping an invalid entry about firmware");
-            }
-        }
+        let mut catalog = Catalog::new(running.opened.origin, site);
+        add_changed_rows(running, &mut catalog);
         let saved = catalog.head();
-        let state =
-            State { catalog, site: Site::default(), fetched: 0, written: saved, saved, subscribers: BTreeMap::new() };
+        let state = State { catalog, site: Site::default(), fetched: 0, saved, subscribers: BTreeMap::new() };
         let service = Service {
             env: env.clone(),
             tenants: running.site.tenants.clone(),
@@ -126,28 +119,29 @@ impl Service {
         hex::encode(&self.env.entropy.seed("firmware rollout")[..5])
     }
 
-    /// Returns when all changes so far are on disk.
+    /// Returns when all changes so far are on disk, from where peers get them.
     pub async fn save(&self) -> Result<(), ApiError> {
-        let (head, written) = {
-            let mut state = self.state.lock();
-            let head = state.catalog.head();
-            if state.saved == head {
-                return Ok(());
-            }
-            // The last change may be on its way. Writing it again waits for that commit.
-            let changes = state.catalog.after(state.written.min(head - 1));
-            let puts = changes.map(|(_, entry)| ENTRIES.put(entry.key().as_bytes(), entry)).collect();
-            state.written = head;
-            (head, self.node.writer.write(Class::State, Vec::new(), puts))
+        let (head, puts) = {
+            let state = self.state.lock();
+            let changes = state.catalog.after(state.saved);
+            let puts = Vec::from_iter(changes.map(|(_, entry)| ENTRIES.put(entry.key().as_bytes(), entry)));
+            (state.catalog.head(), puts)
         };
-        let is_stored = written.await;
-        let mut state = self.state.lock();
-        if !is_stored {
-            (state.written, state.saved) = (0, 0);
+        if !puts.is_empty() && self.node.store_rows(puts).await.is_err() {
             return Err(ApiError::Failed("the node could not write to its disk".into()));
         }
-        state.saved = state.saved.max(head.min(state.written));
+        let mut state = self.state.lock();
+        state.saved = state.saved.max(head);
         Ok(())
+    }
+
+    /// Adds what peers have changed to the catalog, as long as the node runs.
+    pub async fn follow_rows(self: Arc<Self>) {
+        loop {
+            let changed = self.node.site.rows.changed();
+            add_changed_rows(&self.node, &mut self.state.lock().catalog);
+            changed.await;
+        }
     }
 
     pub async fn run(self: Arc<Self>, links: FirmwareLinks) {
@@ -318,6 +312,12 @@ impl Service {
         let (rollout, _) =
             catalog.rollout(id).ok_or_else(|| ApiError::NotFound(format!("there is no rollout {id}")))?;
         Ok(catalog.show_rollout(rollout))
+    }
+}
+
+fn add_changed_rows(node: &DataPlaneHandle, catalog: &mut Catalog) {
+    for (_, entry) in node.changed_rows::<Entry>(Kind::Firmware) {
+        catalog.merge(node.env.now(), entry);
     }
 }
 

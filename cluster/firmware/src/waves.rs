@@ -1,10 +1,7 @@
 //! Starts a rollout, opens its waves, and rolls it back.
 
 use millpond_api::firmware::{FirmwarePhase as Phase, FirmwarePolicy, FirmwareStep as Step, NewFirmwareRollout};
-use millpond_core::{
-    planted::{self, Bug},
-    schema::Pattern,
-};
+use millpond_core::rollout::{Fare, Move, OnFailure, Wave};
 use millpond_query::ApiError;
 
 use crate::{
@@ -14,66 +11,6 @@ use crate::{
     progress::Time,
     require,
 };
-
-pub fn matches(patterns: &[String], name: &str) -> bool {
-    patterns.iter().any(|pattern| pattern == "*" || Pattern::new(pattern).matches(name))
-}
-
-impl Rollout {
-    pub fn is_for(&self, site: &str, tenant: &str) -> bool {
-        site.is_empty() || self.policy.tenant == tenant && matches(&self.policy.sites, site)
-    }
-
-    pub fn is_of_program(&self) -> bool {
-        is_program(&self.device_type)
-    }
-
-    pub fn includes(&self, device: &Device) -> bool {
-        let is_of_type = match self.is_of_program() {
-            true => device.is_node() && !device.refuses,
-            false => self.device_type == device.device_type,
-        };
-        is_of_type && self.is_for(&device.site, &device.tenant) && matches(&self.policy.devices, &device.name)
-    }
-
-    /// Whether its sites must know the image.
-    pub fn needs(&self, Image { signed, .. }: &Image) -> bool {
-        match self.is_of_program() {
-            true => is_program(&signed.device_type) && signed.version == self.version,
-            false => signed.device_type == self.device_type,
-        }
-    }
-
-    /// Every node computes the same order of devices, and each rollout has another. The nodes of a site have one rank.
-    pub fn rank(&self, device: &Device) -> u64 {
-        if self.steering.as_ref().is_some_and(|steering| steering.canary == device.salt) {
-            return 0;
-        }
-        let name = if self.is_of_program() { "" } else { &device.name };
-        let hash = blake3::hash(format!("{}/{}/{name}", self.id, device.salt).as_bytes());
-        u64::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
-    }
-
-    pub fn has_reached(&self, device: &Device) -> bool {
-        self.rank(device) <= self.through || planted::is(Bug::IgnoreWaves)
-    }
-
-    pub fn step_of(&self, device: &Device) -> Step {
-        if device.rollout == self.id { device.step } else { Step::Waiting }
-    }
-
-    pub fn next_wave(&self, members: &[&Device]) -> Rollout {
-        let canaries = usize::from(self.is_of_program());
-        let Some(&percent) = self.policy.waves.get(self.wave.saturating_sub(canaries)) else {
-            return Rollout { phase: Phase::Done, ..self.clone() };
-        };
-        let mut ranks = Vec::from_iter(members.iter().map(|device| self.rank(device)));
-        ranks.sort_unstable();
-        let size = (ranks.len() * usize::from(percent)).div_ceil(100);
-        let through = if percent == 100 { u64::MAX } else { ranks[..size].last().map_or(0, |rank| *rank) };
-        Rollout { wave: self.wave + 1, through: through.max(self.through), size, ..self.clone() }
-    }
-}
 
 impl Catalog {
     /// The devices that needed its version, without those that a later rollout has.
@@ -176,19 +113,27 @@ impl Catalog {
             return if is_steered { self.judge_update(time, rollout) } else { None };
         }
         let (members, policy) = (self.members(rollout), &rollout.policy);
-        let steps = Vec::from_iter(members.iter().filter(|of| rollout.has_reached(of)).map(|of| rollout.step_of(of)));
-        let [healthy, failed, installed, running] = [Step::Healthy, Step::Failed, Step::Installed, Step::Running]
-            .map(|wanted| steps.iter().filter(|step| **step == wanted).count());
-        let is_overdue = self.is_overdue(time, rollout);
-        // Devices that are switched off do not hold up the rest, as long as they are the smaller part.
-        let has_enough = is_overdue && 2 * healthy >= steps.len() && installed + running == 0;
-        let is_over = is_steered && (healthy + failed == steps.len() || has_enough);
-        // A site knows only its own failures, so it never rolls back earlier than the node that steers it would.
-        let of = if is_over { healthy + failed } else { rollout.size.max(steps.len()) };
-        if failed * 100 > of.saturating_mul(policy.failures_max.into()) {
-            let why = format!("{failed} of {of} devices failed, more than {} %", policy.failures_max);
-            return Some(Rollout { phase: Phase::RolledBack, why, ..rollout.clone() });
+        let fare = |step| match step {
+            Step::Healthy => Fare::Healthy,
+            Step::Failed => Fare::Failed,
+            Step::Installed | Step::Running => Fare::OnTrial,
+            _ => Fare::Waiting,
+        };
+        let wave = Wave {
+            members: rollout.steps_in_wave(&members).map(fare).collect(),
+            on_failure: OnFailure::RollBack { above_percent: policy.failures_max, planned: rollout.size },
+            is_canary: false,
+            needs_report: false,
+            is_overdue: self.is_overdue(time, rollout),
+            is_steered,
+        };
+        match wave.next_move() {
+            Move::RollBack { failed, of } => {
+                let why = format!("{failed} of {of} devices failed, more than {} %", policy.failures_max);
+                Some(Rollout { phase: Phase::RolledBack, why, ..rollout.clone() })
+            }
+            Move::Advance => Some(rollout.next_wave(&members)),
+            Move::Wait | Move::Pause => None,
         }
-        is_over.then(|| rollout.next_wave(&members))
     }
 }

@@ -61,6 +61,11 @@ struct Job<'s> {
     causes: Vec<Cause>,
 }
 
+/// Whether waiting can bring what a warning names. Otherwise a day is stored and revised with that warning.
+fn may_end(warning: &Warning) -> bool {
+    warning.known_until.is_none()
+}
+
 pub fn of_week(shifts: &[Shift], monday: Date) -> &[Shift] {
     let later = &shifts[shifts.partition_point(|shift| shift.date < monday)..];
     &later[..later.partition_point(|shift| shift.date < monday.plus(7))]
@@ -92,7 +97,7 @@ impl<'a> Days<'a> {
 
     /// Whether no node is absent that may have events of a range.
     pub async fn is_complete(&self, range: Range<Timestamp>) -> Result<bool, ApiError> {
-        Ok(self.survey.first(range).await?.1.is_empty())
+        Ok(!self.survey.first(range).await?.1.iter().any(may_end))
     }
 
     /// The days of these shifts, which cover whole dates. With `fills`, also those that are due and not stored yet.
@@ -254,7 +259,7 @@ impl<'a> Days<'a> {
         self.survey
             .meter
             .add(fresh.shifts.iter().map(|worked| 2 * worked.bytes()).sum::<usize>() + 2 * size_of_val(&stops[..]))?;
-        let is_incomplete = !fresh.lacks.is_empty();
+        let is_incomplete = warnings.iter().any(|warning| may_end(warning) && fresh.lacks.contains(&warning.message));
         if fresh.is_provisional {
             self.blocked = Some(fresh.start()..fresh.end());
         }
@@ -283,7 +288,8 @@ impl<'a> Days<'a> {
     fn day_of(&self, job: &Job<'_>, found: Vec<Found<'_>>, warnings: &Warnings) -> (Day, Vec<Stop>) {
         let Survey { floor, history, machine, .. } = self.survey;
         let label = floor.plane.settings.now().plant.now().machine(machine.name).and_then(|spec| spec.label.clone());
-        let mut day = Day { date: job.shifts[0].date, label, is_provisional: !warnings.is_empty(), ..Day::default() };
+        let is_provisional = warnings.iter().any(may_end);
+        let mut day = Day { date: job.shifts[0].date, label, is_provisional, ..Day::default() };
         let mut stops = Vec::new();
         for Found { finished, standing, inputs, .. } in found {
             day.push(finished.worked, standing, inputs);
@@ -293,7 +299,8 @@ impl<'a> Days<'a> {
         day.source = self.changes.source_at(day.start()).unwrap_or(machine.name).to_owned();
         // What a node has accepted later is late, and has a mark.
         let touches = |warning: &&Warning| {
-            warning.after.is_none_or(|after| after <= day.end().saturating_add(GRACE).as_millis())
+            let after = warning.after.or(warning.known_until.map(Timestamp::as_millis));
+            after.is_none_or(|after| after <= day.end().saturating_add(GRACE).as_millis())
                 && warning.before.is_none_or(|before| before >= day.start().saturating_sub(GRACE).as_millis())
         };
         day.lacks = warnings.iter().filter(touches).map(|warning| warning.message.clone()).collect();

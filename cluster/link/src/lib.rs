@@ -3,5 +3,6 @@
 //! [`sites`] has the protocol of the connection, and [`uplink`] what travels over it. The actors in `millpond-cluster` and
 //! `millpond-cloud` carry the decisions out.
 
+pub mod sealed;
 pub mod sites;
 pub mod uplink;

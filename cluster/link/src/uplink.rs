@@ -25,7 +25,6 @@
 pub mod account;
 pub mod bandwidth;
 pub mod beat;
-pub mod buckets;
 pub mod budget;
 pub mod causal_order;
 pub mod cloud_definitions;

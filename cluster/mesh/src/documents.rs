@@ -49,6 +49,7 @@
 //! Kleppmann, Beresford: "A Conflict-Free Replicated JSON Datatype", 2017; Kleppmann, Howard: "Byzantine Eventual
 //! Consistency", 2020, for synchronization by heads and Bloom filters.
 
+mod copy;
 mod doc;
 mod edit;
 mod exchange;
@@ -72,17 +73,18 @@ use millpond_core::{
     time::{Mono, Span},
 };
 
+pub use self::{
+    copy::{Histories, Values},
+    edit::{NAME_BYTES_MAX, Refused, VALUE_BYTES_MAX},
+    mark::Mark,
+    name::{DEVICE_SHARDS, Kind, Slot},
+    read::{Conflict, Head, Version},
+};
 use self::{
     doc::{Doc, Rows},
     name::read_part_key,
     peer::Peer,
     value::Stamped,
-};
-pub use self::{
-    edit::{NAME_BYTES_MAX, Refused, VALUE_BYTES_MAX},
-    mark::Mark,
-    name::{DEVICE_SHARDS, Kind, Slot},
-    read::{Conflict, Head, Version},
 };
 
 /// Number of operations after which a document starts its next epoch.
@@ -166,6 +168,8 @@ pub struct Documents {
     changed: BTreeSet<(Kind, String)>,
     peers: BTreeMap<Origin, Peer>,
     next_turn: u64,
+    /// Counts the copies that have brought values back. Each gets an actor of its own.
+    restores: u64,
     next_sum: Mono,
     counts: Counts,
     ops_max: u64,
@@ -190,6 +194,7 @@ impl Documents {
             changed: BTreeSet::new(),
             peers: BTreeMap::new(),
             next_turn: life << 32,
+            restores: 0,
             next_sum: Mono::default(),
             counts: Counts::default(),
             ops_max: OPS_MAX,
@@ -310,8 +315,8 @@ impl Documents {
         self.docs.insert(slot, old);
         let old = &self.docs[&slot];
         if begun_here || !planted::is(planted::Bug::ForgetUnsentEdits) {
-            new.take_over(old, begun_here, |key| self.is_gone(old, key));
-            new.take_over_conflicts(old, |key| self.is_gone(old, key));
+            new.take_over(old, begun_here, |key| self.is_gone(old.slot.kind, key));
+            new.take_over_conflicts(old, |key| self.is_gone(old.slot.kind, key));
         }
         let differ = new.view.iter().filter(|(key, value)| old.view.get(*key).map(Stamped::says) != Some(value.says()));
         let differ: Vec<_> = differ.map(|(key, _)| (slot.kind, name::subject(key))).collect();

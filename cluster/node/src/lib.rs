@@ -481,7 +481,7 @@ impl Parts {
         site.serve(corrections::erasing::handlers().with(erasing.clone()));
         let following = tasks.clone().run_until_cancelled_owned(erasing.clone().follow());
         env.spawn(async { _ = following.await });
-        let keeping = tasks.clone().run_until_cancelled_owned(plane.clone().keep_letters());
+        let keeping = tasks.clone().run_until_cancelled_owned(plane.clone().keep_copies());
         env.spawn(async { _ = keeping.await });
         let (state_changes, sharing) = millpond_actors::site::state::Changes::new(plane.clone(), broker.clone());
         let sharing = tasks.clone().run_until_cancelled_owned(sharing);

@@ -268,6 +268,17 @@ pub fn load_known(disk: &dyn Disk) -> Result<Known, IdentityError> {
     })
 }
 
+/// Adds a recovery key to those with which the node opens entries. A running node takes it within seconds. Blocks.
+///
+/// # Errors
+/// When the files cannot be read or written.
+pub fn add_sealing_key(disk: &dyn Disk, key: Secret) -> Result<(), IdentityError> {
+    let before = load_known(disk)?;
+    let mut known = before.clone();
+    known.sealing_keys.insert(key);
+    save_known(disk, &known, &before)
+}
+
 /// Writes the files in which `known` differs from `before`.
 pub(crate) fn save_known(disk: &dyn Disk, known: &Known, before: &Known) -> Result<(), IdentityError> {
     if known.sealing_keys != before.sealing_keys {

@@ -94,6 +94,7 @@ pub(crate) struct Changes {
     cursor: Cursor,
     region: String,
     journals: BTreeMap<Place, Holding>,
+    /// Only version 0.5 sends any. They are shared rows.
     sinks: SinksOfPeer,
     /// The number of the last [announcement of windows](super::windows). Earlier releases have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -158,7 +159,7 @@ impl Shared {
             cursor.journals = number;
             journals.insert(place.clone(), holding.clone());
         }
-        let sinks = self.receiver.share_sinks(&mut cursor.sinks);
+        let sinks = SinksOfPeer::new();
         Changes { cursor, region: self.receiver.region().to_owned(), journals, sinks, windows: self.windows.last() }
     }
 

@@ -76,11 +76,7 @@ pub trait Receiver: Send + Sync + 'static {
         Seq(u64::MAX)
     }
 
-    /// How far the sinks are, for a peer. Nothing, if that has this version.
-    fn share_sinks(&self, _version: &mut u64) -> SinksOfPeer {
-        SinksOfPeer::new()
-    }
-
+    /// How far the sinks of a peer of version 0.5 are.
     fn merge_sinks(&self, _: SinksOfPeer) {}
 
     /// Called before a run of a peer is stored that may lack deleted results.

@@ -1,6 +1,7 @@
 //! The sender's side of the [joined rows](millpond_link::sites::rows): it keeps the receiver's shelves up with its own, and
 //! gets back what it has lost.
 
+use millpond_actors::site::kinds;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -21,7 +22,7 @@ use millpond_query::ApiError;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Line, Recipient,
+    Line, Recipient, devices,
     shelves::{COMPARE, FETCH, Rows, STORE},
 };
 use crate::uplink::bandwidth;
@@ -63,20 +64,25 @@ pub(crate) struct WishesOfCloud {
 pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken) -> Delivered {
     let start = |kind: Kind, after: Option<(Kind, Delivered)>| {
         let delivered = Delivered::default();
-        if line.recipient == Recipient::Cloud || !kind.is_only_for_clouds() {
+        // Wishes go both ways, with the instructions of a cloud.
+        if kind != Kind::Wishes && (line.recipient == Recipient::Cloud || !kind.is_only_for_clouds()) {
             let sender = Sender { line: line.clone(), kind, after, shelves: BTreeMap::new() };
             let sending = session.clone().run_until_cancelled_owned(sender.run(delivered.clone()));
             env.spawn(async { _ = sending.await });
         }
         delivered
     };
-    let corrections = start(Kind::Corrections, None);
-    for kind in [Kind::Shifts, Kind::Stops, Kind::Descriptions, Kind::Tombstones, Kind::Mutes, Kind::State] {
-        start(kind, None);
+    let mut started = BTreeMap::<Kind, Delivered>::new();
+    for kind in kinds::shelves() {
+        let after = started.get(&Kind::Entries).filter(|_| kind == Kind::EntryMarks);
+        let delivered = start(kind, after.map(|entries| (Kind::Entries, entries.clone())));
+        started.insert(kind, delivered);
     }
-    let entries = start(Kind::Entries, None);
-    start(Kind::EntryMarks, Some((Kind::Entries, entries)));
-    corrections
+    if Permit::new(Kind::Devices, &line.trusted.terms).has_any() {
+        let writing = session.clone().run_until_cancelled_owned(devices::keep_rows(line.clone()));
+        env.spawn(async { _ = writing.await });
+    }
+    started.remove(&Kind::Corrections).unwrap_or_default()
 }
 
 /// Gets back from a cloud the rows that the site has lost. `None` when that must be repeated.
@@ -127,6 +133,8 @@ impl Sender {
             Kind::Entries | Kind::EntryMarks => "lacks the entries of operators",
             Kind::Mutes => "lists shelved alarms as active",
             Kind::State => "lacks changes of shared state",
+            Kind::Recovery => "could not give the whole configuration to a new box",
+            Kind::Devices => "lacks registered devices or desired states",
             Kind::Corrections | Kind::Wishes => "shows values without their corrections",
         };
         loop {
@@ -281,7 +289,7 @@ async fn send(line: &Line, id: &ShelfId, settled: &Settled) -> Result<Settled, F
     Ok(comparison.settled())
 }
 
-async fn take_back_of(line: &Line, kind: Kind) -> Result<(), Failure> {
+pub(crate) async fn take_back_of(line: &Line, kind: Kind) -> Result<(), Failure> {
     // The cloud completes the days that were stored from less.
     send(line, &ShelfId::own(kind), &Settled::default()).await?;
     let lacking = keys(all_differences(line, rows_of(line, kind, "")).await?, |difference| kind.is_lacking(difference));

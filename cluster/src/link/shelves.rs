@@ -88,7 +88,7 @@ impl<'a> Rows<'a> {
             }
             Kind::Descriptions => see(&self.descriptions()),
             Kind::Wishes => see(&WishesOf { book: &shared.wishes(), site: self.site }),
-            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 let permit = self.policy.map(|policy| Permit::new(self.kind, policy));
                 see(&Mirror { marks: shared.mirrors().of(self.kind, self.site), permit: permit.as_ref() })
             }
@@ -107,7 +107,7 @@ impl<'a> Rows<'a> {
             Kind::Shifts | Kind::Stops => shared.ledger().stored(self.site),
             Kind::Descriptions => shared.catalog().of(self.site).map_or(0, |site| site.version()),
             Kind::Wishes => shared.wishes().digest(self.site),
-            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 shared.mirrors().of(self.kind, self.site).map_or(0, |marks| marks.version())
             }
         }
@@ -164,7 +164,7 @@ impl Batches<'_> {
                     found.into_iter().next().map(Row::Day)
                 }
                 Kind::Stops => plane.stops(site, &key.0, Date(key.1)).await?.map(Packed::without_logins).map(Row::Day),
-                Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+                Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                     plane.mirrored_row(kind, site, &key.0)?.map(|value| Row::Mirrored(key.0, value))
                 }
                 Kind::Wishes => Some(Row::Wishes(key.0.clone(), plane.site.rows.wishes().wishes(site, &key.0))),
@@ -234,7 +234,7 @@ impl Receiving {
             Kind::Stops => store_stops(self.plane(), &site, days, &forgotten).await,
             Kind::Descriptions => self.store_descriptions(&site, described).await,
             Kind::Wishes => Ok(()),
-            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 self.plane().store_mirrored(id.kind, &site, mirrored, &forgotten).await
             }
         }

@@ -14,6 +14,7 @@ use millpond_mesh::{
 };
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 use super::{Mesh, MeshApi, calls};
 use crate::{
@@ -112,6 +113,14 @@ impl Mesh {
             heirs.iter().for_each(|heir| self.send_key(*heir));
             self.learn(Known { authorities: heirs.into_iter().collect(), ..Known::default() });
         }
+    }
+
+    pub(crate) fn keys(&self) -> Keyring {
+        self.core.keys().clone()
+    }
+
+    pub(crate) fn learn_keys(&mut self, sealing_keys: BTreeSet<Secret>) {
+        self.learn(Known { sealing_keys, ..Known::default() });
     }
 
     pub(super) fn learn_of_peer(&mut self, link: &Link) {

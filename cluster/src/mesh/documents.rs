@@ -6,7 +6,7 @@ use millpond_api::definitions::{self, Choice, Resolved};
 use millpond_core::time::Span;
 use millpond_env::{Mono, StdRng};
 use millpond_mesh::{
-    documents::{Conflict, Documents, Kind, Mark, Slot, Version},
+    documents::{Conflict, Documents, Kind, Mark, Slot, Values, Version},
     mesh::{EditError, Effect, MeshCore, Time},
 };
 use millpond_query::ApiError;
@@ -37,6 +37,20 @@ struct Pending {
 }
 
 impl Mesh {
+    pub(crate) fn documents(&self) -> &Documents {
+        self.core.documents()
+    }
+
+    /// Whether the device has sent to a node of the site.
+    pub(crate) fn has_home(&self, device: &str) -> bool {
+        self.core.devices().home(device).is_some()
+    }
+
+    /// Takes the later values from a copy of a document. Returns how many.
+    pub(crate) fn restore_values(&mut self, slot: Slot, values: &Values) -> usize {
+        self.edit(|core, time, effects| Ok(core.restore(time, slot, values, effects))).unwrap_or_default()
+    }
+
     /// Carries out an edit of the core.
     pub(super) fn edit<T>(
         &mut self,

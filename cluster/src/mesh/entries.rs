@@ -242,6 +242,14 @@ impl MeshApi {
         self.read(|mesh| mesh.core.is_in_step(mesh.context.time())).await
     }
 
+    /// The keys with which the nodes of the site seal entries.
+    ///
+    /// # Errors
+    /// When the node is stopping.
+    pub async fn keys(&self) -> Result<Keyring, ApiError> {
+        self.read(Mesh::keys).await
+    }
+
     /// Fails if the edits would make the site's configuration too large.
     pub async fn check_size(&self, entries: Entries, definitions: DefinitionEdits) -> Result<(), ApiError> {
         self.read(move |mesh| mesh.core.check_size(&entries, &definitions)).await?.map_err(super::documents::refused)

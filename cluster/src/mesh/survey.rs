@@ -317,7 +317,11 @@ impl Mesh {
             Cause::Isolated => format!("{noun} of other nodes may be missing: {node} has not reached its site yet"),
         };
         let notice = Notice::affecting(&[missing], &node, text).accepted_before(cause.before_ms(), self.future_limit());
-        Notice { after, ..notice }
+        let known_until = match cause {
+            Cause::Unconfirmed { after_ms, .. } => Some(after_ms.map_or(Timestamp::MIN, Timestamp::from_millis)),
+            _ => None,
+        };
+        Notice { after, known_until, ..notice }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
     oracle::{
         Answer, Input, Place, Taken,
         comparison::{differences, has_only_more, without},
-        input::{has_deleted, polled_devices},
+        input::{has_deleted, polled_devices, refused_devices},
         known,
     },
     promise::Promise,
@@ -40,8 +40,8 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
             has_lost_all_disks: scenario.mates(first).all(|node| faults::loses_disk(evidence, &node.name, whole_run)),
             scenario: toml::to_string(scenario).expect("a trace has it too"),
         };
-        // Types leave a site only with its state.
-        let withholds_types =
+        // Types and devices without events leave a site only with its state.
+        let withholds_state =
             scenario.trusts_of(&first.name).iter().any(|trust| !trust.uplink && !trust.classes.contains(&Class::State));
         let references = References::of(evidence, &first.name, verdicts);
         let mut said = Findings::new(Promise::LikeOneNode, &first.name);
@@ -49,8 +49,9 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
         for answer in references.complete.iter().copied() {
             let Some(reference) = references.of_answer(answer) else { continue };
             said.compared(1);
-            for (field, example) in compare(answer, &reference, &references.polled) {
-                if withholds_types && answer.place == Place::OtherSite && field.ends_with("/type") {
+            for (field, example) in compare(answer, &reference, &references.left_out(answer.place)) {
+                let is_of_state = field.ends_with("/type") || field == "/devices";
+                if withholds_state && answer.place == Place::OtherSite && is_of_state {
                     continue;
                 }
                 let route = answer.asked.entry.question();
@@ -84,6 +85,8 @@ struct References<'a> {
     has_deleted: bool,
     /// The devices that the site still polls, so that each answer about them is that of another moment.
     polled: BTreeSet<String>,
+    /// The unknown devices whose events the site has refused. Like their dead letters, they do not leave it.
+    refused: BTreeSet<String>,
 }
 
 impl<'a> References<'a> {
@@ -104,7 +107,13 @@ impl<'a> References<'a> {
             complete,
             has_deleted: mates().any(has_deleted),
             polled: polled_devices(evidence, first),
+            refused: refused_devices(evidence, first),
         }
+    }
+
+    /// The devices that are not compared in the answers of a place.
+    fn left_out(&self, place: Place) -> BTreeSet<String> {
+        self.polled.iter().chain(self.refused.iter().filter(|_| place != Place::Own)).cloned().collect()
     }
 
     /// The first complete answer is compared with that of the unfailing node, and the others with the first. Other places
@@ -159,7 +168,7 @@ fn says_what_it_lacks(answer: &Answer) -> bool {
 fn compare(
     Answer { node, place, asked, response, .. }: &Answer,
     reference: &Reference<'_>,
-    polled: &BTreeSet<String>,
+    left_out: &BTreeSet<String>,
 ) -> Vec<(String, String)> {
     let other = reference.node.unwrap_or("one unfailing node");
     let right = reference.response;
@@ -171,7 +180,7 @@ fn compare(
         (Response::Given(given), Response::Given(right)) => {
             let elsewhere = asked.entry.only_at_site.iter().filter(|_| *place != Place::Own);
             let ignored = Vec::from_iter(asked.entry.ignore.iter().chain(elsewhere).cloned());
-            let mut found = differences(&without(given, polled), &without(right, polled), &ignored);
+            let mut found = differences(&without(given, left_out), &without(right, left_out), &ignored);
             let may_repeat = asked.entry.may_repeat && reference.node.is_none();
             found.retain(|_, (given, right)| !(may_repeat && has_only_more(given, right)));
             let found = found.into_iter();

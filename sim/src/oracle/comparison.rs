@@ -30,7 +30,7 @@ pub fn has_only_more(given: &Value, right: &Value) -> bool {
 pub fn without(answer: &Value, devices: &BTreeSet<String>) -> Value {
     let names_one = |item: &Value| {
         let mut texts = item.as_object().into_iter().flat_map(|members| members.values()).filter_map(Value::as_str);
-        texts.any(|text| devices.contains(text))
+        texts.any(|text| devices.contains(text)) || item.as_str().is_some_and(|name| devices.contains(name))
     };
     match answer {
         Value::Array(items) => {

@@ -1,5 +1,7 @@
 //! What a site has got that the unfailing node cannot get in the same way.
 
+use millpond_core::dead_letter::{DeadLetter, Reason};
+use millpond_store::{RowKind, Rows};
 use std::collections::BTreeSet;
 
 use millpond_core::{record::Class, time::Span};
@@ -82,6 +84,18 @@ impl UnknownInput {
 pub fn polled_devices(evidence: &Evidence, first: &str) -> BTreeSet<String> {
     let mates = evidence.nodes.iter().filter(|node| evidence.are_mates(&node.name, first));
     mates.flat_map(|node| &node.config.sources.http).map(|source| source.name.clone()).collect()
+}
+
+/// The devices with a dead letter that calls them unknown.
+pub fn refused_devices(evidence: &Evidence, first: &str) -> BTreeSet<String> {
+    let mut devices = BTreeSet::new();
+    let mates = evidence.nodes.iter().filter(|node| evidence.are_mates(&node.name, first));
+    for reader in mates.filter_map(|node| node.reader().ok()) {
+        let letters = Rows::<DeadLetter>::new(RowKind::DeadLetter).values(&reader).unwrap_or_default();
+        let of_unknown = letters.into_iter().filter(|letter| letter.reason == Reason::UnknownDevice);
+        devices.extend(of_unknown.map(|letter| letter.device));
+    }
+    devices
 }
 
 /// A wrong clock dates and judges events, a clone takes some for itself, and poison turns them into dead letters.

@@ -6,16 +6,17 @@ use millpond_core::{
     alert::{Acknowledged, Alert, AlertState, Raiser},
     dead_letter::{DeadLetter, PayloadFormat, Reason},
     forgotten::{Forgotten, Tombstone},
-    ids::Origin,
+    ids::{Origin, Seq},
     ranges::RangeSet,
     record::{Class, Hlc},
     rule::Severity,
     time::Timestamp,
 };
-use millpond_link::sites::rows::Permit;
+use millpond_link::{sealed::Sealed, sites::rows::Permit, uplink::rollout};
 use millpond_mesh::{
     commands::{Command, CommandId, Entry, Status},
     joined::{Birth, Join},
+    shared::sealing::{Keyring, Secret},
     sharing::{
         mask::{How, Mask, Masks},
         policy::SharingPolicy,
@@ -30,10 +31,14 @@ use super::*;
 use crate::{
     notifier::{marks::Mark, mutes::Mute, status},
     site::{
+        devices::DeviceRow,
+        firmware,
         kinds::{Erased, Leaves},
         letters::CopyKey,
         logbook::Note,
+        losses::OpenLosses,
         mirrors::MirrorKey,
+        of_cloud::{ReportRow, SinkRow},
         positions::SourcePosition,
     },
 };
@@ -81,6 +86,17 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::Reservation => check(reservation()),
             Kind::Addition => check(addition()),
             Kind::State => check(shared_state()),
+            Kind::Firmware => {
+                check(firmware_device());
+                check(firmware_rollout());
+            }
+            Kind::DefinitionSet | Kind::Recovery => check(sealed()),
+            Kind::Rollout => check(rollout()),
+            Kind::RolloutSite => check(rollout_site()),
+            Kind::SiteReport => check(report()),
+            Kind::SinkProgress => check(sink()),
+            Kind::Losses => check(open_losses()),
+            Kind::Device => check(device()),
             // A dead letter never changes, and a mirrored row has the join of its own kind.
             Kind::Letter | Kind::Mirror => {}
             Kind::Wish => {
@@ -138,6 +154,14 @@ fn versions(kind: Kind) -> Option<BoxedStrategy<Version>> {
         Kind::Addition => keyed(addition(), |_| state::Addition::key("press/scrap", "a").into()),
         Kind::State => keyed(shared_state(), |_| b"press/scrap".into()),
         Kind::Letter => keyed(letter(), |letter| CopyKey::new(Origin([1; 16]), 1, &record::encode(letter)).to_bytes()),
+        Kind::Firmware => keyed(prop_oneof![firmware_device(), firmware_rollout()], |entry| entry.key().into()),
+        Kind::DefinitionSet | Kind::Recovery => keyed(sealed(), |_| b"rules/1".into()),
+        Kind::Rollout => keyed(rollout(), rollout::Rollout::key),
+        Kind::RolloutSite => keyed(rollout_site(), |_| b"mill".into()),
+        Kind::SiteReport => keyed(report(), |_| b"mill".into()),
+        Kind::SinkProgress => keyed(sink(), |_| b"out".into()),
+        Kind::Losses => keyed(open_losses(), |_| vec![1; 24]),
+        Kind::Device => keyed(device(), |_| b"press".into()),
         Kind::Mirror => {
             let of_mill =
                 |(key, value): Version| (MirrorKey { site: "mill", kind: Kind::State, key: &key }.stored().1, value);
@@ -219,7 +243,9 @@ fn keeps_its_declaration(kind: Kind, steps: Vec<(usize, Step)>) -> Result<(), Te
     let mask = Mask { devices: vec!["*".into()], metrics: Vec::new(), how: How::Token, digits: None, device: true };
     let masked = SharingPolicy { masks: Masks { masks: vec![mask], secret: [7; 32] }, ..all.clone() };
     for policy in [masked, SharingPolicy { devices: vec!["oven".into()], ..all }, SharingPolicy::default()] {
-        prop_assert_eq!(acknowledged.permitted(kind, &policy), Replica::default(), "{:?}", policy);
+        let mut readable = acknowledged.permitted(kind, &policy);
+        readable.0.retain(|_, value| !is_sealed(kind) || value.windows(5).any(|bytes| bytes == b"press"));
+        prop_assert_eq!(readable, Replica::default(), "{:?}", policy);
     }
 
     let forgotten = Forgotten::from_iter([Tombstone::new("press", Timestamp::from_millis(10))]);
@@ -232,10 +258,24 @@ fn keeps_its_declaration(kind: Kind, steps: Vec<(usize, Step)>) -> Result<(), Te
             prop_assert!(in_cloud.0.iter().all(|(key, value)| covers(key, value, &forgotten.by_time())));
             prop_assert!(in_cloud.0.iter().all(|(key, value)| !covers(key, value, &Forgotten::default().by_time())));
         }
-        (Leaves::Mirrored(_, None), erased) => prop_assert!(matches!(erased, Erased::Never), "receivers keep them"),
+        (Leaves::Mirrored(_, None), erased) => {
+            prop_assert!(matches!(erased, Erased::Never) || is_sealed(kind), "receivers keep them");
+        }
         _ => {}
     }
     Ok(())
+}
+
+/// Receivers cannot read its rows, so they need not mask or erase them.
+fn is_sealed(kind: Kind) -> bool {
+    kind == Kind::Recovery
+}
+
+#[test]
+fn each_shelf_belongs_to_one_kind() {
+    let mut declared = Vec::from_iter(crate::site::kinds::shelves());
+    declared.sort();
+    assert_eq!(declared, <sites::rows::Kind as strum::VariantArray>::VARIANTS);
 }
 
 /// Times and versions are drawn at random, as wrong clocks give them.
@@ -268,6 +308,78 @@ fn shared_state() -> impl Strategy<Value = state::Row> {
             changes().iter().take(count).fold(state::Row::default(), |row, change| row.changed(author, change).unwrap())
         };
         writers.into_iter().map(of_writer).fold(state::Row::default(), |all, row| all.join(&row))
+    })
+}
+
+fn sealed() -> impl Strategy<Value = Sealed> {
+    let write = |mut row: Sealed, (writer, key, word): (u64, u8, String)| {
+        let keys = Keyring { own: Secret([key; 32]), ..Keyring::default() };
+        row.replace(&keys, "rules/1", (writer, &keys.own), &format!("press of {word}"));
+        row
+    };
+    vec((0..3u64, 0..2u8, word()), 0..3).prop_map(move |writes| writes.into_iter().fold(Sealed::default(), write))
+}
+
+fn firmware_device() -> impl Strategy<Value = firmware::Entry> {
+    let device = |(changed, version)| firmware::Device { name: "press".into(), changed, version, ..Default::default() };
+    (0..3i64, word()).prop_map(move |fields| firmware::Entry::Device(device(fields).into()))
+}
+
+fn firmware_rollout() -> impl Strategy<Value = firmware::Entry> {
+    (select(&["running", "done", "rolled_back"][..]), 1..3usize, 0..2usize, 0..3u32).prop_map(|(phase, wave, size, switches)| {
+        let rollout = json!({
+            "id": "r", "owner": Origin([1; 16]), "begun": 0, "device_type": "press", "version": "2", "policy": {}, "phase": phase,
+            "why": "", "wave": wave, "through": 0, "size": size,
+            "steering": firmware::Steering { switches, ..Default::default() },
+        });
+        firmware::Entry::Rollout(serde_json::from_value(rollout).unwrap())
+    })
+}
+
+fn rollout() -> impl Strategy<Value = rollout::Rollout> {
+    let said = prop::collection::btree_set((0..3i64, word()), 0..3);
+    (1..3u64, select(&["canary", "done", "returned"][..]), 0..3i64, said).prop_map(|(number, step, since_ms, said)| {
+        let plan = json!({ "tenant": "t", "sites": ["*"], "head": "h", "canary": "one", "watch_ms": 0, "patience_ms": 1 });
+        let rollout = json!({
+            "number": number, "plan": plan, "step": step, "begun_ms": 0, "since_ms": since_ms, "canaries": [], "why": "", "said": said,
+        });
+        serde_json::from_value(rollout).unwrap()
+    })
+}
+
+fn rollout_site() -> impl Strategy<Value = rollout::Site> {
+    let node = (0..3u64, 0..3i64, word()).prop_map(|(revision, heard_ms, head)| {
+        let mut node = json!(rollout::Node::default());
+        (node["revision"], node["heard_ms"], node["head"]) = (json!(revision), json!(heard_ms), json!(head));
+        node
+    });
+    (word(), 0..2u64, 0..3i64, prop::collection::btree_map(word(), node, 0..3)).prop_map(
+        |(tenant, moves, as_of, nodes)| {
+            let floor = json!({ "as_of": as_of, "begun_ms": 2 - as_of });
+            serde_json::from_value(json!({ "tenant": tenant, "moves": moves, "floor": floor, "nodes": nodes })).unwrap()
+        },
+    )
+}
+
+fn report() -> impl Strategy<Value = ReportRow> {
+    (0..3i64, word()).prop_map(|(arrived_ms, json)| ReportRow { arrived_ms, json: json.into() })
+}
+
+fn sink() -> impl Strategy<Value = SinkRow> {
+    prop::array::uniform3((0..3u64).prop_map(Seq))
+        .prop_map(|[results, raw, forwarded]| SinkRow { saved: [results, raw], forwarded })
+}
+
+fn open_losses() -> impl Strategy<Value = OpenLosses> {
+    (0..3u64, word()).prop_map(|(revision, node)| OpenLosses { revision, node, open: Vec::new() })
+}
+
+fn device() -> impl Strategy<Value = DeviceRow> {
+    (0..3u64, any::<bool>(), word(), time()).prop_map(|(revision, is_registered, name, at)| DeviceRow {
+        revision,
+        is_registered,
+        desired: [(name, json!(1))].into_iter().collect(),
+        at,
     })
 }
 

@@ -21,8 +21,8 @@ use millpond_macros::boxed_async;
 use millpond_mesh::definitions::order::{Text, head_of};
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
-use super::{Control, ROLLOUTS, State, heads};
-use crate::{Cloud, peers};
+use super::{Control, State};
+use crate::{Cloud, migrate::ROLLOUTS_FILE, peers};
 
 /// Maximum number of site patterns in one rollout.
 const PATTERNS_MAX: usize = 64;
@@ -32,6 +32,7 @@ const CONTENTS_MAX: usize = 12;
 #[boxed_async]
 impl RolloutApi for Cloud {
     async fn definition_sets(&self, tenant: Option<&str>) -> Result<DefinitionSets, ApiError> {
+        self.context.control.follow_rows(&self.context.mesh).await?;
         Ok(self.context.control.intact()?.heads(tenant))
     }
 
@@ -40,6 +41,7 @@ impl RolloutApi for Cloud {
     }
 
     async fn rollouts(&self, tenant: Option<&str>) -> Result<api::Rollouts, ApiError> {
+        self.context.control.follow_rows(&self.context.mesh).await?;
         let state = self.context.control.intact()?.state.read();
         let of_tenant = |one: &&Rollout| tenant.is_none_or(|tenant| tenant == one.plan.tenant);
         let all = state.rollouts.all().rev().filter(of_tenant);
@@ -53,16 +55,21 @@ impl RolloutApi for Cloud {
 
 /// Makes a change on top of what the peers have, and returns when those that respond have it.
 async fn shared<T>(cloud: &Cloud, change: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
-    peers::fetch(cloud).await?;
+    peers::feel_pulses(cloud).await?;
+    if let Some(peer) = &cloud.context.council.read().earlier_peer {
+        let why =
+            format!("{peer} still runs version 0.5, and would not learn of this: ask that node, or upgrade it first");
+        return Err(ApiError::Invalid(why));
+    }
     let outcome = change.await?;
-    // The others fetch it when they are back.
-    let _ = cloud.context.peers().ask(peers::FETCH, &()).await;
+    // The others get it when they are back.
+    cloud.context.plane.site.rows.spread(0, Span::ZERO).await;
     Ok(outcome)
 }
 
 impl Control {
     fn intact(&self) -> Result<&Control, ApiError> {
-        let damaged = || format!("{ROLLOUTS} is damaged: fix it as `/healthz` describes, and restart the node");
+        let damaged = || format!("{ROLLOUTS_FILE} is damaged: fix it as `/healthz` describes, and restart the node");
         if self.is_damaged { Err(ApiError::Failed(damaged())) } else { Ok(self) }
     }
 
@@ -162,28 +169,12 @@ impl Control {
         if dry_run {
             return Ok(answer);
         }
-        // Also for a known rollout, whose file can be damaged or sealed for another identity.
-        let is_saved = self.state.read().heads.contains_key(&head);
-        if !is_saved {
-            self.put_head(&head, texts).await?;
-        }
-        if known.is_some() {
-            return Ok(answer);
-        }
+        // Also for a known rollout, whose row can be damaged or sealed for another identity.
+        self.add(Vec::new(), [(head, Arc::new(texts))].into());
         let begun = self.change(|rollouts, now_ms, out| rollouts.begin(now_ms, plan, out)).await?;
         let (Begun::Rollout(number) | Begun::Known(number)) = begun;
         (answer.rollout, answer.unchanged) = (Some(number), matches!(begun, Begun::Known(_)));
         Ok(answer)
-    }
-
-    /// Writes a definition set to disk before a rollout refers to it.
-    pub(super) async fn put_head(&self, head: &str, texts: Vec<Text>) -> Result<(), ApiError> {
-        if let Err(error) = heads::save(&self.env, &self.keys, head, &texts).await {
-            tracing::error!(%error, "a definition set could not be saved");
-            return Err(ApiError::Unavailable);
-        }
-        let head = head.to_owned();
-        self.keeper.ask(|keeper| _ = keeper.state.change().heads.insert(head, Arc::new(texts))).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! What is special about a rollout of the program: a site is its canary, a failure pauses it, and nodes report themselves.
 
+use millpond_core::rollout::{Fare, Move, OnFailure, Wave};
 use std::collections::BTreeMap;
 
 use millpond_api::{
@@ -11,7 +12,7 @@ use millpond_query::ApiError;
 use super::{
     NODE_MARK, TYPE,
     facts::Facts,
-    image_type, is_program,
+    image_type,
     updater::{Order, Progress, TRIAL_MIN},
 };
 use crate::{
@@ -21,33 +22,6 @@ use crate::{
     progress::Time,
     require,
 };
-
-impl Device {
-    pub fn is_node(&self) -> bool {
-        is_program(&self.device_type)
-    }
-
-    fn node(&self) -> &str {
-        self.name.trim_start_matches(NODE_MARK)
-    }
-}
-
-impl Rollout {
-    pub fn is_paused(&self) -> bool {
-        self.steering.as_ref().is_some_and(|steering| steering.switches % 2 == 1)
-    }
-
-    /// Pauses it, or resumes it.
-    fn switched(&self, why: String, excused: usize) -> Rollout {
-        let before = self.steering.clone().unwrap_or_default();
-        let steering = Steering { switches: before.switches.saturating_add(1), why, excused, ..before };
-        Rollout { steering: Some(steering), ..self.clone() }
-    }
-
-    fn excused(&self) -> usize {
-        self.steering.as_ref().map_or(0, |steering| steering.excused)
-    }
-}
 
 fn device_name(node: &str) -> String {
     format!("{NODE_MARK}{node}")
@@ -134,19 +108,30 @@ impl Catalog {
         }
         let members = self.members(rollout);
         let failed = self.failed_nodes(rollout);
-        if let Some(last) = failed.iter().max_by_key(|node| node.changed).filter(|_| failed.len() > rollout.excused()) {
-            let of = if last.site.is_empty() { String::new() } else { format!(" of {}", last.site) };
-            return Some(
-                rollout.switched(format!("it has failed at {}{of}: {}", last.node(), last.reason), rollout.excused()),
-            );
+        // A node that is cut off during its trial may be left behind.
+        let fare = |step| match step {
+            Step::Healthy => Fare::Healthy,
+            Step::Failed | Step::RolledBack => Fare::Failed,
+            _ => Fare::Waiting,
+        };
+        let wave = Wave {
+            members: rollout.steps_in_wave(&members).map(fare).collect(),
+            on_failure: OnFailure::Pause { is_due: failed.len() > rollout.excused() },
+            is_canary: rollout.wave == 1,
+            needs_report: true,
+            is_overdue: self.is_overdue(time, rollout),
+            is_steered: true,
+        };
+        match wave.next_move() {
+            Move::Pause => {
+                let last = failed.iter().max_by_key(|node| node.changed)?;
+                let of = if last.site.is_empty() { String::new() } else { format!(" of {}", last.site) };
+                let why = format!("it has failed at {}{of}: {}", last.node(), last.reason);
+                Some(rollout.switched(why, rollout.excused()))
+            }
+            Move::Advance => wave.members.contains(&Fare::Healthy).then(|| rollout.next_wave(&members)),
+            Move::Wait | Move::RollBack { .. } => None,
         }
-        let steps = Vec::from_iter(members.iter().filter(|of| rollout.has_reached(of)).map(|of| rollout.step_of(of)));
-        let count = |wanted: &[Step]| steps.iter().filter(|step| wanted.contains(step)).count();
-        let healthy = count(&[Step::Healthy]);
-        let is_complete = healthy + count(&[Step::Failed, Step::RolledBack]) == steps.len();
-        // Sites that are cut off do not hold up the rest, as long as they are the smaller part. The canary does.
-        let has_enough = rollout.wave > 1 && 2 * healthy >= steps.len() && self.is_overdue(time, rollout);
-        (healthy > 0 && (is_complete || has_enough)).then(|| rollout.next_wave(&members))
     }
 
     fn own_nodes(&self) -> impl Iterator<Item = &Device> {

@@ -232,6 +232,7 @@ impl Rollouts {
         let floor = self.knowledge(site).into();
         self.sites.entry(site.to_owned()).and_modify(|known| {
             known.floor = floor;
+            known.moves = known.moves.saturating_add(1);
             tenant.clone_into(&mut known.tenant);
         });
         true
@@ -354,6 +355,10 @@ impl Rollouts {
 
     pub fn sites(&self) -> impl Iterator<Item = (&str, &Site)> {
         self.sites.iter().map(|(name, site)| (name.as_str(), site))
+    }
+
+    pub fn site_named(&self, name: &str) -> Option<&Site> {
+        self.sites.get(name)
     }
 
     /// The last report of a site.

@@ -7,7 +7,6 @@ use serde_json::Value as Json;
 
 use super::{
     Documents, SUM_PERIOD,
-    doc::Doc,
     message::Hash,
     name::{self, Kind, Slot, life_prefix, segment, subject},
     peer::Session,
@@ -138,7 +137,7 @@ impl Documents {
     pub fn head(&self, kind: Kind) -> Head {
         let mut hasher = blake3::Hasher::new();
         for doc in self.docs.values().filter(|doc| doc.slot.kind == kind) {
-            let live = doc.view.iter().filter(|(key, value)| !value.removed && !self.is_gone(doc, key));
+            let live = doc.view.iter().filter(|(key, value)| !value.removed && !self.is_gone(doc.slot.kind, key));
             for (key, value) in live {
                 for part in [key, &value.json] {
                     hasher.update(&(part.len() as u64).to_be_bytes()).update(part.as_bytes());
@@ -151,8 +150,8 @@ impl Documents {
     }
 
     /// Whether a key belongs to an ended life of a device.
-    pub(super) fn is_gone(&self, doc: &Doc, key: &str) -> bool {
-        let Some(life) = name::life(key).filter(|_| !doc.slot.kind.is_text()) else { return false };
+    pub(super) fn is_gone(&self, kind: Kind, key: &str) -> bool {
+        let Some(life) = name::life(key).filter(|_| !kind.is_text()) else { return false };
         match self.life(&subject(key)) {
             Life::Unknown => false,
             Life::Alive(now) => life < now,
@@ -164,7 +163,7 @@ impl Documents {
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut all = Vec::new();
         for doc in self.docs.values() {
-            for key in doc.contested.iter().filter(|key| !self.is_gone(doc, key)) {
+            for key in doc.contested.iter().filter(|key| !self.is_gone(doc.slot.kind, key)) {
                 let mut versions: Vec<Stamped> = doc.values(key).into_iter().filter(|value| !value.carried).collect();
                 let holds = doc.view.get(key);
                 versions.sort_by_key(|value| (holds != Some(value), std::cmp::Reverse((value.hlc, value.author))));

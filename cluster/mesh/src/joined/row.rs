@@ -34,6 +34,23 @@ pub enum Kind {
     Letter = 18,
     /// A row of another site.
     Mirror = 19,
+    /// An entry of the catalog of firmware.
+    Firmware = 20,
+    /// The definitions of a cloud's rollout. They come before the rollout.
+    DefinitionSet = 21,
+    Rollout = 22,
+    /// What the nodes of a site have reported to a cloud about its definitions.
+    RolloutSite = 23,
+    /// What a site has reported to a cloud about itself.
+    SiteReport = 24,
+    /// How far a sink of a cloud is in one journal.
+    SinkProgress = 25,
+    /// The copy of a node's open losses.
+    Losses = 26,
+    /// A part of the encrypted copy of the site's configuration.
+    Recovery = 27,
+    /// What the site has set for a device, as its receivers get it.
+    Device = 28,
 }
 
 impl Kind {
@@ -52,7 +69,13 @@ impl Kind {
     pub fn can_end(self) -> bool {
         matches!(
             self,
-            Kind::Notification | Kind::Alert | Kind::Command | Kind::Reported | Kind::Addition | Kind::Letter
+            Kind::Notification
+                | Kind::Alert
+                | Kind::Command
+                | Kind::Reported
+                | Kind::Addition
+                | Kind::Letter
+                | Kind::Losses
         )
     }
 

@@ -1,5 +1,6 @@
 //! The [`shared`] entries of the site: reads them when they are on disk, and writes them.
 
+use crate::documents::{Slot, Values};
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{definitions::DefinitionKind, limits::SITE_CONFIGURATION_BYTES_MAX, time::Span};
@@ -30,6 +31,20 @@ impl<R: RngExt> MeshCore<R> {
         let has_no_peers = self.listed().next().is_none() && (!self.has_peers || self.roster.iter().next().is_some());
         let has_caught_up = || self.first_greeted.is_some_and(|at| time.now.since(at) >= CATCHING_UP);
         has_no_peers || has_caught_up() && !self.documents.is_synchronizing(time.now)
+    }
+
+    pub fn keys(&self) -> &Keyring {
+        &self.keys
+    }
+
+    /// Takes the later values from a copy of a document. Returns how many.
+    pub fn restore(&mut self, time: Time, slot: Slot, values: &Values, effects: &mut Vec<Effect>) -> usize {
+        let count = self.documents.restore(slot, values);
+        if count > 0 {
+            // Only an edit that was refused fails.
+            let _ = self.edit(time, Ok(()), effects);
+        }
+        count
     }
 
     /// The keys of the site's nodes have changed.

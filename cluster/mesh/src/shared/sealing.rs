@@ -17,6 +17,7 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "sealed:";
+const RECOVERY_PREFIX: &str = "mpk1-";
 
 /// 32 bytes that are never logged.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,37 +36,54 @@ pub fn is_sealed(text: &str) -> bool {
 
 impl Keyring {
     pub fn seal(&self, place: &str, text: &str) -> String {
-        let mut hasher = blake3::Hasher::new_keyed(&self.own.derive("millpond 2026 nonce of an entry"));
-        let hash = hasher
-            .update(&(place.len() as u64).to_le_bytes())
-            .update(place.as_bytes())
-            .update(text.as_bytes())
-            .finalize();
-        let nonce: [u8; NONCE_LEN] = std::array::from_fn(|at| hash.as_bytes()[at]);
-        let mut sealed = text.as_bytes().to_vec();
-        let done = self.own.cipher().seal_in_place_append_tag(
-            Nonce::assume_unique_for_key(nonce),
-            Aad::from(place),
-            &mut sealed,
-        );
-        debug_assert!(done.is_ok(), "only a text of many gigabytes is too long");
-        format!("{PREFIX}{}", Base64UrlUnpadded::encode_string(&[&self.own.id()[..], &nonce, &sealed].concat()))
+        format!("{PREFIX}{}", Base64UrlUnpadded::encode_string(&self.own.seal(place, text.as_bytes())))
     }
 
     /// `None` when no key of the ring has sealed this text for this place.
     pub fn open(&self, place: &str, sealed: &str) -> Option<String> {
         let bytes = Base64UrlUnpadded::decode_vec(sealed.strip_prefix(PREFIX)?).ok()?;
-        let (id, rest) = bytes.split_first_chunk::<8>()?;
+        String::from_utf8(self.open_bytes(place, &bytes)?).ok()
+    }
+
+    /// The reverse of [`Secret::seal`].
+    pub fn open_bytes(&self, place: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (id, rest) = sealed.split_first_chunk::<8>()?;
         let (nonce, rest) = rest.split_first_chunk::<NONCE_LEN>()?;
-        let key = std::iter::once(&self.own).chain(&self.others).find(|key| key.id() == *id)?;
+        let key = self.all().find(|key| key.id() == *id)?;
         let mut rest = rest.to_vec();
-        let text =
-            key.cipher().open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(place), &mut rest).ok()?;
-        String::from_utf8(text.to_vec()).ok()
+        let plain = key.cipher().open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(place), &mut rest);
+        Some(plain.ok()?.to_vec())
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Secret> {
+        std::iter::once(&self.own).chain(self.others.iter().filter(|other| **other != self.own))
     }
 }
 
 impl Secret {
+    pub fn seal(&self, place: &str, plain: &[u8]) -> Vec<u8> {
+        let mut hasher = blake3::Hasher::new_keyed(&self.derive("millpond 2026 nonce of an entry"));
+        let hash = hasher.update(&(place.len() as u64).to_le_bytes()).update(place.as_bytes()).update(plain).finalize();
+        let nonce: [u8; NONCE_LEN] = std::array::from_fn(|at| hash.as_bytes()[at]);
+        let mut sealed = plain.to_vec();
+        let done =
+            self.cipher().seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(place), &mut sealed);
+        debug_assert!(done.is_ok(), "only a text of many gigabytes is too long");
+        [&self.id()[..], &nonce, &sealed].concat()
+    }
+
+    /// As people keep it. It ends with a checksum.
+    pub fn as_recovery_key(&self) -> String {
+        format!("{RECOVERY_PREFIX}{}{}", hex::encode(self.0), hex::encode(&self.id()[..2]))
+    }
+
+    /// `None` for a key that is mistyped.
+    pub fn of_recovery_key(text: &str) -> Option<Secret> {
+        let text = String::from_iter(text.split_whitespace()).to_lowercase();
+        let secret = Secret(*hex::decode(text.strip_prefix(RECOVERY_PREFIX)?).ok()?.first_chunk()?);
+        (secret.as_recovery_key() == text).then_some(secret)
+    }
+
     /// The key with which the node that has this private key seals.
     pub fn of_node(private_key: &[u8]) -> Secret {
         Secret(blake3::derive_key("millpond 2026 key of a node for entries", private_key))
@@ -75,7 +93,8 @@ impl Secret {
         blake3::derive_key(purpose, &self.0)
     }
 
-    fn id(&self) -> [u8; 8] {
+    /// It names the key, and tells nothing about it.
+    pub fn id(&self) -> [u8; 8] {
         let hash = blake3::hash(&self.0);
         std::array::from_fn(|at| hash.as_bytes()[at])
     }

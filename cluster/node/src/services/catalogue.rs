@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use millpond_actors::journal::{
+    read::unreadable,
     search::{Journal, devices_in},
     units::metric_units,
 };
@@ -188,6 +189,8 @@ impl Combined {
     pub(super) async fn catalogue(&self, scope: &Scope, names: Names) -> Result<Listed<Catalogued>, ApiError> {
         let mut listed = self.read(scope, names.clone()).await?;
         if let Some(site) = self.plan(scope)?.other {
+            let registered = self.plane.registered_at(site, names.only.as_deref()).map_err(unreadable)?;
+            listed.items.extend(names.of_site(site, registered));
             let books = self.plane.site.rows.corrections();
             listed.items.extend(names.of_site(site, books.of(site).new_names().map(str::to_owned)));
         }

@@ -11,8 +11,10 @@
 //! | entries, and their marks | subject, machine, time | a hash | to clouds | like shifts |
 //! | mutes | id | a hash | to all receivers | all, if the alerts of all devices are shared without masks |
 //! | state | path | a hash | to all receivers | the paths that it names |
+//! | recovery | part | a hash | to clouds | all, because only the site can decrypt them |
+//! | devices | device | a hash | to all receivers | those of shared devices, with the site's state and without masks |
 //!
-//! The last three are [mirrors](super::Mirror).
+//! From the entries on, they are [mirrors](super::Mirror).
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -56,6 +58,8 @@ pub enum Kind {
     EntryMarks,
     Mutes,
     State,
+    Recovery,
+    Devices,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -113,7 +117,7 @@ impl Kind {
                 Some(Class::Raw)
             }
             Kind::Mutes => Some(Class::Alert),
-            Kind::State => Some(Class::State),
+            Kind::State | Kind::Recovery | Kind::Devices => Some(Class::State),
             Kind::Wishes | Kind::Tombstones => None,
         }
     }
@@ -123,13 +127,15 @@ impl Kind {
         match self {
             Kind::Corrections => policy.masks.is_empty(),
             Kind::Shifts | Kind::Stops | Kind::Wishes => true,
-            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => Permit::new(self, policy).has_any(),
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
+                Permit::new(self, policy).has_any()
+            }
             Kind::Descriptions | Kind::Tombstones => false,
         }
     }
 
     pub fn is_only_for_clouds(self) -> bool {
-        matches!(self, Kind::Wishes | Kind::Entries | Kind::EntryMarks)
+        matches!(self, Kind::Wishes | Kind::Entries | Kind::EntryMarks | Kind::Recovery)
     }
 
     /// Whether a cell passes on those of its sites.

@@ -35,7 +35,8 @@ pub struct Permit {
 
 impl Kind {
     /// In the order in which they are taken back. The mark of an entry must not arrive before the entry.
-    pub const MIRRORS: [Kind; 4] = [Kind::Entries, Kind::EntryMarks, Kind::Mutes, Kind::State];
+    pub const MIRRORS: [Kind; 6] =
+        [Kind::Recovery, Kind::Entries, Kind::EntryMarks, Kind::Mutes, Kind::State, Kind::Devices];
 
     pub fn is_mirror(self) -> bool {
         Kind::MIRRORS.contains(&self)
@@ -89,6 +90,10 @@ impl Marks {
         }
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (&str, Mark)> {
+        self.rows.iter().map(|(name, (mark, _))| (name.as_str(), *mark))
+    }
+
     /// It rises with each change.
     pub fn version(&self) -> u64 {
         self.version
@@ -112,6 +117,8 @@ impl Permit {
             // A mute has patterns and a note, which can name any device.
             Kind::Mutes if policy.has_mutes() => vec!["*".to_owned()],
             Kind::State => policy.shared_paths(),
+            Kind::Recovery => vec!["*".to_owned()],
+            Kind::Devices if policy.has_settings() => policy.devices.clone(),
             _ => Vec::new(),
         };
         Permit { kind, patterns: patterns.iter().map(|pattern| Pattern::new(pattern)).collect() }

@@ -63,7 +63,7 @@ impl Books {
             Kind::Corrections => see(&self.corrections(filter)),
             Kind::Tombstones => see(&Corrections::tombstones(&self.book(), filter)),
             Kind::Descriptions => see(&self.descriptions()),
-            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 let mut marks = Marks::default();
                 self.mirrored.iter().for_each(|(name, value)| marks.set(name.clone(), Some(value)));
                 let permit = self.policy.as_ref().map(|policy| Permit::new(kind, policy));
@@ -118,7 +118,7 @@ impl Books {
         let descriptions = self.descriptions();
         let row = |key: &Key| match kind {
             Kind::Descriptions => descriptions.row(key),
-            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 self.mirrored.get(&key.0).map(|value| Row::Mirrored(key.0.clone(), value.clone()))
             }
             Kind::Corrections => corrections.row(key),
@@ -271,7 +271,7 @@ impl Pair {
                     content,
                 }));
             }
-            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State => {
+            Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 let name =
                     if self.kind == Kind::Entries { format!("scrap/{device}/{at}") } else { format!("{device}/{at}") };
                 self.site.join(Row::Mirrored(name, format!("{:03} {NAME_ON_BADGE}", self.clock).into()));
@@ -417,8 +417,8 @@ proptest! {
                 let is_of_use = |(name, _): &&Key| kind != Kind::Corrections || stored.contains_key(&(name.clone(), 1));
                 prop_assert!(stored.keys().filter(is_of_use).all(|key| shared.contains_key(key)), "{:?} are not returned", kind);
             }
-            // A mute has no more than the alerts to which it applies.
-            if kind == Kind::Mutes && pair.policy.has_mutes() {
+            // A mute has no more than the alerts to which it applies, and the copy for a recovery is encrypted.
+            if kind == Kind::Mutes && pair.policy.has_mutes() || kind == Kind::Recovery {
                 continue;
             }
             // Alerts and panes have names too.

@@ -1,5 +1,7 @@
 //! Advances rollouts with time, and rolls them back when a canary has problems.
 
+use millpond_core::rollout::{Fare, Move, OnFailure, Wave};
+
 use super::{Canary, Effect, Rollout, Rollouts, Site, Step};
 use crate::uplink::cloud_definitions::State;
 
@@ -75,29 +77,32 @@ impl Rollouts {
 
     fn watch(&self, now_ms: i64, rollout: &mut Rollout, out: &mut Vec<Effect>) -> bool {
         let against = rollout.canaries.iter().find_map(|site| self.against(now_ms, rollout, site));
-        if let Some(why) = against {
-            rollout.take_back(now_ms, why, out);
-            return false;
-        }
         let works = |site: &String| {
             self.at(site, rollout.number).is_some_and(|at| at.state == Some(State::Applied) && at.connected > 0)
         };
         // Canaries that are disconnected or restarting are waited for, until they have been silent for too long.
-        if !rollout.canaries.iter().all(works) {
-            return false;
-        }
-        if rollout.watched_ms.is_none() {
+        let do_all_work = against.is_none() && rollout.canaries.iter().all(works);
+        if do_all_work && rollout.watched_ms.is_none() {
             rollout.watched_ms = Some(now_ms);
             let words = format!("all canaries have applied it; monitoring them for {}s", rollout.plan.watch_ms / 1000);
             rollout.say(now_ms, words, out);
         }
-        let watched = rollout.watched_ms.map_or(0, |since| now_ms.saturating_sub(since));
-        if watched < rollout.plan.watch_ms {
-            return false;
+        // The canaries are watched together, so they fare alike.
+        let fare = match rollout.watched_ms {
+            _ if against.is_some() => Fare::Failed,
+            Some(since) if do_all_work && now_ms.saturating_sub(since) >= rollout.plan.watch_ms => Fare::Healthy,
+            _ => Fare::OnTrial,
+        };
+        let on_failure = OnFailure::RollBack { above_percent: 0, planned: 1 };
+        match (Wave { is_canary: true, on_failure, ..wave_of(vec![fare]) }).next_move() {
+            Move::RollBack { .. } => rollout.take_back(now_ms, against.unwrap_or_default(), out),
+            Move::Advance => {
+                rollout.step_to(now_ms, Step::Everywhere);
+                rollout.say(now_ms, "no problems found: it goes to all sites".to_owned(), out);
+            }
+            Move::Wait | Move::Pause => {}
         }
-        rollout.step_to(now_ms, Step::Everywhere);
-        rollout.say(now_ms, "no problems found: it goes to all sites".to_owned(), out);
-        true
+        rollout.step == Step::Everywhere
     }
 
     /// The reason why a canary must not keep the definitions, if any.
@@ -128,11 +133,13 @@ impl Rollouts {
     fn finish(&self, now_ms: i64, rollout: &mut Rollout, out: &mut Vec<Effect>) -> bool {
         let is_there = |name: &&str| self.sites.get(*name).is_some_and(|site: &Site| site.connected() > 0);
         let there = || self.meant(&rollout.plan).filter(is_there);
-        let answered = |site: &str| {
-            let at = self.at(site, rollout.number).unwrap_or_default();
-            matches!(at.state, Some(State::Applied | State::Rejected)) || self.wanted(site).0 > rollout.number
+        let fare = |site: &str| match self.at(site, rollout.number).unwrap_or_default().state {
+            Some(State::Applied) => Fare::Healthy,
+            Some(State::Rejected) => Fare::Failed,
+            _ if self.wanted(site).0 > rollout.number => Fare::Healthy,
+            _ => Fare::Waiting,
         };
-        if there().next().is_none() || !there().all(answered) {
+        if wave_of(there().map(fare).collect()).next_move() != Move::Advance {
             return false;
         }
         let away = self.meant(&rollout.plan).count() - there().count();
@@ -145,4 +152,9 @@ impl Rollouts {
 
 fn is_under_way(rollout: &Rollout) -> bool {
     matches!(rollout.step, Step::Staged | Step::Canary | Step::Everywhere)
+}
+
+fn wave_of(members: Vec<Fare>) -> Wave {
+    let on_failure = OnFailure::Continue;
+    Wave { members, on_failure, is_canary: false, needs_report: true, is_overdue: false, is_steered: true }
 }

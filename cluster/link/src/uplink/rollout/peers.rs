@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millpond_mesh::definitions::order::Knowledge;
+use millpond_core::record;
+use millpond_mesh::{definitions::order::Knowledge, joined::Join};
 use serde::{Deserialize, Serialize};
 
-use super::{Effect, Node, Rollout, Rollouts, Step, report::Floor};
+use super::{Effect, NODES_MAX, Node, Rollout, Rollouts, SAID_MAX, Site, Step, report::Floor};
 
 /// A node of a site, as one node of the cloud sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,21 +29,68 @@ impl Rollout {
         (self.begun_ms, self.plan.head.clone(), self.plan.tenant.clone(), self.plan.sites.clone())
     }
 
-    fn join(&mut self, mut other: Rollout) {
+    /// That of its shared row. It is the same at all nodes, which its number need not be.
+    pub fn key(&self) -> Vec<u8> {
+        let hash = blake3::hash(&record::encode(&self.identity()));
+        [&self.begun_ms.to_be_bytes(), &hash.as_bytes()[..8]].concat()
+    }
+}
+
+impl Join for Rollout {
+    fn join(&self, other: &Rollout) -> Rollout {
         let rank = |of: &Rollout| {
-            (of.step == Step::Returned, of.step as u8, of.watched_ms, of.canaries.clone(), of.why.clone())
+            let plan = record::encode(&of.plan);
+            (of.step == Step::Returned, of.step as u8, of.watched_ms, of.canaries.clone(), of.why.clone(), plan)
         };
-        if rank(&other) > rank(self) {
-            std::mem::swap(self, &mut other);
+        Rollout {
+            number: self.number.max(other.number),
+            since_ms: self.since_ms.max(other.since_ms),
+            is_oldest_kept: self.is_oldest_kept || other.is_oldest_kept,
+            said: joined_history(&self.said, &other.said),
+            ..if rank(other) > rank(self) { other } else { self }.clone()
         }
-        (self.number, self.since_ms) = (self.number.max(other.number), self.since_ms.max(other.since_ms));
-        self.is_oldest_kept |= other.is_oldest_kept;
-        other.said.retain(|line| !self.said.contains(line));
-        if !other.said.is_empty() {
-            self.said.extend(other.said);
-            self.said.sort();
-            self.said.drain(..self.said.len().saturating_sub(super::SAID_MAX));
+    }
+}
+
+/// A history that has all lines of the other keeps its order, which sorting would lose within a millisecond.
+fn joined_history(one: &[(i64, String)], other: &[(i64, String)]) -> Vec<(i64, String)> {
+    let all = BTreeSet::from_iter(one.iter().chain(other));
+    let has_all = |history: &&[(i64, String)]| BTreeSet::from_iter(history.iter()) == all;
+    match [one, other].into_iter().filter(has_all).max() {
+        Some(whole) => whole.to_vec(),
+        None => all.iter().skip(all.len().saturating_sub(SAID_MAX)).map(|line| (*line).clone()).collect(),
+    }
+}
+
+impl Node {
+    fn rank(&self) -> (u64, i64, Vec<u8>) {
+        (self.revision, self.heard_ms, record::encode(self))
+    }
+}
+
+impl Site {
+    /// Whether it has a change that must be stored. A report that repeats the last one is none.
+    pub fn differs_from(&self, stored: &Site) -> bool {
+        let revisions =
+            |site: &'_ Site| Vec::from_iter(site.nodes.iter().map(|(name, node)| (name.clone(), node.revision)));
+        (self.moves, self.floor, revisions(self)) != (stored.moves, stored.floor, revisions(stored))
+    }
+}
+
+impl Join for Site {
+    fn join(&self, other: &Site) -> Site {
+        let mut joined = self.clone();
+        (joined.moves, joined.tenant) = (self.moves, self.tenant.clone()).max((other.moves, other.tenant.clone()));
+        joined.floor.raise(other.floor);
+        for (name, theirs) in &other.nodes {
+            if joined.nodes.get(name).is_none_or(|own| own.rank() < theirs.rank()) {
+                joined.nodes.insert(name.clone(), theirs.clone());
+            }
         }
+        let mut by_silence = Vec::from_iter(joined.nodes.iter().map(|(name, node)| (node.heard_ms, name.clone())));
+        by_silence.sort();
+        by_silence.iter().rev().skip(NODES_MAX).for_each(|(_, name)| _ = joined.nodes.remove(name));
+        joined
     }
 }
 
@@ -63,9 +111,10 @@ impl Rollouts {
         Knowledge { as_of: known.as_of, latest_begun: Some(known.begun_ms) }
     }
 
-    pub fn seen(&self, only_connected: bool) -> Vec<Seen> {
+    /// The nodes of sites that are connected to this one.
+    pub fn seen(&self) -> Vec<Seen> {
         let all = self.sites.iter().flat_map(|(site, known)| {
-            known.nodes.iter().filter(move |(_, node)| node.connected > 0 || !only_connected).map(|(name, node)| Seen {
+            known.nodes.iter().filter(|(_, node)| node.connected > 0).map(|(name, node)| Seen {
                 site: site.clone(),
                 tenant: known.tenant.clone(),
                 name: name.clone(),
@@ -80,7 +129,7 @@ impl Rollouts {
     pub fn merge(&mut self, theirs: Vec<Rollout>, out: &mut Vec<Effect>) {
         let (before, mut all, mut last) = (std::mem::take(&mut self.rollouts), BTreeMap::<_, Rollout>::new(), 0);
         for one in before.values().cloned().chain(theirs) {
-            all.entry(one.identity()).and_modify(|known| known.join(one.clone())).or_insert(one);
+            all.entry(one.identity()).and_modify(|known| *known = known.join(&one)).or_insert(one);
         }
         for one in all.into_values() {
             last = one.number.max(last + 1);
@@ -89,6 +138,27 @@ impl Rollouts {
         self.last = self.last.max(last);
         self.forget_outlived();
         out.extend((self.rollouts != before).then_some(Effect::Keep));
+    }
+
+    /// Takes the shared row of a site. A known site keeps the tenant that this node has given it.
+    pub fn merge_site(&mut self, name: &str, theirs: Site, out: &mut Vec<Effect>) {
+        let before = self.sites.get(name).cloned();
+        if before.is_none() {
+            self.site(name, &theirs.tenant);
+        }
+        let Some(known) = self.sites.get_mut(name) else { return };
+        known.floor.raise(theirs.floor);
+        known.moves = known.moves.max(theirs.moves);
+        for (name, node) in theirs.nodes {
+            let Some(own) = known.node(&name).filter(|own| own.rank() < node.rank()) else { continue };
+            if own.connected == 0 {
+                *own = Node { is_elsewhere: own.is_elsewhere, ..node };
+            } else if own.revision < node.revision {
+                // The node itself has just said more, so its report supersedes the row.
+                own.revision = node.revision.saturating_add(1);
+            }
+        }
+        out.extend(before.is_none_or(|before| known.differs_from(&before)).then_some(Effect::Keep));
     }
 
     /// Takes what all peers that respond have seen.
@@ -106,9 +176,8 @@ impl Rollouts {
             // The clocks of the cloud's nodes decide only where the connections do not.
             if (is_connected, node.heard_ms) > (own.connected > 0, own.heard_ms) {
                 is_news |= (own.number, own.state) != (node.number, node.state);
-                let local = (own.connected, own.is_elsewhere);
-                *own = node;
-                (own.connected, own.is_elsewhere) = local;
+                let revision = own.revision.max(node.revision);
+                *own = Node { connected: own.connected, is_elsewhere: own.is_elsewhere, revision, ..node };
             }
             elsewhere.extend(is_connected.then_some((site, name)));
         }

@@ -16,6 +16,9 @@ pub struct Site {
     pub nodes: BTreeMap<String, Node>,
     #[serde(default, skip_serializing_if = "Floor::is_zero")]
     pub(super) floor: Floor,
+    /// Counts the changes of its tenant.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) moves: u64,
 }
 
 /// What the site may have heard of rollouts that are forgotten, or that belong to its earlier tenant. It would take a node
@@ -71,11 +74,14 @@ pub struct Node {
     /// The last definition set that it has applied, and since when.
     pub runs: String,
     pub runs_since_ms: i64,
-    boot: u64,
+    pub(super) boot: u64,
     /// The number of alerts under these definitions that were counted, or must not be counted.
-    counted: u64,
+    pub(super) counted: u64,
     #[serde(default)]
-    definitions: u64,
+    pub(super) definitions: u64,
+    /// Counts the reports that have changed something. Of two versions, the one with more counts.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) revision: u64,
     /// See [`Outcome::own`]. `None` for a node that does not report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own: Option<BTreeSet<u32>>,
@@ -149,6 +155,7 @@ impl Node {
         }
         (self.state, self.problems, self.heard_ms) = (state, problems, now_ms);
         self.shadow = outcome.shadow.into_iter().take(PROBLEMS_MAX).collect();
+        self.revision = self.revision.saturating_add(news.into());
         news
     }
 
@@ -249,4 +256,8 @@ fn cut(mut lines: Vec<String>) -> Vec<String> {
         line.truncate(end.unwrap_or(0));
     }
     lines
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

@@ -289,7 +289,7 @@ impl Site {
         let is_lost = |slot: &Slot, key: &String, best: &Stamped| {
             let Some(doc) = docs.docs.get(slot) else { return true };
             let is_life = slot.kind == Kind::Registry && !key.contains('/');
-            !docs.is_gone(doc, key)
+            !docs.is_gone(doc.slot.kind, key)
                 && doc.view.get(key).is_none_or(|value| best.beats(value, is_life) && best.says() != value.says())
         };
         let lost = self.ever.iter().filter(|((slot, key), best)| is_lost(slot, key, best));

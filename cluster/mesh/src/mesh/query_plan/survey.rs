@@ -75,7 +75,7 @@ pub enum Cause {
     /// The replicas were at capacity, and have deleted old records or their aggregates.
     Deleted { before_ms: Option<i64> },
     /// The node acknowledged events before a peer or a receiver had them, and its store is lost. No one knows how far it had come.
-    Unconfirmed { before_ms: Option<i64> },
+    Unconfirmed { after_ms: Option<i64>, before_ms: Option<i64> },
     /// This node has not met the other nodes of its site yet.
     Isolated,
     /// The node has not moved the records of a restored one to their branch yet.
@@ -86,7 +86,9 @@ impl Cause {
     /// What is missing was accepted before this time.
     pub fn before_ms(self) -> Option<i64> {
         match self {
-            Cause::NoCopy { before_ms } | Cause::Deleted { before_ms } | Cause::Unconfirmed { before_ms } => before_ms,
+            Cause::NoCopy { before_ms } | Cause::Deleted { before_ms } | Cause::Unconfirmed { before_ms, .. } => {
+                before_ms
+            }
             Cause::Unreachable { .. } | Cause::Isolated | Cause::Rearranging => None,
         }
     }
@@ -265,7 +267,8 @@ impl Survey {
         let Some(last_missing) = last_missing.or(lacks_aggregates.then_some(retired)) else {
             let has_unknown_end = !still_exists && infos().any(JournalInfo::may_be_ahead_of_replicas);
             let before_ms = infos().filter_map(|info| info.recalled_ms).min().max(ended_ms);
-            return has_unknown_end.then_some(Cause::Unconfirmed { before_ms });
+            let after_ms = times().map(|(_, ms)| *ms).max();
+            return has_unknown_end.then_some(Cause::Unconfirmed { after_ms, before_ms });
         };
         let before_ms = times().filter(|(seq, _)| *seq > last_missing).map(|(_, ms)| *ms).min().or(ended_ms);
         let is_deleted = last_missing <= deleted.max(retired);

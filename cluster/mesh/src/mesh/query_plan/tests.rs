@@ -218,7 +218,7 @@ fn the_end_of_a_lost_store_is_unknown_if_its_node_waited_for_no_peer() {
         info.kept.limits = Some([Limit { max_bytes: 1000, max_age_ms: 1000 }; 4]);
         after_removal([(1, vec![Coverage { info: Some(info), ..replica(&[(1, 9)], 9) }]), (2, vec![])]).1
     };
-    assert_eq!(gaps(false, 0), [Cause::Unconfirmed { before_ms: Some(999) }]);
+    assert!(matches!(gaps(false, 0)[..], [Cause::Unconfirmed { before_ms: Some(999), .. }]));
     assert_eq!(gaps(true, 0), []);
     assert_eq!(gaps(false, u64::MAX - 1), [], "its events would be deleted by now");
 }
