@@ -17,7 +17,6 @@ pub mod supervision;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use millpond_store::DeadLetterLimits;
 use std::{io, sync::Arc};
 
 use millpond_api::Publisher;
@@ -29,6 +28,7 @@ use millpond_core::{
     problem::SpecProblem,
 };
 use millpond_env::{Boxed, Disk, Env};
+use millpond_store::DeadLetterLimits;
 use millpond_store::{
     Append, Commit, CommitError, Hole, LEVEL, OpenDevice, OpenError, Opened, Options, ReadError, Reader, Store,
     with_log,

@@ -26,7 +26,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_link::{
-    sites::Answer,
+    sites::{Answer, rows::Kind as ShelfKind},
     uplink::{
         Brought,
         nodes::CloudNodes,
@@ -199,9 +199,9 @@ async fn deliver_over(
     env.spawn(async { _ = following.await });
     let exchanging = session.clone().run_until_cancelled_owned(revocations::exchange(line.clone()));
     env.spawn(async { _ = exchanging.await });
-    let copying = session.clone().run_until_cancelled_owned(recovery::keep_copy(line.clone()));
+    let delivered = rows::deliver(env, &line, session, ShelfKind::Recovery);
+    let copying = session.clone().run_until_cancelled_owned(recovery::keep_copy(line.clone(), delivered));
     env.spawn(async { _ = copying.await });
-    rows::deliver(env, &line, session);
     let mut nodes = CloudNodes::default();
     loop {
         let ledger = deliveries.ledger(ask_and_follow(&line, &mut nodes)).await?;

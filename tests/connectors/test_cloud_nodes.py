@@ -35,7 +35,7 @@ class CloudNodes(Case):
         until("all events everywhere", lambda: have(4000) and len(set(numbers)) == 4000)
         self.assertEqual(len(numbers), 4000)
         # No route shows the cursors that a peer has. They are stored each second, so the test waits until the site was heard two seconds later.
-        heard_at = others[0].call("/v1/cloud/sites")["sites"][0]["heard_at"]
+        heard_at = until("the site", lambda: others[0].call("/v1/cloud/sites")["sites"][0]["heard_at"])
         until("the cursors", lambda: others[0].call("/v1/cloud/sites")["sites"][0]["heard_at"] > heard_at + 2000)
         sent = mill.metric("uplink_sent_bytes_total")
         doomed.kill()

@@ -146,8 +146,9 @@ class Objects(Case):
 
         table = pyarrow.parquet.read_table(export("n", "note", "--where=type=press"))
         assert sorted(table["value"].drop_null().to_pylist()) == list(range(count))
-        assert list(fastavro.reader(export("note", "--where=device=*-2", "--format=avro"))) == table.slice(count).to_pylist()
-        assert (table["text"][count].as_py(), table["time"][count].value) == ("grün", START * 1000)
+        [note] = table.filter(table["text"].is_valid()).to_pylist()
+        assert list(fastavro.reader(export("note", "--where=device=*-2", "--format=avro"))) == [note]
+        assert (note["text"], note["time"].timestamp()) == ("grün", START / 1000)
         assert table["quality"].drop_null().to_pylist() == ["bad"]
         states = export("n", "--aggregate=time_in_state", "--step=1s", f"--end={START + 2}", "--format=avro")
         assert pyarrow.Table.from_pylist(list(fastavro.reader(states)))["value"].to_pylist() == [0.001, 0.001]

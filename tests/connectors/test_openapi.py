@@ -77,6 +77,7 @@ class CheckedApi:
         self.close(self.document)
         # The values for the parameters in paths.
         self.names = {"device": "press-1", "window": "minute", "label": "device", "sink": "out", "kind": "rules", "name": "hot"}
+        self.names["path"] = "scrap"
 
     def names_keys(self, schema: Any) -> bool:
         if not isinstance(schema, dict):
@@ -224,6 +225,8 @@ class OpenApi(Case):
         api.change("post", "/v1/rules/preview", rule)
         api.change("put", "/v1/site/config/{kind}/{name}", rule | {"name": "warm"}, name="warm")
         api.names["name"] = "warm"
+        api.change("post", "/v1/state/{path}", {"add": 3, "id": "first"})
+        api.change("put", "/v1/state/{path}", {"oven": 180}, path="recipe")
         api.change("post", "/v1/setup/secrets", {})
         api.change("post", "/v1/site/invitations", {})
         api.change("post", "/v1/journal/seal")

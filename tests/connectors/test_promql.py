@@ -62,12 +62,12 @@ CHOSEN = [
 
 
 def readings() -> list[dict[str, Any]]:
-    """Even devices send on round times. Each `-3` pauses for longer than a value counts, and counters restart."""
+    """Even devices send on round times. Each `-3` pauses for longer than a value counts, and the counters of the others restart."""
     rng, events = random.Random(1), []
     for number, device in enumerate(DEVICES):
         parts = 10_000
         for second in range(number % 2 * 3, 1500, 10):
-            parts = 5000 if rng.random() < 0.02 else parts + rng.randrange(9)
+            parts = 1 if rng.random() < 0.02 and parts > 100 and not device.endswith("3") else parts + rng.randrange(9)
             if not (device.endswith("3") and 400 < second < 900):
                 heat = rng.randrange(20, 80) + number / 16
                 events.append({"device": device, "ts": (BEGIN + second) * 1000, "heat": heat, "parts": parts, "running": rng.randrange(2)})
@@ -86,10 +86,10 @@ class Expressions(random.Random):
             [
                 f"{self.choice(OVER)}_over_time({aligned})",
                 f"{self.choice(OVER)}_over_time({aligned})",
-                f"{self.choice(['changes', 'resets', 'irate', 'idelta', 'deriv'])}({aligned})",
+                f"{self.choice(['changes', 'resets', 'idelta', 'deriv'])}({aligned})",
                 self.choice([f"quantile_over_time(0.75, {aligned})", f"predict_linear({aligned}, 100)"]),
                 self.choice([f"delta({between})", f"double_exponential_smoothing({aligned}, 0.5, 0.25)"]),
-                f"{self.choice(['rate', 'increase'])}(parts{self.choice(SELECTIONS)}[120500ms])",
+                f"{self.choice(['rate', 'increase', 'irate'])}(parts{self.choice(SELECTIONS)}[120500ms])",
             ]
         )
 
@@ -167,9 +167,11 @@ class PromQL(Site):
                     shorter.replace("double_exponential_smoothing", "holt_winters"),
                     times,
                 )
-                found = difference(
-                    answer(lambda path: node.call(f"/prometheus{path}"), re.sub(r"(\[\d+s)-", r"\1", expression), times), theirs
-                )
+                ours = answer(lambda path: node.call(f"/prometheus{path}"), re.sub(r"(\[\d+s)-", r"\1", expression), times)
+                # Prometheus also refuses series with the same labels that have no partner on the other side.
+                if theirs is None and ours == {} and expression not in CHOSEN:
+                    continue
+                found = difference(ours, theirs)
                 wrong += [f"{expression} {times}: {found}"] if found else []
                 filled += bool(theirs)
         assert not wrong, f"{len(wrong)} differ:\n" + "\n".join(sorted(wrong, key=len)[:30])

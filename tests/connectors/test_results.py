@@ -29,6 +29,10 @@ def counts(cloud: Node, route: str = "/v1/windows/ten") -> list[int]:
     return [pane["metrics"]["n"]["count"] for pane in cloud.call(route)["panes"]]
 
 
+def messages(node: Node, route: str) -> list[str]:
+    return [warning["message"] for warning in node.call(route).get("warnings", [])]
+
+
 class Results(Case):
     def start(self, more: str = "") -> None:
         self.lake = self.folder / "lake"
@@ -153,4 +157,5 @@ class Results(Case):
         until("the refill from the archive", lambda: self.mill.values("press-0", "n") == list(range(0, 2000, 10)))
         for node, route in ((self.mill, "/v1/windows/ten"), (self.cloud, PANES)):
             until("each event in one pane", lambda node=node, route=route: counts(node, route) == [100] * 20)  # type: ignore[misc]
-            until("the end of the warnings", lambda node=node, route=route: not node.call(route).get("warnings"))  # type: ignore[misc]
+            # No node knows what the site acknowledged last before its restore.
+            until("the last warning", lambda node=node, route=route: ["its last ones" in message for message in messages(node, route)] == [True])  # type: ignore[misc]

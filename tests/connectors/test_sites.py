@@ -82,7 +82,7 @@ class Sites(Case):
             parameters = methods.get("get", {}).get("parameters", [])
             if not any((parameter["in"], parameter["name"]) == ("query", "site") for parameter in parameters):
                 continue
-            target = path.format(device="press-1", window="minute", command="none", table="hours") + f"?site={site}"
+            target = path.format(device="press-1", window="minute", command="none", table="hours", path="scrap") + f"?site={site}"
             try:
                 text = json.dumps(node.call(target + (f"&device_id=press-1&metric=strokes&{RANGE}" if path == "/v1/query" else "")))
             except OSError as refusal:
@@ -103,7 +103,7 @@ class Sites(Case):
             assert list(pieces(cloud, "by=none").values()) == [177]
             assert list(pieces(cloud, "by=none&site=mill").values()) == [59]
             assert promql(cloud, "max_over_time(strokes[1h])") == {"forge": FIRST["forge"] + 118, "mill": FIRST["mill"] + 59}
-            assert "several sites" in str(cloud.call(f"/v1/query?device_id=press-1&metric=strokes&{RANGE}")["warnings"])
+            self.assertRaisesRegex(OSError, "400 .*several sites", cloud.call, f"/v1/query?device_id=press-1&metric=strokes&{RANGE}")
         self.check_reads(cloud, "mill", "forge")
 
     def test_a_roaming_device_is_one_at_all_sites(self) -> None:

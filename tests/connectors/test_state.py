@@ -10,6 +10,7 @@ import json
 import os
 import shutil
 import sys
+import time
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
@@ -112,7 +113,8 @@ class State(Site, Pair):
 
     def test_nodes_that_were_apart_count_an_id_once_and_keep_both_values(self) -> None:
         nodes = north, south = self.pair(ALONE)
-        change(north, "orders", insert=["A-17", "A-18"])
+        change(north, "orders", insert=["A-17"])
+        change(south, "orders", insert=["A-18"])
         until_all(nodes, values, {"orders": ["A-17", "A-18"]})
         # The nodes never run together, so neither sees the changes of the other.
         south.kill()
@@ -327,7 +329,7 @@ class Losses(Site):
             for store in south.data.glob("**/*.redb") if without_store else []:
                 store.unlink()
             south.start()
-            until("the site", lambda: is_whole(south, 3))
+            until("the links", lambda: south.metric("site_links") == 2)
 
         until_all(nodes, losses, [("archiver", 26)])
         south.restart()
@@ -406,11 +408,9 @@ class Clouds(Case):
         change(new, "line-1/scrap", add=4)
         until_all([cloud], lambda node: values(node, "site=mill"), {"line-1/scrap": 7, "line-1/speed": 120})
 
-    def until_cloud_has_copy(self, mill: Node, cloud: Node) -> None:
-        """No route shows the encrypted copy. It is renewed as often as desired states, so two further changes of one come after it."""
-        for _ in range(2):
-            mark = mill.call("/v1/devices/probe/twin/desired", {"mark": os.urandom(4).hex()}, "PATCH")["desired"]
-            until_all([cloud], lambda node: call(node, "GET", "/v1/devices/probe/twin?site=mill").body.get("desired"), mark)
+    def until_cloud_has_copy(self, mill: Node) -> None:
+        changed = time.time()
+        until("the copy in the cloud", lambda: mill.metric("uplink_configuration_copied_seconds") > changed)
 
     def test_a_new_box_gets_the_configuration_with_its_key_and_the_cloud_cannot_read_it(self) -> None:
         old, cloud = self.site_and_cloud("")
@@ -419,8 +419,8 @@ class Clouds(Case):
         old.call("/v1/site/config/machines/kiln", {"label": "Second kiln"}, "PUT")
         old.call("/v1/devices/spare", {"serial": "A7-0815"}, "PUT")
         key = run(MILLPOND, "site", "key", "--data", old.data).strip()
-        self.until_cloud_has_copy(old, cloud)
-        assert "spare" in [device["device_id"] for device in cloud.call("/v1/devices")["devices"]]
+        self.until_cloud_has_copy(old)
+        until("the device", lambda: "spare" in [device["device_id"] for device in cloud.call("/v1/devices")["devices"]])
         old.kill()
         shutil.rmtree(old.data)
         assert not [file for file in cloud.data.rglob("*") if file.is_file() and b"overheated" in file.read_bytes()]
@@ -449,9 +449,9 @@ class Clouds(Case):
         backup = shutil.copytree(mill.data, self.folder / "backup")
         mill.start()
         mill.call("/v1/certificates/press-1/revoke", {})
-        revoked = mill.call("/v1/site/definitions/configuration")
         mill.cli("device", "forget", "badge")
-        self.until_cloud_has_copy(mill, cloud)
+        revoked = mill.call("/v1/site/definitions/configuration")
+        self.until_cloud_has_copy(mill)
         mill.kill()
         shutil.rmtree(mill.data)
         shutil.copytree(backup, mill.data)

@@ -15,8 +15,6 @@ mod read;
 mod response;
 mod totals;
 
-use crate::query::tenants::{self, Selected};
-use millpond_query::Form;
 use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
@@ -28,6 +26,7 @@ use millpond_core::{
     map::FixedMap,
     time::{Span, Timestamp},
 };
+use millpond_query::Form;
 use millpond_query::{
     ApiError, DEFAULT_TENANT, MetricUnits, Query, QueryAggregate,
     budget::Meter,
@@ -50,6 +49,7 @@ use self::{
     read::LINE_BYTES,
     response::{Answer, Matrix, Refused, bad, point},
 };
+use crate::query::tenants::{self, Selected};
 use crate::{Server, body, login::Who, params::parse_time};
 
 /// Maximum number of points of one series, as in Prometheus.

@@ -1,6 +1,5 @@
 //! Tests of a whole node without listeners, in a small test environment.
 
-use millpond_query::Form;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -27,6 +26,7 @@ use millpond_env::{
     testing::{self, IN_APPLY, IN_GATE, Memory},
 };
 use millpond_payload::{Conventions, Delivery, Inbound, PayloadDecoder};
+use millpond_query::Form;
 use millpond_query::{ApiError, Json, Query, QueryAggregate, QueryAnswer};
 use millpond_store::{Append, RowKind};
 use prometheus::Registry;

@@ -302,6 +302,20 @@ pub fn kind_in(mirror: ShelfKind) -> Option<Kind> {
     Kind::ALL.iter().copied().find(|kind| declaration(*kind).mirror() == Some(mirror))
 }
 
+/// Joins the halves of the bytes as rows of each kind, and reads them as shared state. For tests with arbitrary input.
+pub fn exercise(bytes: &[u8]) {
+    let (stored, new) = bytes.split_at(bytes.first().map_or(0, |length| usize::from(*length).min(bytes.len())));
+    for kind in Kind::ALL {
+        if let Joined::InCommit(join) = declaration(*kind).joined {
+            let _ = join(b"press/scrap", stored.get(1..), &Bytes::copy_from_slice(new));
+        }
+    }
+    if let Some(row) = record::decode::<state::Row>(new).ok().filter(state::Row::is_sound) {
+        super::state::shown("press/scrap", &row);
+    }
+    let _ = serde_json::from_slice::<millpond_api::state::StateChange>(bytes);
+}
+
 /// The value of a kind that is joined in its commit.
 trait Joinable: Join + PartialEq + Serialize + DeserializeOwned {
     /// Whether a node can have written it under this key.

@@ -6,11 +6,11 @@
 //!
 //! Invariants
 //! 1. The copy changes in the commit of the record.
-//! 2. An adopted copy is deleted after the record that has its losses is on disk. A crash between the two repeats them.
+//! 2. An adopted copy is deleted no earlier than its losses are stored, because each commit stores the record.
 
 use std::ops::ControlFlow;
 
-use millpond_core::{ids::Origin, losses::LossEntry, record, site::SiteView};
+use millpond_core::{backoff::Backoff, ids::Origin, losses::LossEntry, record, site::SiteView};
 use millpond_mesh::joined::{Join, Kind};
 use millpond_query::ApiError;
 use millpond_store::{Put, RowKind};
@@ -64,12 +64,11 @@ impl DataPlaneHandle {
         let mut has_own = false;
         let mut adopted = Vec::new();
         let read = RowKind::LossCopy.range(&self.reader, b"", |key, value| {
-            let origin = key.first_chunk().copied().map(Origin);
-            let is_due = |origin| origin == view.me || view.is_first() && view.removed.contains(&origin);
+            let is_due = |origin: &Origin| *origin == view.me || view.is_first() && view.removed.contains(origin);
             if key == own_key {
                 has_own = true;
-            } else if origin.is_some_and(is_due) {
-                adopted.push((key.to_vec(), origin == Some(view.me), value));
+            } else if let Some(origin) = key.first_chunk().copied().map(Origin).filter(is_due) {
+                adopted.push((key.to_vec(), origin, value));
             }
             ControlFlow::Continue(())
         });
@@ -78,13 +77,26 @@ impl DataPlaneHandle {
         if adopted.is_empty() && has_own == has_open {
             return Ok(());
         }
-        for (_, is_own, value) in &adopted {
+        // A node that has stopped while it adopted its own copy has left two with the same losses.
+        let mut missing: Vec<(Origin, String, LossEntry)> = Vec::new();
+        for (_, origin, value) in &adopted {
             let Ok(OpenLosses { node, open, .. }) = record::decode(value) else { continue };
-            open.iter().for_each(|entry| self.env.losses.lock().adopt(entry, &node, *is_own));
+            for entry in open {
+                match missing.iter_mut().find(|(of, _, known)| of == origin && known.cause == entry.cause) {
+                    Some((.., known)) if known.count() < entry.count() => *known = entry,
+                    Some(_) => {}
+                    None => missing.push((*origin, node.clone(), entry)),
+                }
+            }
         }
-        // The record must get there first, whatever that takes. Otherwise the next round would adopt the losses again.
-        while !self.env.save_losses().await {}
-        let deletions = adopted.iter().map(|(key, ..)| RowKind::LossCopy.delete(key));
-        self.write_rows(deletions.chain(self.site.copy_of_losses()).collect()).await
+        for (origin, node, entry) in missing {
+            self.env.losses.lock().adopt(&entry, &node, origin == view.me);
+        }
+        // It must not give up, because the next round would adopt the losses again.
+        let puts = || adopted.iter().map(|(key, ..)| RowKind::LossCopy.delete(key)).chain(self.site.copy_of_losses());
+        while self.write_rows(puts().collect()).await.is_err() {
+            self.env.sleep(Backoff::QUICK.max).await;
+        }
+        Ok(())
     }
 }

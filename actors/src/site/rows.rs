@@ -4,7 +4,6 @@
 #[cfg(test)]
 mod tests;
 
-use serde::{Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,
     ops::ControlFlow,
@@ -34,7 +33,7 @@ use millpond_query::ApiError;
 use millpond_store::{self as store, Put, ReadError, Reader, RowKind, Rows};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use rand::RngExt;
-
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{Notify, futures::Notified};
 
 use super::{

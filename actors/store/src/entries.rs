@@ -73,6 +73,10 @@ pub(crate) fn read_value(
             (crc, value)
         }
     };
+    verified(value, crc, table)
+}
+
+pub(crate) fn verified(value: Vec<u8>, crc: u32, table: Table) -> Result<Bytes, Fault> {
     if crc32fast::hash(&value) != crc {
         return Err(Fault::corrupt(format!("an entry of {} does not match its checksum", table.name())));
     }

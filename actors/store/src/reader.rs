@@ -216,6 +216,9 @@ impl Reader {
     pub(crate) fn entry(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         let txn = self.begin()?;
         let Some(row) = txn.open_table(table.definition())?.get_owned(key)? else { return Ok(None) };
+        if let entries::Row::Small { crc, value } = entries::Row::decode(row.value())? {
+            return entries::verified(value.to_vec(), crc, table).map(Some);
+        }
         entries::read_value(row.value(), table, key, &txn.open_table(PIECES)?).map(Some)
     }
 

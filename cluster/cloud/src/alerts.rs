@@ -1,10 +1,9 @@
 //! One list with the alerts of the cloud and those of its sites.
 
-use crate::instructions;
-use millpond_actors::site::shelves::Shelves;
 use std::collections::{BTreeMap, BTreeSet};
 use std::{borrow::Cow, cmp::Reverse, sync::Arc};
 
+use millpond_actors::site::shelves::Shelves;
 use millpond_api::{
     alerts::{Alert, AlertAction, AlertApi, AlertQuery, Alerts, Match, OF_SITE, Waiting},
     notifications::NewAlert,
@@ -19,6 +18,7 @@ use millpond_query::{
     warnings::{Missing, Warning},
 };
 
+use crate::instructions;
 use crate::{Context, presence::SILENT_RULE};
 
 pub(crate) struct AllAlerts {

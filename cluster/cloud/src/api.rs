@@ -1,12 +1,12 @@
 //! The cloud's API for operators.
 
-use millpond_api::instructions::SiteReport;
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::cloud::{
     self, Adopted, ArchiveFile, CloudApi, Forgotten, JournalLedger, Repair, Repaired, SiteLedger, SiteOfCloud, Sites,
     SqlQuery,
 };
+use millpond_api::instructions::SiteReport;
 use millpond_cluster::intake::JournalBalance;
 use millpond_core::record::Class;
 use millpond_lake::{Commit, File, Lake, Tier, results::noun};

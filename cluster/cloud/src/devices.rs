@@ -1,6 +1,5 @@
 //! Which site has which devices: those for which a node has recorded a home, those with events, and registered ones.
 
-use millpond_link::sites::rows::Kind as ShelfKind;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -22,6 +21,7 @@ use millpond_core::{
     time::Timestamp,
 };
 use millpond_env::Boxed;
+use millpond_link::sites::rows::Kind as ShelfKind;
 use millpond_query::{
     self as query, ApiError, MetricUnits, Query,
     corrected::View,

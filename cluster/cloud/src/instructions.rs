@@ -1,6 +1,5 @@
 //! Queues the [instructions](millpond_api::instructions) for sites, hands them out, and stores their outcomes.
 
-use millpond_mesh::twins::patched;
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_api::{
@@ -16,6 +15,7 @@ use millpond_core::{
 };
 use millpond_link::uplink::wishes::Row;
 use millpond_macros::boxed_async;
+use millpond_mesh::twins::patched;
 use millpond_mesh::{commands::OPEN_MAX, twins::delta};
 use millpond_query::{ApiError, Json};
 use serde_json::json;

@@ -1,22 +1,22 @@
 //! Gives the replicas to the cloud's sinks. How far each sink is becomes shared rows, so that peers can continue it.
 
-use millpond_actors::site::of_cloud::{SinkPlace, SinkRow};
-use millpond_mesh::joined::Kind;
-use millpond_query::ApiError;
-use millpond_store::{Put, RowKind};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use millpond_actors::journal::feed::{CloudFeeds, Cursors, Feed, Forwarded, Ready};
+use millpond_actors::site::of_cloud::{SinkPlace, SinkRow};
 use millpond_cluster::intake::{Row, SinkKey, SinkProgress, SinksOfPeer};
 use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     record::{self, Class},
 };
 use millpond_macros::boxed_async;
+use millpond_mesh::joined::Kind;
 use millpond_mesh::replication::JournalId;
+use millpond_query::ApiError;
+use millpond_store::{Put, RowKind};
 
 use crate::{Cloud, Context};
 

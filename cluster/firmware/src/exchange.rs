@@ -2,7 +2,6 @@
 //!
 //! Peers have the entries as shared rows. They tell each other only which clouds they reach and which files they want.
 
-use millpond_core::level::Level;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -15,6 +14,7 @@ use millpond_cluster::{
     identity::Trusted,
     sites::{FirmwareLinks, Responder},
 };
+use millpond_core::level::Level;
 use millpond_core::{
     ids::Origin,
     record::{self, Class},

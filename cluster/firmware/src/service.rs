@@ -1,6 +1,5 @@
 //! Serves operators and devices, and saves the catalog.
 
-use millpond_mesh::joined::Kind;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -26,6 +25,7 @@ use millpond_core::{
 };
 use millpond_env::Env;
 use millpond_macros::boxed_async;
+use millpond_mesh::joined::Kind;
 use millpond_query::ApiError;
 use millpond_store::{RowKind, Rows};
 use parking_lot::Mutex;

@@ -3,7 +3,6 @@
 mod new_type;
 mod table;
 
-use millpond_query::scope::Catalogue;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,6 +15,7 @@ use millpond_api::{
 };
 use millpond_core::description::Description;
 use millpond_macros::boxed_async;
+use millpond_query::scope::Catalogue;
 use millpond_query::{
     ApiError,
     scope::{DeviceId, Scope, ambiguity},

@@ -17,6 +17,7 @@ use millpond_link::{
     sites::{
         Answer,
         invitation::{CatchUp, Invitation, Offered, Report, Standing},
+        rows::Kind as ShelfKind,
     },
     uplink::{Brought, nodes::CloudNodes},
 };
@@ -116,7 +117,7 @@ async fn deliver(env: &Env, line: &Line, mut replies: Replies) -> Result<Infalli
     // The tasks of `env` end with this run.
     let session = CancellationToken::new();
     let mut deliveries = Deliveries::new(line, &session);
-    let corrections = rows::deliver(env, line, &session);
+    let corrections = rows::deliver(env, line, &session, ShelfKind::Corrections);
     let mut reporter = Reporter::default();
     loop {
         let asked = async {
@@ -133,8 +134,10 @@ async fn deliver(env: &Env, line: &Line, mut replies: Replies) -> Result<Infalli
             let kept = deliveries.placement.kept().to_vec();
             sites.ask_mesh(move |mesh, reply| drop(reply.send(mesh.compare_with_cloud(&site, kept)))).await;
         }
-        let standing =
-            Standing { has_corrections: corrections.is_current(line), ..reporter.standing(line, &placed, &ledger) };
+        let standing = Standing {
+            has_corrections: corrections.has_all(line, ShelfKind::Corrections),
+            ..reporter.standing(line, &placed, &ledger)
+        };
         let is_recent = reporter.catch_up.age(env.now()).is_some_and(|age| age < CURRENT_FOR);
         let pause = if is_recent && standing.has_corrections { LOOK_EVERY } else { BEHIND_EVERY };
         let report = Answer::Report(Box::new(reporter.report(line, standing).await));

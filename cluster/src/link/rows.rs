@@ -1,7 +1,6 @@
 //! The sender's side of the [joined rows](millpond_link::sites::rows): it keeps the receiver's shelves up with its own, and
 //! gets back what it has lost.
 
-use millpond_actors::site::kinds;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -10,6 +9,7 @@ use std::{
     },
 };
 
+use millpond_actors::site::kinds;
 use millpond_api::calls::CallError;
 use millpond_core::{correction, record::Class, time::Span};
 use millpond_env::Env;
@@ -60,8 +60,8 @@ pub(crate) struct WishesOfCloud {
     name: String,
 }
 
-/// Starts a task for each kind of rows that the receiver gets. Returns what it has of the corrections.
-pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken) -> Delivered {
+/// Starts a task for each kind of rows that the receiver gets. Returns what it has of the kind `watched`.
+pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken, watched: Kind) -> Delivered {
     let start = |kind: Kind, after: Option<(Kind, Delivered)>| {
         let delivered = Delivered::default();
         // Wishes go both ways, with the instructions of a cloud.
@@ -82,7 +82,7 @@ pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken) -> De
         let writing = session.clone().run_until_cancelled_owned(devices::keep_rows(line.clone()));
         env.spawn(async { _ = writing.await });
     }
-    started.remove(&Kind::Corrections).unwrap_or_default()
+    started.remove(&watched).unwrap_or_default()
 }
 
 /// Gets back from a cloud the rows that the site has lost. `None` when that must be repeated.
@@ -110,11 +110,7 @@ async fn take_back_all(line: &Line, kinds: &[Kind]) -> Option<()> {
 }
 
 impl Delivered {
-    pub fn is_current(&self, line: &Line) -> bool {
-        self.has_all(line, Kind::Corrections)
-    }
-
-    fn has_all(&self, line: &Line, kind: Kind) -> bool {
+    pub fn has_all(&self, line: &Line, kind: Kind) -> bool {
         self.0.load(Ordering::Relaxed) == rows_of(line, kind, "").version()
     }
 }

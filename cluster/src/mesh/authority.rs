@@ -1,6 +1,8 @@
 //! Shares the key of the site's authority with some nodes, and tells all of them who was admitted. See
 //! [`Known`] for what is decided.
 
+use std::collections::BTreeSet;
+
 use millpond_api::{
     calls::{Call, Handlers},
     members::{Member as Shown, MemberState},
@@ -14,7 +16,6 @@ use millpond_mesh::{
 };
 use millpond_query::ApiError;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 
 use super::{Mesh, MeshApi, calls};
 use crate::{

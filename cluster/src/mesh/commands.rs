@@ -1,9 +1,9 @@
 //! Commands to devices: accepts and delivers them. Every node has all of them as [rows](super::rows), but only the node
 //! where a device is knows which ones it has sent.
 
-use millpond_actors::site::COPIES_TIMEOUT;
 use std::collections::BTreeMap;
 
+use millpond_actors::site::COPIES_TIMEOUT;
 use millpond_api::{
     calls::{Call, Handlers},
     commands::{self as api, CommandApi, CommandStatus, NewCommand},

@@ -1,12 +1,12 @@
 //! The nodes of the site, and which records this node has, for operators.
 
-use millpond_core::notice::{ALWAYS, Subject};
 use std::collections::BTreeSet;
 
 use millpond_api::members::{
     Connection, DocumentCounts, Ledger, LedgerRow, Member, MemberApi, MemberState, Members, Progress, Removal,
 };
 use millpond_core::ids::Origin;
+use millpond_core::notice::{ALWAYS, Subject};
 use millpond_macros::boxed_async;
 use millpond_mesh::{
     membership::Health,

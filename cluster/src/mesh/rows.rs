@@ -19,6 +19,7 @@ use millpond_mesh::{
     mesh::Input,
 };
 use millpond_query::ApiError;
+use millpond_store::ReadError;
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -207,12 +208,20 @@ impl Sender<'_> {
         Ok(env.now())
     }
 
-    async fn send(&self, batch: Vec<(Key, Births)>) -> Result<(), ApiError> {
+    fn read(&self, batch: Vec<(Key, Births)>) -> Result<Vec<Row>, ReadError> {
         let mut rows = Vec::new();
-        for (key, births) in batch {
-            let value = rows::read(&self.api.node.reader, &key).map_err(|error| ApiError::Failed(error.to_string()))?;
-            rows.extend(value.map(|value| Row::new(key, value, births)));
+        if !batch.is_empty() {
+            let reader = self.api.node.reader.snapshot()?;
+            for (key, births) in batch {
+                rows.extend(rows::read(&reader, &key)?.map(|value| Row::new(key, value, births)));
+            }
         }
+        Ok(rows)
+    }
+
+    async fn send(&self, batch: Vec<(Key, Births)>) -> Result<(), ApiError> {
+        let rows = self.read(batch).map_err(|error| ApiError::Failed(error.to_string()))?;
+
         if !rows.is_empty() {
             calls::ask(&self.api.env, self.link, ROWS, &rows).await?;
         }

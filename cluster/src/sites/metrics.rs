@@ -20,6 +20,7 @@ pub(crate) struct Metrics {
     pub delivered_bytes: IntCounterVec,
     pub endurance: GaugeVec,
     pub order_applied: IntGaugeVec,
+    pub copied: IntGaugeVec,
 }
 
 impl Metrics {
@@ -100,6 +101,11 @@ impl Metrics {
                 ),
                 &["cloud", "class"],
             )?)?,
+            copied: registry.gauges(
+                "millpond_uplink_configuration_copied_seconds",
+                "The cloud's encrypted copy has the site's configuration as it was at this Unix time",
+                &["cloud"],
+            )?,
             order_applied: registry.gauges(
                 "millpond_uplink_order_applied",
                 "1 while the node applies the cloud's definitions, otherwise 0",

@@ -23,7 +23,7 @@ use millpond_core::{
     correction::{Entry, Row},
     ids::device_hash,
     record,
-    time::Span,
+    time::{Span, Timestamp},
 };
 use millpond_link::{sealed::Sealed, sites::rows::Kind as ShelfKind};
 use millpond_mesh::{
@@ -31,14 +31,16 @@ use millpond_mesh::{
     joined::Kind,
     shared::sealing::{Keyring, Secret},
 };
-use millpond_store::Put;
+use millpond_store::{Put, RowKind, Rows};
 
 use super::bandwidth;
 use crate::link::{
     Line,
-    rows::{Failure, take_back_of},
+    rows::{Delivered, Failure, take_back_of},
 };
 
+/// By the name of the part.
+const COPIES: Rows<Sealed> = Rows::new(RowKind::Recovery);
 const LOOK_EVERY: Span = Span::from_secs(2);
 /// For a cloud that takes no such rows yet.
 const ASK_AGAIN: Span = Span::from_secs(60);
@@ -69,12 +71,16 @@ struct Round<'a> {
 }
 
 /// Runs as long as the cloud is connected.
-pub(super) async fn keep_copy(line: Line) {
+pub(super) async fn keep_copy(line: Line, delivered: Delivered) {
     let site = &line.sites.own.node.site;
     let env = &line.sites.env;
     let mut seen = Seen::default();
     let mut has_asked = false;
+    let mut last_round: Option<Timestamp> = None;
     loop {
+        if let Some(began) = last_round.filter(|_| delivered.has_all(&line, ShelfKind::Recovery)) {
+            line.sites.metrics.copied.with_label_values(&[&line.trusted.site]).set(began.as_millis() / 1000);
+        }
         let mut pause = LOOK_EVERY;
         if site.level() >= declaration(Kind::Recovery).since && !site.is_cloud() {
             // The node cannot tell whether it was restored, so it asks with each connection.
@@ -83,8 +89,11 @@ pub(super) async fn keep_copy(line: Line) {
                 Err(Failure::NoResponse) => {}
                 Ok(()) | Err(Failure::Refused(_)) => {
                     has_asked = true;
+                    let began = env.wall();
+                    let compared = compare_changed(&line, seen).await;
+                    last_round = compared.is_some().then_some(began);
                     // After a failure, the next round compares all.
-                    seen = compare_changed(&line, seen).await.unwrap_or_default();
+                    seen = compared.unwrap_or_default();
                 }
             }
         }
@@ -147,8 +156,7 @@ impl Round<'_> {
     async fn compare(&self, original: Original, names: impl Iterator<Item = &String>) -> Option<Vec<Put>> {
         let mut rows = BTreeMap::new();
         for name in names {
-            let stored = self.node.mirrored_row(ShelfKind::Recovery, "", name).ok()?;
-            let row: Sealed = stored.and_then(|bytes| record::decode(&bytes).ok()).unwrap_or_default();
+            let row = COPIES.get(&self.node.reader, name.as_bytes()).ok()?.unwrap_or_default();
             let versions = row.open::<Values>(&self.keys, name);
             for values in &versions {
                 self.restore(original, values.clone()).await?;
@@ -166,7 +174,7 @@ impl Round<'_> {
             if versions.is_empty() || versions.iter().any(|version| *version != values) {
                 let key = self.keys.all().find(|key| row_of_key(key) == name).unwrap_or(&self.keys.own);
                 row.replace(&self.keys, &name, (self.node.site.rows.run, key), &values);
-                puts.push(declaration(Kind::Recovery).stored_as.put(name.as_bytes(), record::encode(&row).into()));
+                puts.push(COPIES.put(name.as_bytes(), &row));
             }
         }
         Some(puts)

@@ -1,10 +1,10 @@
 //! What a site has got that the unfailing node cannot get in the same way.
 
-use millpond_core::dead_letter::{DeadLetter, Reason};
-use millpond_store::{RowKind, Rows};
 use std::collections::BTreeSet;
 
+use millpond_core::dead_letter::{DeadLetter, Reason};
 use millpond_core::{record::Class, time::Span};
+use millpond_store::{RowKind, Rows};
 
 use super::{Uncertain, questions::Asked};
 use crate::{

@@ -53,7 +53,8 @@ async fn every_role_may_use_its_routes_and_no_others() {
         }
         for (name, role) in users {
             let header = format!("authorization: Bearer {name}\r\n");
-            let answer = server.send(&route.method.to_uppercase(), &path, &header, b"").await;
+            let body: &[u8] = if route.path == "/v1/state/{path}" { b"{}" } else { b"" };
+            let answer = server.send(&route.method.to_uppercase(), &path, &header, body).await;
             let is_refused = answer.status == 403 && answer.body.contains("MP0202");
             // A login's topics decide about shared state, and a device has none for it.
             let lacks_topic = route.path == "/v1/state/{path}"

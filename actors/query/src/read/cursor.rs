@@ -8,12 +8,6 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
-    ApiError, Form, Query, Summarized,
-    budget::Meter,
-    historian::{Certainty, POINT_BYTES, Point, ms_of, time_of},
-    warnings::Warnings,
-};
 use millpond_core::{
     limits::QUERY_POINTS_MAX,
     time::{Span, Timestamp},
@@ -21,6 +15,12 @@ use millpond_core::{
 use serde_json::Value;
 
 use super::{Source, positions::Position};
+use crate::{
+    ApiError, Form, Query, Summarized,
+    budget::Meter,
+    historian::{Certainty, POINT_BYTES, Point, ms_of, time_of},
+    warnings::Warnings,
+};
 
 /// The memory for the pages of all series of a response, from each journal.
 pub const PAGE_BYTES: usize = 4 << 20;

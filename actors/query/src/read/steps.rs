@@ -2,14 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    ApiError, Form, Query, QueryAggregate,
-    budget::bytes_of,
-    historian::{Certainty, Fill, Point, Statistic, Steps, ms_of, number_of, time_of},
-    scope::DeviceId,
-    series::{By, Selection},
-    warnings::{Listed, Warnings},
-};
 use millpond_core::{limits::QUERY_POINTS_MAX, signal::is_outage, time::Timestamp};
 use serde_json::{Value, json};
 
@@ -19,6 +11,14 @@ use super::{
     devices::{Devices, SERIES_MAX, too_many_series, unless_unknown},
     folds, parts,
     values::{Side, nearest},
+};
+use crate::{
+    ApiError, Form, Query, QueryAggregate,
+    budget::bytes_of,
+    historian::{Certainty, Fill, Point, Statistic, Steps, ms_of, number_of, time_of},
+    scope::DeviceId,
+    series::{By, Selection},
+    warnings::{Listed, Warnings},
 };
 
 /// So many devices show whether a metric without numbers is text.

@@ -1,12 +1,5 @@
 //! Single values and whole events, in a range and next to it.
 
-use crate::{
-    ApiError, Form, Query,
-    historian::{Point, Statistic, time_of},
-    scope::DeviceId,
-    series::By,
-    warnings::{Listed, Warnings},
-};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use millpond_core::time::{Span, Timestamp};
 
@@ -14,6 +7,13 @@ use super::{
     Plan,
     cursor::{Cursor, ROUNDING},
     devices::{Devices, SERIES_MAX, unless_unknown},
+};
+use crate::{
+    ApiError, Form, Query,
+    historian::{Point, Statistic, time_of},
+    scope::DeviceId,
+    series::By,
+    warnings::{Listed, Warnings},
 };
 
 /// Number of devices that are queried concurrently.

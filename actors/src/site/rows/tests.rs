@@ -127,22 +127,22 @@ fn a_change_is_the_same_after_the_store() {
 /// A version of a row, with its key.
 type Version = (Vec<u8>, Bytes);
 
-/// Versions of rows that name the device `press`, where the kind can. `None` for the kinds that their owners join.
-fn versions(kind: Kind) -> Option<BoxedStrategy<Version>> {
+/// Versions of rows that name the device `press`, where the kind can.
+fn versions(kind: Kind) -> BoxedStrategy<Version> {
     fn keyed<T: serde::Serialize + Debug + 'static>(
         rows: impl Strategy<Value = T> + 'static,
         key: fn(&T) -> Vec<u8>,
     ) -> BoxedStrategy<Version> {
         rows.prop_map(move |row| (key(&row), record::encode(&row).into())).boxed()
     }
-    Some(match kind {
-        Kind::Mark
-        | Kind::Notification
-        | Kind::Receiver
-        | Kind::Alert
-        | Kind::Command
-        | Kind::Ended
-        | Kind::Reported => return None,
+    match kind {
+        Kind::Mark => keyed(mark(), |_| b"a".into()),
+        Kind::Notification => keyed(word(), |word| word.clone().into()),
+        Kind::Receiver => keyed(receiver(), |_| b"mail".into()),
+        Kind::Alert => keyed(alert(), |_| b"a".into()),
+        Kind::Command => keyed(command(), |_| b"c".into()),
+        Kind::Ended => keyed(ranges(), |_| vec![0; 8]),
+        Kind::Reported => keyed(reported(), |_| b"press".into()),
         Kind::Mute => keyed(mute(), |mute| mute.id.clone().into()),
         Kind::Note => keyed(note(), |_| b"scrap/press/1".into()),
         Kind::Correction => keyed(correction(), correction::Row::key),
@@ -165,9 +165,26 @@ fn versions(kind: Kind) -> Option<BoxedStrategy<Version>> {
         Kind::Mirror => {
             let of_mill =
                 |(key, value): Version| (MirrorKey { site: "mill", kind: Kind::State, key: &key }.stored().1, value);
-            versions(Kind::State)?.prop_map(of_mill).boxed()
+            versions(Kind::State).prop_map(of_mill).boxed()
         }
-    })
+    }
+}
+
+/// What the owner of a kind that is not joined in its commit makes of two versions.
+fn joined_by_owner(kind: Kind, stored: &[u8], new: &[u8]) -> Bytes {
+    fn join<T: Join + Serialize + DeserializeOwned>(stored: &[u8], new: &[u8]) -> Bytes {
+        record::encode(&record::decode::<T>(stored).unwrap().join(&record::decode(new).unwrap())).into()
+    }
+    match kind {
+        Kind::Mark => join::<Mark>(stored, new),
+        Kind::Notification => Bytes::copy_from_slice(stored),
+        Kind::Receiver => join::<status::Status>(stored, new),
+        Kind::Alert => join::<Alert>(stored, new),
+        Kind::Command => join::<Entry>(stored, new),
+        Kind::Ended => join::<RangeSet>(stored, new),
+        Kind::Reported => join::<Reported>(stored, new),
+        _ => panic!("name the join of {kind:?} here"),
+    }
 }
 
 /// The rows of one kind at a node, or in a cloud's mirror.
@@ -176,6 +193,11 @@ struct Replica(BTreeMap<Vec<u8>, Bytes>);
 
 impl Replica {
     fn store(&mut self, kind: Kind, (key, value): Version) {
+        if let Joined::ByOwner = declaration(kind).joined {
+            let joined = self.0.get(&key).map_or(value.clone(), |stored| joined_by_owner(kind, stored, &value));
+            self.0.insert(key, joined);
+            return;
+        }
         let put = stored_as(kind).put(&key, value);
         let joined = joined(&put, self.0.get(&key).map(|stored| &stored[..])).expect("it is well-formed");
         self.0.extend(joined.map(|joined| (key, joined)));
@@ -266,6 +288,16 @@ fn keeps_its_declaration(kind: Kind, steps: Vec<(usize, Step)>) -> Result<(), Te
     Ok(())
 }
 
+proptest! {
+    #[test]
+    fn no_damage_to_a_row_makes_a_join_panic(row in shared_state(), damage in vec((any::<usize>(), any::<u8>()), 0..3)) {
+        let mut bytes = [&[1], &record::encode(&row)[..]].concat();
+        let length = bytes.len();
+        damage.into_iter().for_each(|(at, byte)| bytes[at % length] = byte);
+        crate::site::kinds::exercise(&bytes);
+    }
+}
+
 /// Receivers cannot read its rows, so they need not mask or erase them.
 fn is_sealed(kind: Kind) -> bool {
     kind == Kind::Recovery
@@ -282,11 +314,8 @@ fn each_shelf_belongs_to_one_kind() {
 #[test]
 fn every_kind_converges_survives_a_box_returns_and_is_withheld_and_erased_as_it_declares() {
     for &kind in Kind::ALL {
-        let versions = versions(kind);
-        assert_eq!(versions.is_some(), matches!(declaration(kind).joined, Joined::InCommit(_)), "{kind:?}");
-        let Some(versions) = versions else { continue };
         let step = prop_oneof![
-            3 => versions.prop_map(Step::Write),
+            3 => versions(kind).prop_map(Step::Write),
             2 => (0..3usize).prop_map(Step::SendTo),
             1 => Just(Step::BackUp),
             1 => Just(Step::Restore),

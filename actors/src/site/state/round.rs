@@ -34,7 +34,8 @@ impl<'a> Round<'a> {
 
     pub fn apply(&mut self, login: &str, path: &str, asked: StateChange) -> Result<State, ApiError> {
         if !self.plane.site.knows_level() {
-            return Err(ApiError::Unavailable);
+            let why = "this node has just joined its site, and changes state once it has reached a peer";
+            return Err(ApiError::Busy(why.to_owned()));
         }
         if self.plane.site.level() < declaration(Kind::State).since {
             let why = "shared state waits until the upgrade is confirmed (hint: `millpond upgrade --confirm`)";

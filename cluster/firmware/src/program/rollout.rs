@@ -1,12 +1,12 @@
 //! What is special about a rollout of the program: a site is its canary, a failure pauses it, and nodes report themselves.
 
-use millpond_core::rollout::{Fare, Move, OnFailure, Wave};
 use std::collections::BTreeMap;
 
 use millpond_api::{
     firmware::{FirmwarePhase as Phase, FirmwareStep as Step},
     updates::{NewUpdate, UpdateNode, UpdateProgram, UpdateRollout, Updates},
 };
+use millpond_core::rollout::{Fare, Move, OnFailure, Wave};
 use millpond_query::ApiError;
 
 use super::{

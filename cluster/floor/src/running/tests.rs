@@ -1,10 +1,5 @@
 //! The sums that are continued equal those that are computed from the start of the shift.
 
-use millpond_query::{
-    read::Source,
-    scan::Page,
-    scope::{Catalogue, Directory},
-};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use millpond_api::rules::Preview;
@@ -23,6 +18,11 @@ use millpond_query::{
     scope::{DeviceId, Scope},
     series::{Series, SeriesQuery, TypePatterns},
     warnings::{Listed, Warnings},
+};
+use millpond_query::{
+    read::Source,
+    scan::Page,
+    scope::{Catalogue, Directory},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 

@@ -1,8 +1,8 @@
 //! The table `alerts`. A part has those that began in one month of UTC.
 
-use millpond_api::alerts::{OF_SITE, site_in};
 use std::collections::BTreeMap;
 
+use millpond_api::alerts::{OF_SITE, site_in};
 use millpond_api::{
     alert_journal::JournalQuery,
     alerts::{Alert, AlertApi, AlertQuery},

@@ -1,12 +1,12 @@
 //! The [`shared`] entries of the site: reads them when they are on disk, and writes them.
 
-use crate::documents::{Slot, Values};
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{definitions::DefinitionKind, limits::SITE_CONFIGURATION_BYTES_MAX, time::Span};
 use rand::RngExt;
 
 use super::{EditError, Effect, MeshCore, Time};
+use crate::documents::{Slot, Values};
 use crate::{
     definitions,
     documents::{Kind, NAME_BYTES_MAX, Refused, VALUE_BYTES_MAX},

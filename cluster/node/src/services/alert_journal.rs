@@ -1,8 +1,8 @@
 //! The journal of alerts: of the node's own site, of a site that it fetches and, in a cloud, of the sites that deliver.
 
-use millpond_actors::site::shelves::Shelves;
 use std::collections::BTreeMap;
 
+use millpond_actors::site::shelves::Shelves;
 use millpond_api::{
     alert_journal::{AlertJournalApi, JournalQuery},
     alerts::{Alert, AlertApi, AlertQuery, OF_SITE},

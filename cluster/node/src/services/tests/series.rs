@@ -1,4 +1,3 @@
-use millpond_query::Form;
 use std::ops::ControlFlow;
 
 use millpond_api::ingest::{Receipt, Source, Submission};
@@ -11,6 +10,7 @@ use millpond_core::{
 };
 use millpond_env::testing::Memory;
 use millpond_payload::Inbound;
+use millpond_query::Form;
 use millpond_query::{
     Query, QueryAggregate,
     series::{By, Selection, SeriesQuery, TypePatterns, *},
