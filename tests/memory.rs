@@ -146,6 +146,25 @@ fn twins_are_limited(node: &Node, peer: &Node) {
 }
 
 #[test]
+fn a_page_of_large_dead_letters_has_all_with_the_beginnings_of_the_last() {
+    let folder = folder();
+    let node = Node::start(&folder.path().join("data"), None, &["memory.queries_bytes_max=134217728"]);
+    for _ in 0..40 {
+        node.post("/v1/telemetry?device=camera", "application/json", &format!("{{{}", "x".repeat(900_000)));
+    }
+    let page = |query: &str| {
+        let (status, body) = request(node.http, "GET", &format!("/v1/dead-letters?{query}"), "");
+        let page: Value = serde_json::from_reader(body).expect("JSON");
+        assert_eq!(status, 200, "{page}");
+        page["dead_letters"].as_array().expect("a list").clone()
+    };
+    let shown = |letter: &Value| (letter["payload"].as_str().map(str::len), letter["truncated"] == true);
+    let all = page("limit=100");
+    assert_eq!((all.len(), shown(&all[0]), shown(&all[39])), (40, (Some(900_001), false), (Some(1024), true)));
+    assert_eq!(shown(&page(&format!("after={}", all[38]["id"]))[0]), (Some(900_001), false));
+}
+
+#[test]
 fn long_lists_of_dead_letters_and_panes_are_refused_and_shorter_ones_served() {
     let folder = folder();
     let config = write(folder.path(), "edge.toml", "[[windows]]\nname = \"each\"\nsize = \"1s\"\n");

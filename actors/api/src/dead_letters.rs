@@ -55,7 +55,7 @@ pub struct DeadLetter {
     pub reason: Reason,
     /// Epoch milliseconds.
     pub received: i64,
-    /// Only present when the payload has more events than are shown.
+    /// Only present when the payload has more than is shown.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncated: bool,
 }
@@ -122,6 +122,14 @@ impl DeadLetter {
         let texts = texts.chain(of_message);
         let bytes = |text: &String| 2 * text.len() + 5 * text.bytes().filter(u8::is_ascii_control).count();
         2 * size_of::<DeadLetter>() + texts.map(bytes).sum::<usize>()
+    }
+
+    /// Cuts the texts of the payload to at most `bytes_max`.
+    pub fn shorten(&mut self, bytes_max: usize) {
+        for text in [&mut self.payload, &mut self.decoded].into_iter().flatten().filter(|text| text.len() > bytes_max) {
+            *text = text[..text.floor_char_boundary(bytes_max)].to_owned();
+            self.truncated = true;
+        }
     }
 
     pub fn new(id: u64, letter: &dead_letter::DeadLetter) -> DeadLetter {

@@ -17,18 +17,29 @@ use millpond_store::{Reader, RowKind, Rows};
 use self::replay::Replayer;
 use crate::{DataPlaneHandle, journal::read::unreadable};
 
+/// A list that takes more memory than this has only the beginnings of its further payloads.
+const WHOLE_BYTES_MAX: usize = 32 << 20;
+const BEGINNING_BYTES: usize = 1024;
+
 #[boxed_async]
 impl DeadLetterApi for DataPlaneHandle {
     async fn dead_letters(&self, asked: DeadLetterQuery) -> Result<Vec<api::dead_letters::DeadLetter>, ApiError> {
         let DeadLetterQuery { reason, device, after, since, limit, meter } = asked;
         self.read(move |reader| {
-            let (mut found, mut charged) = (Vec::new(), Ok(()));
+            let mut found = Vec::new();
+            let mut bytes = 0;
+            let mut charged = Ok(());
             each_dead_letter(reader, after.map_or(0, |after| after.saturating_add(1)), |id, letter| {
                 let is_wanted = reason.is_none_or(|reason| reason == letter.reason)
                     && since.is_none_or(|since| letter.received >= since)
                     && device.as_ref().is_none_or(|device| *device == letter.device);
                 if is_wanted {
-                    let shown = api::dead_letters::DeadLetter::new(id, &letter);
+                    let mut shown = api::dead_letters::DeadLetter::new(id, &letter);
+                    if bytes > WHOLE_BYTES_MAX {
+                        shown.shorten(BEGINNING_BYTES);
+                    }
+                    bytes += shown.memory_bytes();
+
                     charged = meter.add(shown.memory_bytes());
                     found.push(shown);
                 }

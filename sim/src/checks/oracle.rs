@@ -11,17 +11,21 @@ use super::{
 use crate::{
     asking::{Response, shortened},
     evidence::Evidence,
-    excuse::Excuse,
+    excuse::{Excuse, Excused},
     oracle::{
         Answer, Input, Place, Taken,
         comparison::{differences, has_only_more, without},
-        input::{has_deleted, polled_devices, refused_devices},
+        input::{has_deleted, polled_devices, refused_devices, reporting_devices},
         known,
     },
     promise::Promise,
+    scenario::Fault,
     verdict::Verdicts,
     world::{clock::epoch, core::Instant},
 };
+
+/// A site sends an edit to its cloud within this time.
+const SENT_WITHIN_NS: u64 = 5_000_000_000;
 
 /// An answer with which another one is compared.
 struct Reference<'a> {
@@ -48,6 +52,9 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
         let mut tallies = BTreeMap::<String, Tally>::new();
         for answer in references.complete.iter().copied() {
             let Some(reference) = references.of_answer(answer) else { continue };
+            if run.has_lost_all_disks && answer.asked.entry.is_not_refilled {
+                continue;
+            }
             said.compared(1);
             for (field, example) in compare(answer, &reference, &references.left_out(answer.place)) {
                 let is_of_state = field.ends_with("/type") || field == "/devices";
@@ -113,7 +120,14 @@ impl<'a> References<'a> {
 
     /// The devices that are not compared in the answers of a place.
     fn left_out(&self, place: Place) -> BTreeSet<String> {
-        self.polled.iter().chain(self.refused.iter().filter(|_| place != Place::Own)).cloned().collect()
+        let mut devices = self.polled.clone();
+        if place != Place::Own {
+            devices.extend(self.refused.iter().cloned());
+        }
+        if place == Place::Cloud {
+            devices.extend(reporting_devices(self.evidence));
+        }
+        devices
     }
 
     /// The first complete answer is compared with that of the unfailing node, and the others with the first. Other places
@@ -141,15 +155,33 @@ fn place(place: Place) -> &'static str {
 /// `nothing_lost` has found them.
 fn may_have_lost_input(evidence: &Evidence, first: &str, verdicts: &Verdicts) -> bool {
     let has_all_events = verdicts.trials.get(&Promise::NothingLost).is_some_and(|trial| trial.excused_count() == 0);
-    let of_site = evidence.witness.oracle.taken.iter().filter(|taken| evidence.are_mates(&taken.node, first));
+    let mut of_site = evidence.witness.oracle.taken.iter().filter(|taken| evidence.are_mates(&taken.node, first));
     let has_cloud = evidence.scenario.trusts_of(first).iter().any(|trust| trust.uplink);
     let excuse_of = |taken: &Taken| match taken.input {
         Input::Request(..) | Input::Change(_) => faults::edit_lost_with_disk(evidence, &taken.node, taken.at),
         _ if has_all_events => None,
         _ => faults::event_lost_with_disk(evidence, &taken.node, taken.at),
     };
-    // A cloud refills a site that has lost all its disks.
-    of_site.filter_map(excuse_of).any(|excused| !has_cloud || excused.excuse != Excuse::TooManyDisksLost)
+    // A cloud refills a site that has lost all its disks, with what has reached it.
+    let is_refilled = |taken: &Taken, excused: &Excused| {
+        let is_edit = matches!(taken.input, Input::Request(..) | Input::Change(_));
+        has_cloud && excused.excuse == Excuse::TooManyDisksLost && (!is_edit || has_reached_cloud(evidence, taken))
+    };
+    of_site.any(|taken| excuse_of(taken).is_some_and(|excused| !is_refilled(taken, &excused)))
+}
+
+/// Whether the way to the cloud was free for some time between an edit and the loss of its disk.
+fn has_reached_cloud(evidence: &Evidence, taken: &Taken) -> bool {
+    let Some((loss, _)) = faults::loss_of(evidence, &taken.node, taken.at) else { return true };
+    let mut calm_from = taken.at;
+    let others =
+        evidence.injections.iter().filter(|other| *other != loss && !matches!(other.fault, Fault::Silence { .. }));
+    for (begin, end) in others.map(faults::period) {
+        if begin <= calm_from.after(SENT_WITHIN_NS) {
+            calm_from = calm_from.max(end.after(faults::LINKS_NS));
+        }
+    }
+    calm_from.after(SENT_WITHIN_NS) < Instant(loss.at_ns)
 }
 
 /// By a warning, or by refusing a question that only the site itself can answer.

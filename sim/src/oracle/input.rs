@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use millpond_core::dead_letter::{DeadLetter, Reason};
-use millpond_core::{record::Class, time::Span};
+use millpond_core::{
+    dead_letter::{DeadLetter, Reason},
+    record::Class,
+    time::Span,
+};
 use millpond_store::{RowKind, Rows};
 
 use super::{Uncertain, questions::Asked};
 use crate::{
     evidence::{Evidence, NodeEvidence},
-    scenario::{Fault, NewProgram, NodeSpec},
+    scenario::{Fault, NewProgram, NodeSpec, What},
 };
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -96,6 +99,12 @@ pub fn refused_devices(evidence: &Evidence, first: &str) -> BTreeSet<String> {
         devices.extend(of_unknown.map(|letter| letter.device));
     }
     devices
+}
+
+/// The devices for which an operator has reported a state. A cloud lists them for that alone, and a site does not.
+pub fn reporting_devices(evidence: &Evidence) -> BTreeSet<String> {
+    let reports = evidence.witness.changes.iter().filter(|change| change.what == What::Reported);
+    reports.map(|change| change.name.clone()).collect()
 }
 
 /// A wrong clock dates and judges events, a clone takes some for itself, and poison turns them into dead letters.

@@ -46,6 +46,9 @@ pub struct Entry {
     /// A site may list more items than one node, as when they have no identity and one is sent again.
     #[serde(default)]
     pub may_repeat: bool,
+    /// No cloud has it, so a site loses it with the last of its disks.
+    #[serde(default)]
+    pub is_not_refilled: bool,
     /// It is asked about each device, and not only about the first ones.
     #[serde(default)]
     of_all_devices: bool,

@@ -65,9 +65,11 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
 
 /// The last results of a node may have been only on its lost disk, while a later record has told the cloud of them.
 fn is_true_for_good(evidence: &Evidence, warning: &str) -> Option<Excused> {
-    evidence.injections.iter().filter(|injection| matches!(injection.fault, Fault::Wipe { .. })).find_map(|wipe| {
-        let node = wipe.fault.node().filter(|node| warning.contains(&format!("results of {node} from before")))?;
-        faults::lost_with_disk(evidence, node, Instant(wipe.at_ns.saturating_sub(1)))
+    let mut losses =
+        evidence.injections.iter().filter(|of| matches!(of.fault, Fault::Wipe { .. } | Fault::Destroy { .. }));
+    losses.find_map(|loss| {
+        let node = loss.fault.node().filter(|node| warning.contains(&format!("results of {node} ")))?;
+        faults::lost_with_disk(evidence, node, Instant(loss.at_ns.saturating_sub(1)))
     })
 }
 
