@@ -47,7 +47,7 @@ pub fn check(node: &NodeEvidence, evidence: &Evidence, said: &mut Findings) {
 }
 
 /// All that the clock has had in a period.
-fn errors(node: &NodeEvidence, (from, to): Period) -> impl Iterator<Item = i64> {
+pub(super) fn errors(node: &NodeEvidence, (from, to): Period) -> impl Iterator<Item = i64> {
     let at_start = node.clock_errors.iter().rfind(|(since, _)| *since <= from).map_or(0, |(_, error)| *error);
     let later = node.clock_errors.iter().filter(move |(since, _)| from < *since && *since <= to);
     later.map(|(_, error)| *error).chain([at_start])

@@ -19,8 +19,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_actors::settings::Ack;
+use millpond_cluster::rehearsal::RehearsalOptions;
 
 use super::{
+    clocks_are_judged,
     faults::{self, LINKS_NS},
     losses_are_told,
     tally::{Example, Findings, Tally, at},
@@ -283,6 +285,15 @@ impl<'a> Group<'a> {
         (faults::replicas(self.evidence, node) == 0).then(|| Excuse::RestoredAlone.by(loss.fault.name()))
     }
 
+    /// The excuse for a node that has lost its disk since the login before, and by whose clock the certificates of its peers have expired.
+    fn cannot_fetch(&self, login: &Login, before: Instant) -> Option<Excused> {
+        let node = self.evidence.node(&login.node)?;
+        let life = RehearsalOptions::default().certificate_life;
+        let is_cut_off = clocks_are_judged::errors(node, (login.began, login.at)).any(|error| error > life.0);
+        let has_lost_disk = faults::loses_disk(self.evidence, &login.node, (before, login.at));
+        (is_cut_off && has_lost_disk).then(|| Excuse::SessionOutOfReach.by("clock_step"))
+    }
+
     /// How many messages for a subscriber are in the records of losses.
     fn recorded(&self, number: usize) -> u64 {
         losses_are_told::dropped(self.evidence, &self.spec.node, &client_id(self.number, Some(number)))
@@ -381,7 +392,7 @@ impl<'a> Group<'a> {
             let gaps = self.gaps.iter().filter(|gap| gap.has_move(&subscriber.logins));
             let in_gap = gaps.into_iter().find(|gap| gap.overlaps(login.began, login.at)).map(|gap| gap.excused);
             let lost = || faults::lost_with_disk(self.evidence, &before.node, before.at);
-            found.forgotten.add_unless(in_gap.or_else(lost), || {
+            found.forgotten.add_unless(in_gap.or_else(lost).or_else(|| self.cannot_fetch(login, before.at)), || {
                 let text = format!("{} at {} at {}", self.name(number), login.node, at(login.at));
                 Example::about(Subject::Session(client_id(self.number, Some(number))), text)
             });

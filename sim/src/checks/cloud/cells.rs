@@ -67,20 +67,24 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
 fn is_true_for_good(evidence: &Evidence, warning: &str) -> Option<Excused> {
     let mut losses =
         evidence.injections.iter().filter(|of| matches!(of.fault, Fault::Wipe { .. } | Fault::Destroy { .. }));
-    losses.find_map(|loss| {
-        let node = loss.fault.node().filter(|node| warning.contains(&format!("results of {node} ")))?;
-        faults::lost_with_disk(evidence, node, Instant(loss.at_ns.saturating_sub(1)))
-    })
+    let is_named =
+        |node: &str| warning.contains(&format!("results of {node} ")) && warning.ends_with("not been delivered");
+    losses.find(|loss| loss.fault.node().is_some_and(is_named)).map(|loss| Excuse::NotCopiedYet.by(loss.fault.name()))
 }
 
 /// No one can ever tell whether a node that acknowledged without its peers had more on its lost disk.
 fn names_unknown_end(evidence: &Evidence, warning: &str) -> Option<Excused> {
-    let is_of = |node: &str| {
-        warning.contains(&format!("events of {node} from")) && warning.ends_with("may be lost with its disk")
+    let is_cause = |fault: &Fault| match fault {
+        Fault::Wipe { .. } => warning.ends_with("may be lost with its disk"),
+        Fault::Destroy { .. } => {
+            warning.ends_with("may be lost with its disk") || warning.ends_with("it does not respond")
+        }
+        _ => false,
     };
-    let mut losses =
-        evidence.injections.iter().filter(|of| matches!(of.fault, Fault::Wipe { .. } | Fault::Destroy { .. }));
-    losses.find(|loss| loss.fault.node().is_some_and(is_of)).map(|loss| Excuse::NotCopiedYet.by(loss.fault.name()))
+    let is_named = |node: &str| warning.contains(&format!("events of {node} from"));
+    let mut faults = evidence.injections.iter().map(|injection| &injection.fault);
+    let loss = faults.find(|fault| is_cause(fault) && fault.node().is_some_and(is_named))?;
+    Some(Excuse::NotCopiedYet.by(loss.name()))
 }
 
 /// A file of the archive has rotted, and its site had lost those results with a disk before.

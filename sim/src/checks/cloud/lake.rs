@@ -231,13 +231,20 @@ fn counted(delivered: &Delivered<'_>, said: &mut Findings) {
         *held.entry(reading.0).or_default() += counts;
     }
     let changed = changed_at(delivered);
+    // The summaries of events that a site has deleted before their delivery count too.
+    let has_summaries = delivered
+        .copies
+        .values()
+        .any(|copy| account_of(&copy.reader).is_ok_and(|account| account.undelivered.is_some()));
     let asked = evidence.witness.counted.iter().filter(|asked| asked.node == delivered.cloud.name);
     for asked in asked.filter(|asked| delivered.site.has(&evidence.witness.devices[asked.device as usize].node)) {
-        let name = &evidence.witness.devices[asked.device as usize].name;
+        let device = &evidence.witness.devices[asked.device as usize];
+        let name = &device.name;
         let wanted = held.get(&asked.device).copied().unwrap_or_default();
+        let most = if has_summaries { wanted.max(device.readings.len() as u64) } else { wanted };
         match &asked.answer {
             Ok(_) if changed >= asked.at => {}
-            Ok(answer) if *answer == wanted => {}
+            Ok(answer) if (wanted..=most).contains(answer) => {}
             Ok(answer) => wrong.add(|| format!("{answer} of {name} at {}, and {wanted} are there", at(asked.at))),
             Err(why) if is_well(delivered, asked.at) => silent.add(|| format!("{name} at {}: {why}", at(asked.at))),
             Err(_) => {}
