@@ -418,12 +418,15 @@ class Clouds(Case):
         assert call(old, "PUT", "/v1/site/definitions/rules/overheated", rule).status == 200
         old.call("/v1/site/config/machines/kiln", {"label": "Second kiln"}, "PUT")
         old.call("/v1/devices/spare", {"serial": "A7-0815"}, "PUT")
+        # The cloud gets the audit trail, which has edits without their secrets.
+        secret = os.urandom(32).hex()
+        old.call("/v1/site/config/users/vera", {"role": "viewer", "token_hash": secret}, "PUT")
         key = run(MILLPOND, "site", "key", "--data", old.data).strip()
         self.until_cloud_has_copy(old)
         until("the device", lambda: "spare" in [device["device_id"] for device in cloud.call("/v1/devices")["devices"]])
         old.kill()
         shutil.rmtree(old.data)
-        assert not [file for file in cloud.data.rglob("*") if file.is_file() and b"overheated" in file.read_bytes()]
+        assert not [file for file in cloud.data.rglob("*") if file.is_file() and secret.encode() in file.read_bytes()]
 
         def configured(node: Node) -> list[Any]:
             rules = [text["name"] for text in node.call("/v1/site/definitions/rules")["texts"]]
@@ -435,7 +438,7 @@ class Clouds(Case):
         new = Node(self, "", "new")
         # A box without the key has a copy of its own, and leaves that of the old one alone.
         assert call(new, "PUT", "/v1/site/definitions/rules/recent", rule).status == 200
-        self.until_cloud_has_copy(new, cloud)
+        self.until_cloud_has_copy(new)
         assert configured(new) == [["recent"], 404, None]
         self.assertRaisesRegex(Exception, "mistyped", run, MILLPOND, "site", "recover", key[:-1], "--data", new.data)
         run(MILLPOND, "site", "recover", key, "--data", new.data)

@@ -20,6 +20,15 @@ async function open(address, token) {
 
 const press = (page, name) => page.getByRole('button', { name, exact: true }).last().click();
 
+/** The page before has a choice of sites too. */
+async function showMill(page, route, title) {
+  await page.goto(`${forgeAddress}/#/${route}`);
+  await page.getByRole('heading', { name: title, level: 1 }).waitFor();
+  const loaded = page.waitForResponse(/[?&]site=mill/);
+  await page.getByRole('combobox', { name: 'Site' }).selectOption('mill');
+  await loaded;
+}
+
 try {
   const mill = await open(millAddress, millToken);
   await press(mill, 'Invite another site');
@@ -41,21 +50,20 @@ try {
   await mill.getByText('masks: 1').scrollIntoViewIfNeeded();
   await mill.screenshot({ path: join(folder, 'connected.png') });
 
-  await forge.goto(`${forgeAddress}/#/devices`);
-  await forge.getByRole('combobox', { name: 'Site' }).selectOption('mill');
+  await showMill(forge, 'devices', 'Devices');
   await forge.getByRole('link', { name: 'press-1 at mill' }).click();
   await forge.locator('[data-metric="strokes"]', { hasText: '4,444,059' }).waitFor();
   assert.equal(await forge.locator('[data-metric="badge"]').count(), 0);
   await forge.screenshot({ path: join(folder, 'device.png') });
 
-  await forge.goto(`${forgeAddress}/#/export`);
-  await forge.getByRole('combobox', { name: 'Site' }).selectOption('mill');
+  await showMill(forge, 'export', 'Export');
   const ofMill = forge.waitForRequest(/\/v1\/query\?.*site=mill/);
   await forge.getByLabel('strokes').check();
   await forge.locator('form button[type="submit"]').click();
   await ofMill;
-  await forge.goto(`${forgeAddress}/#/alerts`);
-  await forge.getByRole('combobox', { name: 'Site' }).selectOption('mill');
+  // The page asks before it is left while an export runs.
+  await forge.locator('form p[role="status"]').waitFor();
+  await showMill(forge, 'alerts', 'Alarms');
   await forge.getByRole('heading', { name: 'at mill' }).waitFor();
 
   await press(mill, 'Disconnect');

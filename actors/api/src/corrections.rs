@@ -223,9 +223,10 @@ impl Default for Time {
 }
 
 impl From<Timestamp> for Time {
-    /// Exact to a microsecond.
+    /// Exact to a microsecond. The ends of all time move inward, because a float would round them out of range.
     fn from(time: Timestamp) -> Time {
-        Time::Millis(time.0.div_euclid(1000) as f64 / 1e3)
+        const MICROS_MAX: i64 = i64::MAX / 1000 - 1000;
+        Time::Millis(time.0.div_euclid(1000).clamp(-MICROS_MAX, MICROS_MAX) as f64 / 1e3)
     }
 }
 
@@ -336,5 +337,18 @@ impl Correction {
             Action::Replace { .. } | Action::Void | Action::Rename { .. } => {}
         }
         listed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ends_of_all_time_can_be_sent() {
+        for end in [Timestamp::MIN, Timestamp::MAX] {
+            let sent = Time::from(end).timestamp().expect("it is a time");
+            assert!(sent.0.abs_diff(end.0) < 2_000_000, "{sent:?}");
+        }
     }
 }

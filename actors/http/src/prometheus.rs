@@ -370,7 +370,8 @@ async fn range(asking: &Asking<'_>, request: Request<Body>) -> Result<Matrix, Re
         return Err(bad(why));
     }
     let range = Times { first: start, step, count: steps as usize + 1 };
-    let plan = asking.plan(&asked).await?;
+    let mut plan = asking.plan(&asked).await?;
+    plan.end_at(end);
     Ok(match evaluate(asking, plan, range).await? {
         Evaluated::Scalar(values) => {
             let points = values.into_iter().enumerate().map(|(number, value)| (range.at(number), value)).collect();

@@ -57,7 +57,33 @@ impl Subquery {
     }
 }
 
+impl Shift {
+    fn end_at(&mut self, end: Timestamp) {
+        if let Some(At::End) = self.at {
+            self.at = Some(At::Time(end));
+        }
+    }
+}
+
 impl Plan {
+    /// Lets `@ end()` mean the end that the request names, which can be after its last step.
+    pub fn end_at(&mut self, end: Timestamp) {
+        self.leaves.iter_mut().for_each(|leaf| leaf.shift.end_at(end));
+        let mut open = vec![&mut self.root];
+        while let Some(node) = open.pop() {
+            match node {
+                Node::Number(_) | Node::Time | Node::Leaf(_) => {}
+                Node::Call(_, args) => open.extend(args),
+                Node::Binary(binary) => open.extend([&mut binary.left, &mut binary.right]),
+                Node::Aggregate(aggregate) => open.push(&mut aggregate.of),
+                Node::Subquery(inner) => {
+                    inner.shift.end_at(end);
+                    open.push(&mut inner.of);
+                }
+            }
+        }
+    }
+
     pub fn has_subqueries(&self) -> bool {
         fn has(node: &Node) -> bool {
             match node {
