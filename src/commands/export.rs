@@ -279,3 +279,16 @@ fn point(like: &Point, ms: f64, value: &Value, quality: Option<Quality>) -> Poin
         ..like.clone()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scan_can_name_the_ends_of_all_time() {
+        for end in [Timestamp::MIN, Timestamp::MAX] {
+            let sent = Time::from(end).timestamp().expect("it is a time");
+            assert!(sent.0.abs_diff(end.0) < 2_000_000, "{sent:?}");
+        }
+    }
+}

@@ -339,16 +339,3 @@ impl Correction {
         listed
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_ends_of_all_time_can_be_sent() {
-        for end in [Timestamp::MIN, Timestamp::MAX] {
-            let sent = Time::from(end).timestamp().expect("it is a time");
-            assert!(sent.0.abs_diff(end.0) < 2_000_000, "{sent:?}");
-        }
-    }
-}
