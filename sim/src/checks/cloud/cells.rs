@@ -67,9 +67,14 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
 fn is_true_for_good(evidence: &Evidence, warning: &str) -> Option<Excused> {
     let mut losses =
         evidence.injections.iter().filter(|of| matches!(of.fault, Fault::Wipe { .. } | Fault::Destroy { .. }));
-    let is_named =
-        |node: &str| warning.contains(&format!("results of {node} ")) && warning.ends_with("not been delivered");
-    losses.find(|loss| loss.fault.node().is_some_and(is_named)).map(|loss| Excuse::NotCopiedYet.by(loss.fault.name()))
+    losses.find_map(|loss| {
+        let node = loss.fault.node().filter(|node| warning.contains(&format!("results of {node} ")))?;
+        // No acknowledgement waits for the copies of results.
+        if warning.ends_with("not been delivered") {
+            return Some(Excuse::NotCopiedYet.by(loss.fault.name()));
+        }
+        faults::lost_with_disk(evidence, node, Instant(loss.at_ns.saturating_sub(1)))
+    })
 }
 
 /// No one can ever tell whether a node that acknowledged without its peers had more on its lost disk.
