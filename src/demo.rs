@@ -36,10 +36,12 @@ use status::{Audit, NodeStatus, Status};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::roles::signals::Signals;
+use crate::{bench::node::ChildNode, roles::signals::Signals};
 
 /// How often the view is updated and the nodes' processes are checked.
 const TICK: Span = Span::from_millis(200);
+/// How long one request may take that stores, seals or archives the history. A busy machine needs more than a usual timeout.
+const PREPARATION: Span = Span::from_secs(600);
 /// How long the sites, and then the cloud, may take at the end to report their stored readings.
 const SETTLE: Span = Span::from_secs(10);
 const SETTLE_CLOUD: Span = Span::from_secs(60);
@@ -123,11 +125,14 @@ impl Demo {
         let tokens = config::Tokens::new(env);
         let mesh = Mesh::start(env, options.data.as_deref(), &tokens).await?;
         eprintln!("storing a week of history …");
-        plant::store_history(&mesh.nodes[0].client(env, Some(&tokens.view))?, env.wall()).await?;
+        let patient = |node: &ChildNode| anyhow::Ok(node.client(env, Some(&tokens.view))?.with_timeout(PREPARATION));
+        let founder = patient(&mesh.nodes[0])?;
+        plant::store_history(&founder, env.wall()).await?;
+        upkeep::prepare(env, &founder, &patient(&mesh.cloud)?).await?;
         let clients: Vec<HttpClient> =
             mesh.nodes.iter().map(|node| node.client(env, Some(&tokens.view))).collect::<anyhow::Result<_>>()?;
         let cloud = mesh.cloud.client(env, Some(&tokens.view))?;
-        upkeep::prepare(env, &clients[0], &cloud).await?;
+
         let ready = env.now();
         let nodes =
             mesh.nodes.iter().map(|node| NodeStatus::new(node.pid(), node.mqtt(), node.http(), ready)).collect();

@@ -41,8 +41,7 @@ fn a_node_of_the_demo_is_killed_and_nothing_is_lost() {
     let said = run(Command::new(MILLPOND)
         .args(["demo", "--plain", "--for", "18s", "--kill-after", "4s", "--restart-after", "5s"])
         .args(["--machines", "20", "--rate", "200", "--data"])
-        .arg(&data)
-        .stderr(Stdio::null()));
+        .arg(&data));
     for what in IN_ORDER.into_iter().chain([
         "south died (signal: 9",
         "south is back",
@@ -66,8 +65,7 @@ fn a_site_that_was_cut_off_from_the_cloud_delivers_everything_when_the_line_is_b
     let said = run(Command::new(MILLPOND)
         .args(["demo", "--plain", "--for", "10s", "--cut-after", "3s", "--heal-after", "4s"])
         .args(["--machines", "12", "--rate", "200", "--data"])
-        .arg(&data)
-        .stderr(Stdio::null()));
+        .arg(&data));
     for what in IN_ORDER.into_iter().chain([
         "the uplink of bakery is cut",
         "bakery (uplink cut) delivered",
