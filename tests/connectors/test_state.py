@@ -444,6 +444,26 @@ class Clouds(Case):
         run(MILLPOND, "site", "recover", key, "--data", new.data)
         until_all([new], configured, [["overheated", "recent"], 200, "A7-0815"])
 
+    def test_a_restored_box_reads_codes_as_it_did_before(self) -> None:
+        mill, _ = self.site_and_cloud("")
+        mill.kill()
+        backup = shutil.copytree(mill.data, self.folder / "backup")
+        mill.start()
+        mill.call("/v1/telemetry", {"device": "scanner", "ts": START, "code": "A-17"})
+
+        def guesses(node: Node) -> list[Any]:
+            return call(node, "GET", "/v1/devices/scanner/description").body.get("guesses", [])
+
+        guessed = until("the guess", lambda: guesses(mill))
+        self.until_cloud_has_copy(mill)
+        mill.kill()
+        shutil.rmtree(mill.data)
+        shutil.copytree(backup, mill.data)
+        mill.start()
+        until_all([mill], guesses, guessed)
+        mill.call("/v1/telemetry", {"device": "scanner", "ts": START + 1, "code": "17"})
+        assert mill.values("scanner", "code")[-1] == "17"
+
     def test_a_restored_box_learns_from_its_cloud_what_was_revoked_and_forgotten(self) -> None:
         mill, cloud = self.site_and_cloud("")
         mill.call("/v1/telemetry", {"device": "badge", "ts": START, "n": 1})

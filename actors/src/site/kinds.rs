@@ -156,6 +156,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },
+        // Guesses leave the site only within the rows of `Kind::Recovery`.
         Kind::Description => Declaration {
             stored_as: RowKind::Description,
             since: Level::LOWEST,
@@ -310,7 +311,7 @@ pub fn exercise(bytes: &[u8]) {
             let _ = join(b"press/scrap", stored.get(1..), &Bytes::copy_from_slice(new));
         }
     }
-    if let Some(row) = record::decode::<state::Row>(new).ok().filter(state::Row::is_sound) {
+    if let Some(row) = state::Row::decode(new).filter(state::Row::is_sound) {
         super::state::shown("press/scrap", &row);
     }
     let _ = serde_json::from_slice::<millpond_api::state::StateChange>(bytes);
@@ -326,11 +327,15 @@ trait Joinable: Join + PartialEq + Serialize + DeserializeOwned {
     fn encoded(&self) -> Vec<u8> {
         record::encode(self)
     }
+
+    fn decoded(bytes: &[u8]) -> Option<Self> {
+        record::decode(bytes).ok()
+    }
 }
 
 fn join<T: Joinable>(key: &[u8], stored: Option<&[u8]>, new: &Bytes) -> Result<Option<Bytes>, Malformed> {
-    let theirs = record::decode::<T>(new).ok().filter(|row| row.fits(key)).ok_or(Malformed)?;
-    let Some(own) = stored.and_then(|stored| record::decode::<T>(stored).ok()) else { return Ok(Some(new.clone())) };
+    let theirs = T::decoded(new).filter(|row| row.fits(key)).ok_or(Malformed)?;
+    let Some(own) = stored.and_then(T::decoded) else { return Ok(Some(new.clone())) };
     let joined = own.join(&theirs);
     Ok(match joined {
         _ if joined == own => None,
@@ -430,6 +435,10 @@ impl Joinable for state::Addition {
 }
 
 impl Joinable for state::Row {
+    fn decoded(bytes: &[u8]) -> Option<state::Row> {
+        state::Row::decode(bytes)
+    }
+
     fn fits(&self, key: &[u8]) -> bool {
         self.is_sound() && str::from_utf8(key).is_ok_and(|path| state::check_path(path).is_ok())
     }

@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     ops::ControlFlow,
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -145,6 +145,11 @@ impl SharedRows {
         Ok(())
     }
 
+    /// The rows of a kind that have changed since its owner last asked, by key and as they are stored.
+    pub(super) fn take_changed(&self, kind: Kind) -> BTreeMap<Bytes, Bytes> {
+        self.untaken.lock().remove(&kind).unwrap_or_default()
+    }
+
     pub fn mirrors(&self) -> RwLockReadGuard<'_, Mirrors> {
         self.mirrors.read()
     }
@@ -271,9 +276,9 @@ impl SharedRows {
 }
 
 impl DataPlaneHandle {
-    /// The rows of a kind that have changed since its owner last asked, with their keys. The first time that is all.
+    /// The changed rows of a kind, decoded and with their keys. The first time that is all.
     pub fn changed_rows<T: Serialize + DeserializeOwned>(&self, kind: Kind) -> Vec<(Bytes, T)> {
-        let changed = self.site.rows.untaken.lock().remove(&kind).unwrap_or_default();
+        let changed = self.site.rows.take_changed(kind);
         let rows = Rows::<T>::new(stored_as(kind));
         changed
             .into_iter()
@@ -310,7 +315,17 @@ fn decoded<T: DeserializeOwned>(value: &[u8]) -> Result<T, Malformed> {
 
 /// The kind of a row of the store, and its key within that kind.
 fn kind_of(put: &Put) -> Option<(Kind, &[u8])> {
-    Kind::ALL.iter().find_map(|kind| Some((*kind, stored_as(*kind).key_in(put.table, &put.key)?)))
+    /// Each commit looks up each of its rows several times.
+    static BY_TABLE: LazyLock<BTreeMap<u8, Vec<(Kind, RowKind)>>> = LazyLock::new(|| {
+        let mut kinds = BTreeMap::<_, Vec<_>>::new();
+        for kind in Kind::ALL {
+            let stored_as = stored_as(*kind);
+            kinds.entry(stored_as.table() as u8).or_default().push((*kind, stored_as));
+        }
+        kinds
+    });
+    let mut kinds = BY_TABLE.get(&(put.table as u8))?.iter();
+    kinds.find_map(|(kind, stored_as)| Some((*kind, stored_as.key_in(put.table, &put.key)?)))
 }
 
 /// What a put makes of the value `before`. `None` when it changes nothing.

@@ -118,7 +118,8 @@ fn uncopied() -> ApiError {
 async fn publish(plane: &DataPlaneHandle, publisher: &dyn Publisher) {
     loop {
         let changed = plane.site.rows.changed();
-        for (path, row) in plane.changed_rows::<Row>(Kind::State) {
+        for (path, value) in plane.site.rows.take_changed(Kind::State) {
+            let Some(row) = decoded(&plane.reader, &path, &value) else { continue };
             let state = shown(&String::from_utf8_lossy(&path), &row);
             let json = || serde_json::to_vec(&state).expect("JSON values always encode").into();
             let payload = if state.of_type.is_some() { json() } else { Bytes::new() };
@@ -126,6 +127,15 @@ async fn publish(plane: &DataPlaneHandle, publisher: &dyn Publisher) {
         }
         changed.await;
     }
+}
+
+/// Health names a stored row that cannot be decoded.
+fn decoded(reader: &Reader, path: &[u8], value: &[u8]) -> Option<Row> {
+    let row = Row::decode(value);
+    if row.is_none() {
+        STATES.kind.report_unreadable(reader, path, value);
+    }
+    row
 }
 
 pub fn shown(path: &str, row: &Row) -> State {
@@ -169,7 +179,7 @@ pub fn read(reader: &Reader, site: &str, paths: &Paths, meter: &Meter) -> Result
     });
     read.map_err(unreadable)?;
     charged?;
-    let decode = |(path, value): (String, Bytes)| match STATES.decode(reader, path.as_bytes(), &value) {
+    let decode = |(path, value): (String, Bytes)| match decoded(reader, path.as_bytes(), &value) {
         Some(row) => Ok((path, row)),
         None => Err(ApiError::Failed(format!("the state of `{path}` cannot be read (MP0402)"))),
     };

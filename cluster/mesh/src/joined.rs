@@ -156,6 +156,7 @@ impl Table {
     /// These changes are on disk.
     pub fn committed(&mut self, changes: &[Change]) {
         let mut touched = BTreeSet::new();
+        let mut has_prompt = false;
         for change in changes {
             match change {
                 Change::Row(key, Some(value)) => {
@@ -164,7 +165,8 @@ impl Table {
                     let births = known.unwrap_or_else(|| Births::of_released(key));
                     self.insert(key, Entry { hash, bytes: key.bytes.len() + value.len(), births });
                     self.pass_on(key, hash);
-                    touched.insert(key.clone());
+                    has_prompt |= key.kind.is_prompt();
+                    touched.extend(key.kind.can_end().then(|| key.clone()));
                     if let Some((series, numbers)) = row::ended_in(key, value) {
                         touched.extend(self.end(series, &numbers));
                     }
@@ -178,7 +180,7 @@ impl Table {
                 }
             }
         }
-        if touched.iter().any(|key| key.kind.is_prompt()) {
+        if has_prompt {
             self.version += 1;
         }
         touched.retain(|key| self.have_ended(&self.births(key)));

@@ -163,6 +163,11 @@ impl Change {
 }
 
 impl Row {
+    /// Each node decodes a row several times for each change, so it has a parser of its own.
+    pub fn decode(bytes: &[u8]) -> Option<Row> {
+        record::decode_hot(bytes).ok()
+    }
+
     /// The row after a change.
     ///
     /// # Errors

@@ -1,9 +1,10 @@
-//! Keeps an encrypted copy of the site's documents and tombstones in its cloud, and takes from it what the site has lost.
+//! Keeps an encrypted copy of the site's documents, tombstones and guesses in its cloud, and takes from it what the site has lost.
 //!
 //! ```text
 //! row                 has                                 sealed with
 //! keys/ID             the keys of all nodes               the key with that id
 //! tombstones/PART     the forgotten devices of a part     the key of its writer
+//! guesses/PART        how payloads of a part are read     the key of its writer
 //! KIND/PART           the values of a part of documents   the key of its writer
 //! ```
 //!
@@ -44,13 +45,15 @@ const COPIES: Rows<Sealed> = Rows::new(RowKind::Recovery);
 const LOOK_EVERY: Span = Span::from_secs(2);
 /// For a cloud that takes no such rows yet.
 const ASK_AGAIN: Span = Span::from_secs(60);
-const TOMBSTONE_PARTS: u16 = 64;
+/// Tombstones and guesses are each divided by device into so many rows.
+const DEVICE_PARTS: u64 = 64;
 
 /// What some rows are a copy of. In the order in which they are restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Original {
     Keys,
     Tombstones,
+    Guesses,
     Document(Slot),
 }
 
@@ -61,6 +64,8 @@ struct Seen {
     histories: Histories,
     /// The version of the site's corrections.
     corrections: u64,
+    /// The version of its guesses.
+    guesses: u64,
     marks: BTreeMap<String, u64>,
 }
 
@@ -111,6 +116,8 @@ async fn compare_changed(line: &Line, mut seen: Seen) -> Option<Seen> {
     }
     let corrections = node.site.rows.corrections().own().version();
     due.extend((std::mem::replace(&mut seen.corrections, corrections) != corrections).then_some(Original::Tombstones));
+    let guesses = node.site.rows.catalog().version_of_guesses();
+    due.extend((std::mem::replace(&mut seen.guesses, guesses) != guesses).then_some(Original::Guesses));
     for (name, mark) in node.site.rows.mirrors().of(ShelfKind::Recovery, "").into_iter().flat_map(|marks| marks.iter())
     {
         if seen.marks.get(name) != Some(&mark) {
@@ -139,6 +146,7 @@ impl Original {
         match name.split_once('/')? {
             ("keys", _) => Some(Original::Keys),
             ("tombstones", _) => Some(Original::Tombstones),
+            ("guesses", _) => Some(Original::Guesses),
             (kind, part) => {
                 let kind = documents::Kind::ALL.iter().copied().find(|any| any.name() == kind)?;
                 Some(Original::Document(Slot { kind, shard: part.parse::<u16>().ok()? % kind.shards() }))
@@ -149,6 +157,10 @@ impl Original {
 
 fn row_of_key(key: &Secret) -> String {
     format!("keys/{}", hex::encode(key.id()))
+}
+
+fn row_of_device(original: &str, device: &str) -> String {
+    format!("{original}/{}", device_hash(device) % DEVICE_PARTS)
 }
 
 impl Round<'_> {
@@ -197,6 +209,10 @@ impl Round<'_> {
                 let rows = stones.map(|stone| Row { site: String::new(), entry: Entry::Forgotten(stone) });
                 self.node.store_corrections(rows.collect()).await.ok()
             }
+            Original::Guesses => {
+                let guesses = values.values().filter_map(|bytes| record::decode(bytes).ok());
+                self.node.store_descriptions(guesses.collect()).await.ok()
+            }
             Original::Document(slot) => {
                 let count =
                     sites.ask_mesh(move |mesh, reply| _ = reply.send(mesh.restore_values(slot, &values))).await?;
@@ -220,8 +236,15 @@ impl Round<'_> {
             }
             Original::Tombstones => {
                 for stone in self.node.site.rows.corrections().own().forgotten().iter() {
-                    let name = format!("tombstones/{}", device_hash(&stone.device) % u64::from(TOMBSTONE_PARTS));
+                    let name = row_of_device("tombstones", &stone.device);
                     copy.entry(name).or_default().insert(stone.device.clone(), record::encode(stone).into());
+                }
+            }
+            Original::Guesses => {
+                for guess in self.node.site.rows.catalog().all_guesses() {
+                    let name = row_of_device("guesses", guess.guessed_device().unwrap_or_default());
+                    let key = String::from_utf8_lossy(&guess.key()).into_owned();
+                    copy.entry(name).or_default().insert(key, record::encode(&guess).into());
                 }
             }
             Original::Document(slot) => {

@@ -113,6 +113,8 @@ pub struct Catalog {
     /// These two are by device, and by metric or path.
     guesses: BTreeMap<String, BTreeMap<String, Guess>>,
     clocks: BTreeMap<String, BTreeMap<String, ClockGuess>>,
+    /// It rises with each guess of either kind.
+    version_of_guesses: u64,
     sites: BTreeMap<String, OfSite>,
     /// By the hashes of their bytes. Alike machines of a fleet share one description.
     distinct: BTreeMap<u64, Weak<Description>>,
@@ -144,6 +146,15 @@ impl Row {
             Row::Described(Described { site, subject: Subject::Type(name), .. }) => (b"t", site, name),
         };
         [kind, first.as_bytes(), &[0], second.as_bytes()].concat()
+    }
+
+    /// The device that the row is a guess about. `None` for a description.
+    pub fn guessed_device(&self) -> Option<&str> {
+        match self {
+            Row::Guess(guess) => Some(&guess.device),
+            Row::Clock(guess) => Some(&guess.device),
+            Row::Described(_) => None,
+        }
     }
 
     pub fn rank(&self) -> (u64, Vec<u8>) {
@@ -185,6 +196,7 @@ impl Subject {
 
 impl Catalog {
     pub fn add(&mut self, row: Row) {
+        self.version_of_guesses += u64::from(row.guessed_device().is_some());
         match row {
             Row::Guess(guess) => {
                 let of_device = self.guesses.entry(guess.device.clone()).or_default();
@@ -200,6 +212,16 @@ impl Catalog {
                 self.sites.entry(described.site.clone()).or_default().add(described);
             }
         }
+    }
+
+    pub fn version_of_guesses(&self) -> u64 {
+        self.version_of_guesses
+    }
+
+    /// The guesses of both kinds, about all devices.
+    pub fn all_guesses(&self) -> impl Iterator<Item = Row> {
+        let of_metrics = self.guesses.values().flat_map(BTreeMap::values).cloned().map(Row::Guess);
+        of_metrics.chain(self.clocks.values().flat_map(BTreeMap::values).cloned().map(Row::Clock))
     }
 
     pub fn guesses(&self, device: &str) -> Vec<Guess> {

@@ -14,7 +14,7 @@ use millpond_mesh::{
 use millpond_query::ApiError;
 use millpond_store::Put;
 
-use super::{STATES, ids::ADDITIONS, shown};
+use super::{STATES, decoded, ids::ADDITIONS, shown};
 use crate::{DataPlaneHandle, journal::read::unreadable, site::kinds::declaration};
 
 const ID_BYTES_MAX: usize = 256;
@@ -84,10 +84,12 @@ impl<'a> Round<'a> {
     }
 
     fn row(&self, path: &str) -> Result<Option<Row>, ApiError> {
-        match self.rows.get(path) {
-            Some(row) => Ok(Some(row.clone())),
-            None => STATES.get(&self.plane.reader, path.as_bytes()).map_err(unreadable),
+        if let Some(row) = self.rows.get(path) {
+            return Ok(Some(row.clone()));
         }
+        let reader = &self.plane.reader;
+        let stored = STATES.kind.get(reader, path.as_bytes()).map_err(unreadable)?;
+        Ok(stored.and_then(|value| decoded(reader, path.as_bytes(), &value)))
     }
 
     fn addition(&self, key: [u8; 16]) -> Result<Option<Addition>, ApiError> {

@@ -81,13 +81,17 @@ impl Marks {
     /// `None` stands for a deletion.
     pub fn set(&mut self, name: String, value: Option<&[u8]>) {
         self.version += 1;
-        self.bytes -= self.rows.remove(&name).map_or(0, |(_, bytes)| bytes);
-        if let Some(value) = value {
-            let hash = u64::from_le_bytes(*blake3::hash(value).as_bytes().first_chunk().expect("a hash has 32 bytes"));
-            let bytes = name.len() + value.len();
-            self.bytes += bytes;
-            self.rows.insert(name, (hash.min(ERASED - 1), bytes));
-        }
+        let before = match value {
+            None => self.rows.remove(&name),
+            Some(value) => {
+                let hash =
+                    u64::from_le_bytes(*blake3::hash(value).as_bytes().first_chunk().expect("a hash has 32 bytes"));
+                let bytes = name.len() + value.len();
+                self.bytes += bytes;
+                self.rows.insert(name, (hash.min(ERASED - 1), bytes))
+            }
+        };
+        self.bytes -= before.map_or(0, |(_, bytes)| bytes);
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, Mark)> {
