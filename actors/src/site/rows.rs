@@ -363,7 +363,8 @@ fn join_puts(puts: &mut Vec<Put>, reader: &Reader) {
             put.value = value.or_else(|| present.clone());
         }
         present.clone_from(&put.value);
-        if let (Kind::Addition, Some(Ok(addition))) = (kind, put.value.as_deref().map(decoded::<Addition>))
+        if kind == Kind::Addition
+            && let Some(Ok(addition)) = put.value.as_deref().map(decoded::<Addition>)
             && let Some(repeats) = addition.repeats(&key)
         {
             puts.push(RowKind::State.put(addition.path.as_bytes(), record::encode(&repeats).into()));
