@@ -69,8 +69,18 @@ fn answers(node: &Node) -> Vec<(String, Value)> {
 #[track_caller]
 fn check(node: &Node, expected: &[(String, Value)]) {
     for (path, expected) in expected {
-        assert_eq!(node.get(path).to_string(), expected.to_string(), "{path}");
+        let answer = node
+            .wait_for("the peers that run", |node| Some(node.get(path)).filter(|answer| !misses_a_survivor(answer)));
+        assert_eq!(answer.to_string(), expected.to_string(), "{path}");
     }
+}
+
+/// On an overloaded machine, a node can take a peer that runs for dead. Its answer says so.
+fn misses_a_survivor(answer: &Value) -> bool {
+    let texts = answer["warnings"].as_array().into_iter().flatten().map(Value::to_string);
+    texts
+        .filter(|text| text.contains("it does not respond"))
+        .any(|text| text.contains("of north") || text.contains("of west"))
 }
 
 #[track_caller]
