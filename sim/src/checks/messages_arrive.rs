@@ -256,7 +256,8 @@ impl<'a> Group<'a> {
             let example = || self.example(*message, format!("{message} at {} at {}", self.name(number), at(*time)));
             if let Some(first) = arrived.get(message).copied() {
                 if self.spec.qos == 2 && !is_resent_to_new_session(*message, *time) {
-                    let excused = in_gap(first).filter(|_| may_be_excused);
+                    let excused =
+                        in_gap(first).or_else(|| self.left_its_issuer(subscriber, first)).filter(|_| may_be_excused);
                     found.twice.add_unless(excused.or_else(|| self.restored_alone(first, *time)), example);
                 }
                 continue;
@@ -273,6 +274,21 @@ impl<'a> Group<'a> {
                 found.overtaken.add_unless(excused.filter(|_| may_be_excused), example);
             }
         }
+    }
+
+    /// The excuse for a subscriber that has left a node which failed during a delivery. Only that node knows the last use of
+    /// the packet identifier, so the next one sends the message under another.
+    fn left_its_issuer(&self, subscriber: &Subscriber, delivered: Instant) -> Option<Excused> {
+        let issuer = &subscriber.logins.iter().rfind(|login| login.at <= delivered)?.node;
+        let next = subscriber.logins.iter().find(|login| delivered < login.at && login.node != *issuer)?;
+        let is_of_issuer = |injection: &&Injection| injection.fault.node() == Some(issuer);
+        let faults = self.evidence.injections.iter().filter(is_of_issuer);
+        let mut outages = faults.map(|fault| Gap::of(fault, Excuse::SessionOnBothSides));
+        let is_cause = |gap: &Gap| {
+            let is_outage = self.outages.iter().any(|outage| outage.from == gap.from);
+            is_outage && gap.overlaps(delivered, delivered.after(DELIVERED_NS)) && gap.overlaps(next.began, next.at)
+        };
+        outages.find(is_cause).map(|gap| gap.excused)
     }
 
     /// The excuse for a repetition by a node without peers, whose backup is older than the end of the first delivery.

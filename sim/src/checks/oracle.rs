@@ -15,7 +15,7 @@ use crate::{
     oracle::{
         Answer, Input, Place, Taken,
         comparison::{differences, has_only_more, without},
-        input::{has_deleted, polled_devices, refused_devices, reporting_devices},
+        input::{has_deleted, polled_devices, refused_devices, reporting_devices, untold_devices},
         known,
     },
     promise::Promise,
@@ -92,8 +92,8 @@ struct References<'a> {
     has_deleted: bool,
     /// The devices that the site still polls, so that each answer about them is that of another moment.
     polled: BTreeSet<String>,
-    /// The unknown devices whose events the site has refused. Like their dead letters, they do not leave it.
-    refused: BTreeSet<String>,
+    /// The devices that do not leave the site: unknown ones whose events it has refused, and those that wait for an upgrade.
+    only_at_site: BTreeSet<String>,
 }
 
 impl<'a> References<'a> {
@@ -114,7 +114,7 @@ impl<'a> References<'a> {
             complete,
             has_deleted: mates().any(has_deleted),
             polled: polled_devices(evidence, first),
-            refused: refused_devices(evidence, first),
+            only_at_site: &refused_devices(evidence, first) | &untold_devices(evidence, first),
         }
     }
 
@@ -122,7 +122,7 @@ impl<'a> References<'a> {
     fn left_out(&self, place: Place) -> BTreeSet<String> {
         let mut devices = self.polled.clone();
         if place != Place::Own {
-            devices.extend(self.refused.iter().cloned());
+            devices.extend(self.only_at_site.iter().cloned());
         }
         if place == Place::Cloud {
             devices.extend(reporting_devices(self.evidence));

@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use millpond_core::{
     dead_letter::{DeadLetter, Reason},
+    level::Level,
     record::Class,
     time::Span,
 };
 use millpond_store::{RowKind, Rows};
 
-use super::{Uncertain, questions::Asked};
+use super::{Place, Uncertain, questions::Asked};
 use crate::{
+    asking::Response,
     evidence::{Evidence, NodeEvidence},
     scenario::{Fault, NewProgram, NodeSpec, What},
 };
@@ -97,6 +99,22 @@ pub fn refused_devices(evidence: &Evidence, first: &str) -> BTreeSet<String> {
         let letters = Rows::<DeadLetter>::new(RowKind::DeadLetter).values(&reader).unwrap_or_default();
         let of_unknown = letters.into_iter().filter(|letter| letter.reason == Reason::UnknownDevice);
         devices.extend(of_unknown.map(|letter| letter.device));
+    }
+    devices
+}
+
+/// The devices without events of a site whose upgrade is not confirmed. It tells other places of them only after that.
+pub fn untold_devices(evidence: &Evidence, first: &str) -> BTreeSet<String> {
+    let mut looks = evidence.witness.levels.iter().filter(|look| look.is_last && evidence.are_mates(&look.node, first));
+    if !looks.any(|look| look.level.is_some_and(|level| level < u64::from(Level::SHARED_STATE.0))) {
+        return BTreeSet::new();
+    }
+    let mut devices = BTreeSet::new();
+    let of_site = evidence.witness.oracle.answers.iter().filter(|of| of.about == first && of.place == Place::Own);
+    for answer in of_site.filter(|answer| answer.asked.question.send == "GET /v1/devices") {
+        let Response::Given(given) = &answer.response else { continue };
+        let silent = given["devices"].as_array().into_iter().flatten().filter(|device| device["last_seen"].is_null());
+        devices.extend(silent.filter_map(|device| device["device_id"].as_str()).map(str::to_owned));
     }
     devices
 }
