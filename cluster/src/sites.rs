@@ -59,7 +59,10 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use self::metrics::Metrics;
-pub(crate) use self::{audit::AUDIT, firmware_links::FIRMWARE};
+pub(crate) use self::{
+    audit::{AUDIT, refill::take_back as take_back_audit},
+    firmware_links::FIRMWARE,
+};
 pub use self::{
     cloud_links::CloudLinks,
     firmware_links::{FirmwareLinks, Responder},
@@ -99,6 +102,9 @@ pub(crate) fn handlers_of_cloud() -> Handlers<Sites, Caller> {
         })
         .on(AUDIT, async |sites, caller, message| {
             sites.audit().respond(Some(&caller.site), caller.node, message).await.ok_or(ApiError::Unavailable)
+        })
+        .on(audit::refill::AUDIT_BACK, async |sites, caller, wanted| {
+            audit::refill::give_back(&sites.0.audit.trail, &caller.site, wanted).await
         })
         .on(FIRMWARE, async |sites, caller, request| {
             sites.0.firmware.respond(Some(caller.site), request).await.ok_or(ApiError::Unavailable)

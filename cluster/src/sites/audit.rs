@@ -4,6 +4,8 @@
 //! nodes after it has requested the last position there. So the records of a failed node still reach everyone. A
 //! connection is silent while there are no new records.
 
+pub(crate) mod refill;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -73,7 +75,7 @@ pub(crate) struct Exchange {
 }
 
 pub(super) struct State {
-    trail: Trail,
+    pub trail: Trail,
     receivers: Mutex<Vec<Arc<Receiver>>>,
     /// A receiver has got more records, or will get none.
     progress: Notify,

@@ -27,6 +27,7 @@ use super::bandwidth;
 use crate::{
     link::{Line, rows},
     mesh::MeshMsg,
+    sites::take_back_audit,
 };
 
 const PIECE_BYTES: usize = 256 << 10;
@@ -44,7 +45,8 @@ pub(super) struct Refiller {
 struct State {
     is_busy: bool,
     has_rows: bool,
-    has_mirrors: bool,
+    /// How many nodes had been removed when it last took the mirrors back.
+    mirrors_after: Option<usize>,
     lacking: Lacking,
 }
 
@@ -96,8 +98,10 @@ impl Refiller {
         self.show(&wanted);
         let mut state = self.state.lock();
         let needs_rows = !state.has_rows && (has_lost || !wanted.is_empty());
-        // The box before a new one may have had rows, and no record.
-        let needs_mirrors = !state.has_mirrors && self.line.sites.own.node.opened.boots == 1;
+        // The box before a new one may have had rows, and no record. A removed node may have sent its last rows only to the cloud.
+        let removed = self.removed_nodes();
+        let may_lack = removed > 0 || self.line.sites.own.node.opened.boots == 1;
+        let needs_mirrors = may_lack && state.mirrors_after != Some(removed);
         if state.is_busy || !needs_rows && !needs_mirrors && wanted.is_empty() {
             return;
         }
@@ -147,14 +151,22 @@ impl Refiller {
         });
     }
 
+    fn removed_nodes(&self) -> usize {
+        self.line.sites.own.node.site.view().removed.len()
+    }
+
     async fn fetch_all(&self, needs_rows: bool, needs_mirrors: bool, wanted: Vec<Refill>) -> Option<()> {
+        let removed = self.removed_nodes();
         if needs_rows {
             rows::take_back(&self.line).await?;
+            take_back_audit(&self.line).await?;
             self.state.lock().has_rows = true;
         } else if needs_mirrors {
             rows::take_back_mirrors(&self.line).await?;
         }
-        self.state.lock().has_mirrors = true;
+        if needs_rows || needs_mirrors {
+            self.state.lock().mirrors_after = Some(removed);
+        }
         for refill in wanted {
             self.fetch(refill).await?;
         }
