@@ -65,6 +65,7 @@ impl DataPlaneHandle {
         notices.retain(|notice| !notice.affects.is_empty());
         if missing == Missing::Panes {
             notices.extend(skipped::notices(&self.reader, name));
+            notices.extend(self.site.notices_of_marks());
         }
         notices
     }

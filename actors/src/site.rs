@@ -14,6 +14,7 @@ pub mod mirrors;
 pub mod names;
 pub mod of_cloud;
 pub mod positions;
+pub mod revisions;
 pub mod rows;
 pub mod shelves;
 pub mod state;

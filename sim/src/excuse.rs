@@ -36,6 +36,8 @@ pub enum Excuse {
     RaisedOnBothSides,
     NotifiedAgain,
     SplitEpisode,
+    HeldWhileAway,
+    JudgedWithoutPart,
     SilentBehindPartition,
     CommandAgain,
     Delayed,
@@ -116,6 +118,12 @@ impl Excuse {
             Excuse::RaisedOnBothSides => site("Each raises its own alerts about the site"),
             Excuse::NotifiedAgain => site("a peer may send it again, with the same id"),
             Excuse::SplitEpisode => site("one episode may raise two alerts"),
+            Excuse::HeldWhileAway => {
+                site("its last value holds, so an alert can fire that its next reading would have prevented")
+            }
+            Excuse::JudgedWithoutPart => {
+                site("an alert that a rule has raised or ended without that part stays as it is")
+            }
             Excuse::SilentBehindPartition => site("the majority may report them as silent"),
             Excuse::CommandAgain => site("the command can arrive again, with the same id"),
             Excuse::Delayed => site("work that needs it waits"),

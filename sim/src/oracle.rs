@@ -2,13 +2,13 @@
 //!
 //! The oracle needs no model of any feature. Every place is asked the [`questions`] about each site, and so is that node,
 //! in a run of its own. The answers are [compared](comparison). Where the [`input`] of an answer is not known, no node can
-//! get the same, and the places are compared with each other. A difference that is [`known`] does not fail the run.
+//! get the same, and the places are compared with each other.
 
 pub mod comparison;
 #[cfg(test)]
 mod coverage;
 pub mod input;
-pub mod known;
+
 pub mod questions;
 
 use bytes::Bytes;

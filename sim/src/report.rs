@@ -27,9 +27,6 @@ pub struct Report {
     pub broken: Vec<Broken>,
     #[serde(default)]
     pub trials: BTreeMap<Promise, Trial>,
-    /// By name: how many answers have shown a [known finding](crate::oracle::known).
-    #[serde(default)]
-    pub known: BTreeMap<String, u64>,
     /// What was not simulated or not judged, and the requests that were refused.
     #[serde(default)]
     pub omissions: Vec<String>,
@@ -153,7 +150,7 @@ impl Report {
 
 /// Checks the promises and counts.
 pub fn of(evidence: &Evidence, run: Run) -> Report {
-    let (Verdicts { mut broken, trials, known }, found) = checks::check(evidence);
+    let (Verdicts { mut broken, trials }, found) = checks::check(evidence);
     for panic in run.panics.iter().take(3) {
         let place = ours(&panic.backtrace);
         broken.push(Broken::of_run("", format!("{}\n{place}", panic.message)));
@@ -183,7 +180,6 @@ pub fn of(evidence: &Evidence, run: Run) -> Report {
         promises: evidence.scenario.promises.clone(),
         broken,
         trials,
-        known,
         omissions: run.omissions.into_iter().chain(refused).collect(),
         simulated_ns: evidence.ended.1.0,
         happened: run.happened,

@@ -4,6 +4,7 @@ mod cloud;
 mod company;
 mod connectors;
 mod corrections;
+mod derived;
 mod learned;
 mod once;
 mod oracle;

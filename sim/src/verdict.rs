@@ -33,8 +33,6 @@ pub struct Trial {
 pub struct Verdicts {
     pub broken: Vec<Broken>,
     pub trials: BTreeMap<Promise, Trial>,
-    /// By name: how many answers have shown a [known finding](crate::oracle::known).
-    pub known: BTreeMap<String, u64>,
 }
 
 impl Trial {

@@ -46,6 +46,11 @@ class Benchmarks(Case):
         self.assertEqual(first_cells(output)[2:], ["Millpond"] * 2 + ["nats-server"] * 2)
         self.assertEqual(output.count("20 changes seen at all three nodes"), 2)
 
+    def test_late_data(self) -> None:
+        output = script("connectors/late_data.py", "--machines=3", "--hours=2", "--seconds=2")
+        self.assertIn("720 late events", output)
+        self.assertIn("an hour late", output)
+
     def test_shifts(self) -> None:
         self.assertEqual(script("peers/shifts.py", MILLPOND, "--machines=2", "--days=14", "--turns=1").count("times the CPU"), 2)
 

@@ -116,6 +116,22 @@ class KafkaSource(Site):
         repeated += sum(node.metric("events_duplicate_total") for node in nodes.values())
         print(f"{RECORDS} records in {time.monotonic() - began:.0f} s; {repeated:.0f} events were read again")
 
+    def test_a_backlog_in_several_partitions_reaches_windows_in_order(self) -> None:
+        self.create("plant", 3)
+        producer = self.producer()
+        padding = "x" * 400
+        for n in range(12_000):
+            value = json.dumps({"ts": START + n * 1000, "n": n, "padding": padding})
+            producer.produce("plant", value, "press", partition=n // 100 % 3, timestamp=START + n * 1000)
+        assert producer.flush(60) == 0
+        node = Node(self, source(self.kafka) + '[[windows]]\nname = "minute"\nsize = "1m"\nlateness = "0s"\nidle_after = "1s"\n')
+
+        def counted() -> int:
+            return sum(pane["metrics"]["n"]["count"] for pane in node.call("/v1/windows/minute?limit=1000")["panes"])
+
+        until("the panes", lambda: counted() == 12_000 or node.call("/v1/windows/minute/late")["late"])
+        self.assertEqual(counted(), 12_000)
+
     def test_a_new_reader_reports_records_that_it_cannot_recognize(self) -> None:
         timed = f'{{"ts": {START}, "pieces": 1}}'
         ahead = f'{{"ts": {int(time.time() * 1000) + 86_400_000}, "pieces": 1}}'

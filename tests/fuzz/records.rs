@@ -145,9 +145,10 @@ fn known(bytes: &[u8]) {
     }
     let mut book = RuleBook::new(rules_of(), &[]).expect("they are rules");
     let device = DeviceRef { index: 0, device_type: DeviceRef::UNTYPED };
-    book.take_over(device, "press-1", &known.rules.unwrap_or_default().0, &mut Vec::new());
+    let state = known.rules.unwrap_or_default().0;
+    book.take_over(device, "press-1", &state, &mut Vec::new());
     book.tick(Timestamp(1_000_000_000), &mut Vec::new());
-    drop(book.hand_over(0));
+    drop(book.hand_over(0, RuleBook::inputs_in(&state)));
     let _ = gate.all_known().count();
     gate.load(&gate.save()).expect("it is its own state");
 }

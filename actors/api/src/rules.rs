@@ -22,6 +22,9 @@ pub struct Preview {
 pub struct PreviewedAlert {
     /// The device, or the key of the pane.
     pub key: String,
+    /// In a cloud, the site of the device.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
     pub since: i64,
     pub fired: i64,
     pub resolved: Option<i64>,

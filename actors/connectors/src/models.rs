@@ -176,7 +176,8 @@ impl Connector for Model {
             saved.extend(self.feed.journals().await.iter().map(|of| ((of.origin, of.incarnation), [of.results; 2])));
             cursors::save(node, &path, &saved).await?;
         }
-        let mut reader = Reader::new(node, self.settings.selection(), format::json::line, Scope::Own, saved);
+        let mut reader =
+            Reader::new(node, self.settings.selection(), format::json::line, Scope::Own, saved).taking_parts();
         let mut intake = Intake::new(node, "model", name);
         let (mut updates, mut may_repeat) = (Updates::open(self).await?, true);
         updates.poll().await;

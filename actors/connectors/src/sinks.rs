@@ -285,7 +285,7 @@ struct Defaults {
 
 impl Default for Defaults {
     fn default() -> Defaults {
-        let classes = &[Class::Alert, Class::Pane, Class::Raw];
+        let classes = &[Class::Alert, Class::State, Class::Pane, Class::Raw];
         Defaults {
             classes,
             batch_bytes: 1 << 20,

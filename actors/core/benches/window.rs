@@ -199,7 +199,7 @@ fn spec(change: impl FnOnce(&mut WindowSpec)) -> Arc<WindowSpec> {
         gap: None,
         by: GroupBy::Device,
         bound: Span::from_secs(2),
-        lateness: Span::ZERO,
+        lateness: Some(Span::ZERO),
         idle_after: Span::from_secs(30),
         metrics: Vec::new(),
         device_types: Vec::new(),

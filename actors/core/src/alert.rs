@@ -65,6 +65,7 @@ mod details;
 mod hours;
 mod id;
 mod join;
+mod late;
 mod local_time;
 mod message;
 mod model;
@@ -171,6 +172,9 @@ pub struct Alerts {
     pending_at: BTreeMap<Origin, Vec<Alert>>,
     /// Firing alerts whose values have changed since the last [`Glimpse`].
     revalued: BTreeSet<Subject>,
+    /// Open alerts whose last values are from this node's rules.
+    valued: BTreeSet<Subject>,
+    glimpses: u64,
 }
 
 /// Stands in `resolved_by` instead of an operator.
@@ -261,6 +265,8 @@ impl Alerts {
             proven: Timestamp::MAX,
             pending_at: BTreeMap::new(),
             revalued: BTreeSet::new(),
+            valued: BTreeSet::new(),
+            glimpses: 0,
         }
     }
 
@@ -311,9 +317,14 @@ impl Alerts {
             Phase::Firing => self.raise(now, subject, &signal, AlertState::Firing, out),
             Phase::Cleared => self.clear(now, &subject, &signal, out),
             Phase::Standing => self.stand(now, subject, &signal, out),
+            Phase::Restated => self.restate(subject, &signal),
             Phase::Withdrawn => {
                 let id = id_of(&subject, &signal.key, signal.since);
-                if self.open.get(&subject).is_some_and(|alert| alert.id == id || alert.since >= signal.since) {
+                // The rules that a recovery has rebuilt do not know that the clock has fired it.
+                let has_fired = |alert: &Alert| alert.id == id && alert.fired.is_some();
+                if self.open.get(&subject).is_some_and(has_fired) || self.by_hand.get(&subject) == Some(&id) {
+                    self.clear(now, &subject, &signal, out);
+                } else if self.open.get(&subject).is_some_and(|alert| alert.id == id || alert.since >= signal.since) {
                     self.withdraw(now, &subject, signal.at, out);
                 } else {
                     self.counters.repeated += 1;
@@ -505,15 +516,23 @@ impl Alerts {
             self.counters.refused += 1;
             return;
         }
+        let alert = self.new_alert(now, &subject, signal, state);
+        self.put_open(subject.clone(), alert);
+        let notification = if state == AlertState::Firing { self.tell_or_wait(now, &subject) } else { None };
+        out.extend(self.open.get(&subject).cloned().map(AlertEffect::Changed));
+        out.extend(notification.map(AlertEffect::Notify));
+    }
+
+    fn new_alert(&self, now: Timestamp, subject: &Subject, signal: &Signal, state: AlertState) -> Alert {
         let rule = &self.rules[&subject.0];
-        let alert = Alert {
-            id,
+        Alert {
+            id: id_of(subject, &signal.key, signal.since),
             rule: subject.0.clone(),
             key: signal.key.clone(),
             severity: rule.severity,
             state,
             since: signal.since,
-            fired: (state == AlertState::Firing).then_some(signal.at),
+            fired: (state != AlertState::Pending).then_some(signal.at),
             resolved: None,
             resolved_by: None,
             cleared: None,
@@ -530,11 +549,16 @@ impl Alerts {
             is_of_device: rule.is_of_device,
             node: self.raiser(),
             changed: now,
-        };
-        self.put_open(subject.clone(), alert);
-        let notification = if state == AlertState::Firing { self.tell_or_wait(now, &subject) } else { None };
-        out.extend(self.open.get(&subject).cloned().map(AlertEffect::Changed));
-        out.extend(notification.map(AlertEffect::Notify));
+        }
+    }
+
+    /// Takes the last value of an alert that still fires.
+    fn restate(&mut self, subject: Subject, signal: &Signal) {
+        if let Some(alert) = self.open.get_mut(&subject).filter(|alert| alert.since == signal.since) {
+            alert.value = signal.value;
+            alert.peak = signal.peak;
+            self.note_value(subject);
+        }
     }
 
     /// Processes a signal that the rule still fires.
@@ -550,7 +574,7 @@ impl Alerts {
         } else if self.site.has_peers && signal.at >= alert.since {
             alert.value = signal.value;
         }
-        self.revalued.extend(self.site.has_peers.then_some(subject));
+        self.note_value(subject);
     }
 
     /// Processes a signal that the condition no longer holds, after the alert fired.

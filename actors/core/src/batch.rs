@@ -17,7 +17,10 @@ use crate::{
 
 mod builder;
 mod order;
+mod refs;
 pub use builder::BatchBuilder;
+pub use order::unite_interleaved;
+pub use refs::DeviceRefs;
 
 /// The time of an event without a time from its device, until the node replaces it by the time of receipt.
 pub const UNTIMED: Timestamp = Timestamp::MIN;

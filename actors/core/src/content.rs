@@ -4,7 +4,7 @@
 
 use crate::{
     alert::Alert,
-    record::{self, DropRange, EndedExclusion, Home, Homecoming, LeftOut, RecordKind, Undecodable},
+    record::{self, Corrected, DropRange, EndedExclusion, Home, Homecoming, LeftOut, RecordKind, Undecodable},
     window::{LateEvent, Pane, decode_panes},
 };
 
@@ -20,6 +20,7 @@ pub const ALERTS: Content<Alert> = Content::new(RecordKind::Alerts, |bytes| reco
 pub const LATE: Content<LateEvent> = Content::new(RecordKind::Late, |bytes| record::decode(bytes));
 pub const HOMES: Content<Home> = Content::new(RecordKind::Homes, |bytes| record::decode(bytes));
 pub const HOMECOMINGS: Content<Homecoming> = Content::new(RecordKind::Homes, |bytes| record::decode(bytes));
+pub const CORRECTED: Content<Corrected> = Content::new(RecordKind::Corrected, |bytes| record::decode(bytes));
 /// Those of the journal's own events.
 pub const EXCLUSIONS: Content<LeftOut> = Content::new(RecordKind::LeftOut, |bytes| {
     let all: Vec<LeftOut> = record::decode(bytes)?;

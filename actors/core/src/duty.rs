@@ -9,7 +9,7 @@ use crate::ids::device_hash;
 /// Nodes that offer the same duty are its candidates.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Duty {
-    /// `source`, `sink`, `firmware`, `fetch`, `receiver`, `report`, `shifts`, `window` or `address`.
+    /// `source`, `sink`, `firmware`, `fetch`, `receiver`, `report`, `shifts`, `revisions`, `window` or `address`.
     pub kind: String,
     pub name: String,
     /// A hash of its settings. Work with one name and different settings is not the same duty.
@@ -28,6 +28,7 @@ impl Duty {
     pub const RECEIVER: &str = "receiver";
     pub const REPORT: &str = "report";
     pub const SHIFTS: &str = "shifts";
+    pub const REVISIONS: &str = "revisions";
     pub const WINDOW: &str = "window";
     pub const ADDRESS: &str = "address";
 

@@ -49,7 +49,7 @@ pub fn of_window(spec: &WindowSpec) -> String {
         ("gap", gap.written()),
         ("by", by.written()),
         ("bound", bound.written()),
-        ("lateness", lateness.written()),
+        ("lateness", lateness.unwrap_or_default().written()),
         ("idle_after", idle_after.written()),
         ("metrics", metrics.written()),
         ("device_types", device_types.written()),

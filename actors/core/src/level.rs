@@ -38,6 +38,7 @@ pub const LEVELS: [Described; 2] = [
             "the list of admitted nodes in clouds and other sites",
             "marks for repeated values and replaced times, and stored guesses about clocks",
             "shared state for applications, copies of dead letters, and the entries and mutes of other sites",
+            "revising panes, journaling alarms that are found late, and totals and corrections for sinks",
         ],
     },
 ];
@@ -72,6 +73,9 @@ impl Level {
     /// From it on, a site has the state of applications, copies of dead letters, and mirrors of other sites' rows. Earlier
     /// releases would neither copy nor erase them.
     pub const SHARED_STATE: Level = Level(6);
+
+    /// From it on, a site [revises](crate::revision) its results. Earlier releases would neither mark nor send them.
+    pub const REVISIONS: Level = Level(6);
 
     /// `None` for a level that this program does not know.
     pub fn release(self) -> Option<&'static str> {

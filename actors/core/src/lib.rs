@@ -45,6 +45,7 @@ pub mod ranges;
 pub mod readings;
 pub mod record;
 pub mod replay;
+pub mod revision;
 pub mod rollout;
 pub mod rule;
 pub mod sampling;

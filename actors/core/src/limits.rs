@@ -80,8 +80,8 @@ pub const MQTT_PENDING_BYTES_MAX: usize = 4 << 20;
 pub const MQTT_OUT_BYTES_MAX: usize = 256 << 10;
 /// Topic aliases that one MQTT client may set.
 pub const MQTT_ALIASES_MAX: usize = 64;
-/// Metrics of one window and key. Further ones are ignored and counted.
-pub const WINDOW_METRICS_MAX: usize = 1024;
+/// Metrics of one window and key. Further ones are left out, and answers say so.
+pub const WINDOW_METRICS_MAX: usize = 8192;
 /// Slices (or sessions) of one window and key that are stored because late events may still change them.
 pub const WINDOW_PARTS_MAX: usize = 10_000;
 /// Panes of one window and tenant that are merged from several sites. Beyond that the oldest are dropped.

@@ -38,6 +38,9 @@ pub struct Notice {
     pub site: Option<String>,
     /// The only device that it is about.
     pub device: Option<String>,
+    /// The only window that it is about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window: Option<String>,
     /// The first and the last time that the affected events can have.
     pub times: [Timestamp; 2],
     /// The events were accepted between these times, in epoch milliseconds.
@@ -84,6 +87,8 @@ pub struct Subject {
     pub times: [Timestamp; 2],
     /// `None` for an answer about any number of devices.
     pub device: Option<String>,
+    /// `None` unless the answer has the panes of one window.
+    pub window: Option<String>,
 }
 
 impl Notice {
@@ -115,7 +120,8 @@ impl Notice {
     pub fn concerns(&self, subject: &Subject) -> bool {
         let is_of_another_device = self.device.is_some() && subject.device.is_some() && self.device != subject.device;
         let overlaps = self.times[0] <= subject.times[1] && subject.times[0] <= self.times[1];
-        self.affects.contains(&subject.missing) && overlaps && !is_of_another_device
+        let is_of_another_window = self.window.is_some() && self.window != subject.window;
+        self.affects.contains(&subject.missing) && overlaps && !is_of_another_device && !is_of_another_window
     }
 
     /// The notices of a node's clock and of its clones, the latest first.
@@ -150,6 +156,7 @@ impl Default for Notice {
             node: String::new(),
             site: None,
             device: None,
+            window: None,
             times: ALWAYS,
             after: None,
             before: None,
@@ -174,7 +181,7 @@ impl Missing {
 
 impl Subject {
     pub fn of(missing: Missing, times: [Timestamp; 2]) -> Subject {
-        Subject { missing, times, device: None }
+        Subject { missing, times, device: None, window: None }
     }
 }
 

@@ -35,6 +35,8 @@ pub enum RecordKind {
     Twin = 7,
     /// Events of this journal that count in another one: MessagePack of `Vec<LeftOut>`.
     LeftOut = 8,
+    /// The ids of corrections that were made or undone, for sinks. It does not leave the site.
+    Corrected = 9,
 }
 
 impl RecordKind {
@@ -55,6 +57,7 @@ impl RecordKind {
             RecordKind::Homes => "moves of devices",
             RecordKind::Twin => "reported states",
             RecordKind::LeftOut => "exclusions",
+            RecordKind::Corrected => "corrections",
         }
     }
 
@@ -63,7 +66,11 @@ impl RecordKind {
             RecordKind::Events => Class::Raw,
             RecordKind::Panes | RecordKind::Late => Class::Pane,
             RecordKind::Alerts => Class::Alert,
-            RecordKind::DropRange | RecordKind::Homes | RecordKind::Twin | RecordKind::LeftOut => Class::State,
+            RecordKind::DropRange
+            | RecordKind::Homes
+            | RecordKind::Twin
+            | RecordKind::LeftOut
+            | RecordKind::Corrected => Class::State,
         }
     }
 }
@@ -177,6 +184,12 @@ pub struct Homecoming {
     /// The time of the newest event that the rules had seen, and their state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: Option<(Timestamp, Blob)>,
+}
+
+/// A correction was made or undone at this node. Its content is in the site's rows, where it can be erased.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Corrected {
+    pub id: String,
 }
 
 /// Events of a device in a record of this journal that another node's journal also has, and that count there.

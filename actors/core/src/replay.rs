@@ -75,7 +75,7 @@ impl Replay {
             gap: None,
             by: GroupBy::Device,
             bound,
-            lateness,
+            lateness: Some(lateness),
             idle_after: Span(i64::MAX),
             metrics: Vec::new(),
             device_types: Vec::new(),

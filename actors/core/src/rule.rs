@@ -18,16 +18,16 @@
 //!    a recovery some of them may be repeated, each with its original `since`.
 //! 2. Two occurrences of one rule and key have different `since`.
 //! 3. Signals depend only on the events and their order, not on the time of evaluation. Silence and the `for`
-//!    of a [`state`] are the exceptions, because they depend on the time of receipt.
+//!    of a [value that holds](held) are the exceptions, because they depend on the time of receipt.
 //!
 //! Clocks: silence uses the node's clock, everything else event time. A backlog neither raises an alert that is over
 //! nor ends one that is still true: events older than the device's newest one with the rule's metrics are not
-//! evaluated. When a device
+//! evaluated. They are [marked](crate::revision), so that a [`Trial`] finds their episodes. When a device
 //! has sent only older events for [`RATE_DISORDER`], its clock was set back, and its events are evaluated again. The
 //! rate also restarts at events that are further behind. NaN counts as a missing value.
 //!
-//! Many devices send only changes. So an expression sees the last value of each metric, and any event of the device lets
-//! the `for` of a threshold or an expression run on. Both end with a bad reading, which makes its metrics stale.
+//! Many devices send only changes. So an expression sees the last value of each metric, and the `for` of a
+//! threshold, an expression or a state runs on while the value holds. Both end with a bad reading, which makes its metrics stale.
 //!
 //! Limits: the state grows with the devices of the shard (56 bytes for each rule that was ever raised for a device, 16
 //! more for a rate, 24 for a z-score, a few kilobytes for a [learned](crate::learned) condition). Rules on windows have
@@ -43,13 +43,14 @@ mod book;
 mod check;
 
 mod foresight;
+mod held;
 mod judge;
 mod orphans;
 mod pace;
 mod pane;
 mod phase;
 pub mod spec;
-mod state;
+
 pub mod tally;
 mod trial;
 mod watch;
@@ -111,6 +112,8 @@ pub enum Phase {
     Withdrawn,
     /// The rule still fires, with another value.
     Standing,
+    /// The last value of a rule that fires, once more after a start or a move. It raises no alert.
+    Restated,
 }
 
 #[cfg(test)]

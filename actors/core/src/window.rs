@@ -14,6 +14,9 @@
 //! is the nanosecond. Both the watermark (`greatest − bound − 1`) and the ends (`end − 1`) subtract one unit, so times
 //! in whole milliseconds give the same results as Flink with its milliseconds.
 //!
+//! That is the first answer. Unless the definition has a `lateness`, what it has missed is [marked](crate::revision), and a
+//! [`Rerun`] computes those panes again.
+//!
 //! Windows consist of *slices* whose length divides both size and slide (Li et al., "No pane, no gain", 2005): each
 //! value is added once, however many sliding windows contain it. Sessions consist of short sessions instead, which
 //! merge when they touch.
@@ -28,6 +31,7 @@ mod clocks;
 mod coarse;
 mod complete;
 mod counter;
+mod definition;
 mod delta;
 mod digest;
 mod exact;
@@ -38,6 +42,8 @@ mod panes;
 mod plan;
 #[cfg(test)]
 mod reference;
+mod rerun;
+mod revise;
 mod roster;
 mod run;
 mod site;
@@ -50,6 +56,7 @@ mod stats;
 #[cfg(test)]
 mod testing;
 mod wide;
+mod windowing;
 
 pub use checkpoint::CheckpointError;
 pub use complete::Complete;
@@ -57,13 +64,16 @@ pub use delta::{Change, Delta, Metrics, Part, PartMetric, Progress};
 pub use exact::ExactSum;
 pub(crate) use grid::slice_length;
 pub use packed::{Packer, decode_panes, encode_panes, is_packed, window_of};
-pub use pane::{LateEvent, Pane, PaneMetric, Whose, WindowEffect};
+pub use pane::{Basis, LateEvent, Pane, PaneMetric, Role, Whose, WindowEffect};
 pub use panes::Panes;
-pub use roster::Roster;
+pub use rerun::Rerun;
+pub use revise::{Published, Revised, revise};
+pub use roster::{Assignment, Assignments, Roster};
 pub use site::{merge_into_share, merge_shares, of_site};
 pub use slicer::Slicer;
 pub use spec::{Aggregate, Emit, GroupBy, WindowKind, WindowSpec};
 pub use stats::Stats;
+pub use windowing::Windowing;
 
 /// The key of windows over the whole node, and that of windows over the whole site.
 pub const NODE_KEY: &str = "node";

@@ -42,6 +42,8 @@ struct Gathered {
     wanted: Option<Classes>,
     /// `None` when the result is not by series.
     scan: Option<Scanned>,
+    /// The metrics of whole events. `None` for all.
+    only_metrics: Option<Vec<String>>,
     result: Growing,
 }
 
@@ -226,6 +228,7 @@ impl Gathered {
         Gathered {
             wanted: query.aggregation().is_none().then(|| Classes::of_query(query)),
             scan: query.is_scan().then(|| Scanned { metrics, numbers: SeriesNumbers::default() }),
+            only_metrics: query.only_metrics.clone(),
             result,
         }
     }
@@ -262,7 +265,7 @@ impl Gathered {
     fn add_event(&mut self, event: &Event<'_>) -> Result<(), ApiError> {
         let (true, Growing::Points(points)) = (self.wants(event.device), &mut self.result) else { return Ok(()) };
         points.series = self.scan.as_mut().map_or(0, |scan| scan.numbers.of(event.device, crate::WHOLE_EVENTS, ""));
-        points.add(event.time.0, event.order, || events::json(event))
+        points.add(event.time.0, event.order, || events::json_with(event, self.only_metrics.as_deref()))
     }
 
     fn add_remains(&mut self, device: &str, metric: &str, sample: Sample) -> Result<(), ApiError> {

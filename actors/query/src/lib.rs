@@ -8,7 +8,7 @@ mod coarse;
 mod collector;
 pub mod corrected;
 mod error;
-mod events;
+pub mod events;
 pub mod historian;
 mod newest;
 mod notes;

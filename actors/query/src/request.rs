@@ -30,6 +30,8 @@ pub struct Query {
     pub devices: DeviceChoice,
     /// Only a [scan](crate::scan) has several. The forms that are about all metrics ignore them.
     pub metrics: Vec<String>,
+    /// Whole events have only these metrics. `None` for all.
+    pub only_metrics: Option<Vec<String>>,
     /// Inclusive.
     pub start: Timestamp,
     /// Exclusive.

@@ -7,7 +7,7 @@ use millpond_api::{
 };
 use millpond_core::{
     alert::{Alert, AlertState, Cause, Reported},
-    rule::Condition,
+    rule::{Condition, Occurrence},
     time::Timestamp,
 };
 use millpond_macros::boxed_async;
@@ -73,6 +73,25 @@ impl AlertApi for DataPlaneHandle {
             alerts.get(&id).map(Into::into).ok_or(ApiError::Unavailable)
         });
         raised.await?
+    }
+}
+
+impl DataPlaneHandle {
+    /// Adds the episodes that a run has found, as far as they have ended and are new.
+    ///
+    /// # Errors
+    /// When they are not on disk.
+    pub async fn add_episodes(&self, mut episodes: Vec<Occurrence>) -> Result<(), ApiError> {
+        let forgotten = self.site.rows.corrections().own().forgotten().clone();
+        episodes.retain(|episode| !forgotten.by_time().covers_signal(&episode.fired));
+        if episodes.is_empty() {
+            return Ok(());
+        }
+        let added = self.ask_alerts(move |alerts, now, effects| {
+            episodes.iter().for_each(|episode| alerts.add_ended(now, episode, effects));
+        });
+        added.await?;
+        self.alerts_stored().await.then_some(()).ok_or(ApiError::Unavailable)
     }
 }
 

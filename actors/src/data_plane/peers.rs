@@ -79,9 +79,9 @@ impl DataPlaneHandle {
     /// When that is not on disk.
     pub async fn close_rows(&self, keys: &[Key]) -> Result<(), ApiError> {
         let of_kind = |kind: Kind| keys.iter().filter(move |key| key.kind == kind).map(|key| &key.bytes);
-        let deleted = keys
-            .iter()
-            .filter(|key| matches!(key.kind, Kind::Notification | Kind::Addition | Kind::Letter | Kind::Losses));
+        let deleted = keys.iter().filter(|key| {
+            matches!(key.kind, Kind::Notification | Kind::Addition | Kind::Letter | Kind::Losses | Kind::Revision)
+        });
         self.write_rows(deleted.map(|key| put_of(&Change::Row(key.clone(), None))).collect()).await?;
         let alerts = Vec::from_iter(of_kind(Kind::Alert).map(|id| String::from_utf8_lossy(id).into_owned()));
         if alerts.is_empty() {

@@ -302,6 +302,7 @@ impl State {
         let place = |name: &str| args.supervisor.tree.place(&["root", Branch::Pipeline.name(), name]);
         let mut members: Vec<ActorCell> = Vec::new();
         let alerted = Alerted::default();
+        args.site.mark(recovered.marks, &args.settings.windows);
         let mut backlog = recovered.signals;
         // The recovery has judged this node's parts of panes.
         backlog.retain(|signal| !args.site.merges_panes() || !site_panes::judges(&args.settings, &signal.rule));

@@ -561,6 +561,7 @@ fn merged_pane(revision: u32, max: f64) -> Pane {
         of: None,
         merged: true,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }
 

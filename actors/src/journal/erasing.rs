@@ -42,7 +42,7 @@ fn without_forgotten(coverage: Coverage<'_>, record: &RecordRef<'_>) -> Option<V
             };
             (homes.iter_mut().filter_map(erase).count() > 0).then(|| record::encode(&homes))
         }
-        RecordKind::Events | RecordKind::DropRange | RecordKind::LeftOut => None,
+        RecordKind::Events | RecordKind::DropRange | RecordKind::LeftOut | RecordKind::Corrected => None,
     }
 }
 

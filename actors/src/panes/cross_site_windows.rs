@@ -5,6 +5,9 @@
 //! node published on its behalf. Any order and any repetition therefore lead to the same panes. Whenever the merged
 //! pane differs from the last published one, it is published again with the next revision.
 //!
+//! **Definitions.** A window gets the panes of a site's window with its name, if these can be added up to its own. A site
+//! without such a name gives those of a window with the same definition ([`Sources`]).
+//!
 //! **Names.** Panes of different tenants are never merged. For the tenant [`DEFAULT_TENANT`] the key of a pane stays as
 //! it is; for others it becomes `TENANT/KEY`. Windows with `by = "node"` are not merged between nodes; they are
 //! published only when a rule uses them, with the keys `SITE/ORIGIN`. Keys that contain a `/` are refused, so that no
@@ -29,6 +32,7 @@
 //! 2. Each change of a pane that a restart would not read again is noted as late.
 
 mod published;
+mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -45,11 +49,14 @@ use millpond_core::{
     record::RecordKind,
     rule::{Condition, RuleSpec},
     time::{Span, Timestamp},
-    window::{self, Pane, WindowSpec, decode_panes},
+    window::{self, Pane, Role, WindowSpec, decode_panes},
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::published::published;
+pub use self::{
+    published::published,
+    sources::{Sources, source_of},
+};
 use super::partial_panes::{self, Exclusions, PaneShares};
 
 /// The tenant whose panes keep their keys unchanged.
@@ -63,6 +70,8 @@ pub const RECENT: Span = Span::from_secs(3600);
 #[derive(Debug)]
 pub struct Merged {
     windows: BTreeMap<Arc<str>, WindowSpec>,
+    /// Of the sites whose windows do not simply have the same names.
+    sources: BTreeMap<String, Sources>,
     keep: Span,
     now: Timestamp,
     groups: BTreeMap<At, Group>,
@@ -149,6 +158,12 @@ struct Store {
     founding: u16,
 }
 
+impl partial_panes::Store for Store {
+    fn is_of_same_site(&self, other: &Store) -> bool {
+        self.site == other.site
+    }
+}
+
 /// The panes of one window and tenant.
 #[derive(Debug)]
 struct Group {
@@ -188,6 +203,7 @@ impl Merged {
         let taken = windows.iter().filter(|spec| window::of_site(spec) || judged(&spec.name));
         Merged {
             windows: taken.map(|spec| (spec.name.as_str().into(), spec.clone())).collect(),
+            sources: BTreeMap::new(),
             keep,
             now: Timestamp::MAX,
             groups: BTreeMap::new(),
@@ -217,6 +233,22 @@ impl Merged {
         self.windows.values()
     }
 
+    /// Takes the windows that a site has announced. Returns whether other panes of it count from now on.
+    pub fn announce(&mut self, site: &str, theirs: &[WindowSpec]) -> bool {
+        let sources = Sources::new(self.windows.values(), theirs);
+        let known = self.sources.remove(site).unwrap_or_default();
+        let has_changed = sources != known;
+        if sources != Sources::default() {
+            self.sources.insert(site.to_owned(), sources);
+        }
+        has_changed
+    }
+
+    /// Those of all sites that deviate, by site.
+    pub fn sources(&self) -> &BTreeMap<String, Sources> {
+        &self.sources
+    }
+
     /// The part of these panes that this state has dropped.
     pub fn dropped(&self, late: &Late) -> Option<Late> {
         let horizon = self.horizon(&late.window, &late.tenant).filter(|horizon| late.first < *horizon)?;
@@ -227,6 +259,7 @@ impl Merged {
     pub fn again(&self, late: &Late) -> Merged {
         Merged {
             windows: self.windows.clone(),
+            sources: self.sources.clone(),
             now: self.now,
             floor: late.first,
             only: Some(late.clone()),
@@ -288,7 +321,7 @@ impl Merged {
                     let sender = Sender { tenant: tenant.into(), site: site.into(), journal, record: seq };
                     // When a record has two panes of one name, the last one counts.
                     for pane in panes.into_iter().rev() {
-                        self.share(&sender, pane);
+                        self.renamed(site, pane).into_iter().for_each(|pane| self.share(&sender, pane));
                     }
                 }
                 Err(_) => self.counters.refused += 1,
@@ -375,16 +408,38 @@ impl Merged {
         Some(self.groups.get(&(window.clone(), tenant.into())).map_or(self.floor, |group| group.horizon))
     }
 
-    /// Adds a partial pane that is read again. If it is old, it was merged or noted as late when it arrived.
-    pub fn relearn(&mut self, sender: &Sender, pane: Pane) {
-        if self.horizon(&pane.window, &sender.tenant).is_some_and(|horizon| horizon <= pane.end) {
-            self.share(sender, pane);
+    /// Adds a partial pane that is read again, unless another `key` is wanted. If it is old, it was merged or noted as late
+    /// when it arrived.
+    pub fn relearn(&mut self, sender: &Sender, pane: Pane, key: Option<&str>) {
+        for pane in self.renamed(&sender.site, pane) {
+            let is_recent = self.horizon(&pane.window, &sender.tenant).is_some_and(|horizon| horizon <= pane.end);
+            if is_recent && key.is_none_or(|key| self.key_for(sender, &pane).as_deref() == Some(key)) {
+                self.share(sender, pane);
+            }
         }
     }
 
     /// The key of the merged pane to which a partial pane belongs.
-    pub fn key_for(&self, sender: &Sender, pane: &Pane) -> Option<String> {
+    fn key_for(&self, sender: &Sender, pane: &Pane) -> Option<String> {
         Some(key_of(&sender.tenant, &key_within(self.windows.get(&*pane.window)?, sender, pane)))
+    }
+
+    /// The pane of a site as a partial pane of each window for which it counts.
+    fn renamed(&self, site: &str, pane: Pane) -> Vec<Pane> {
+        let pane = match pane.basis.role {
+            Role::Total => return Vec::new(),
+            Role::Whole { .. } => Pane { merged: false, ..pane },
+            Role::First | Role::Withheld => pane,
+        };
+        let mut all = match self.sources.get(site) {
+            Some(sources) => sources.renamed(pane),
+            None => vec![pane],
+        };
+        // The announcement of a site says nothing about the panes of its earlier definitions.
+        all.retain(|pane| {
+            pane.start >= pane.end || self.windows.get(&*pane.window).is_some_and(|spec| spec.has_times_of(pane))
+        });
+        all
     }
 
     fn share(&mut self, sender: &Sender, mut pane: Pane) {
@@ -522,7 +577,7 @@ impl Known {
             None => 0,
         };
         self.last = Some(Published { revision, digest, version: total.version.clone() });
-        Some(Pane { revision, merged: true, of: None, ..total })
+        Some(Pane { revision, merged: true, of: None, basis: Default::default(), ..total })
     }
 }
 
@@ -555,6 +610,7 @@ fn nothing(window: &str, (end, start, key): &Name) -> Pane {
         of: None,
         merged: true,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }
 

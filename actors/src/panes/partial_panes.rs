@@ -6,6 +6,8 @@
 //! A journal and its branches are one store, because a cloud can have other names for them than the site. The largest of their
 //! panes counts, or their [total](super::branch_totals).
 //!
+//! A [whole pane](Role::Whole) takes the place of all partial panes of its site.
+//!
 //! For a cloud above, a cell is one store. Each of its nodes publishes the cell's total, and the one with the highest
 //! [version](PaneShares::version) counts.
 
@@ -14,13 +16,32 @@ use std::collections::BTreeMap;
 use millpond_core::{
     epoch::Timeline,
     ids::{Incarnation, Origin, Seq},
-    window::{Pane, Whose, WindowSpec, merge_into_share, merge_shares},
+    window::{Pane, Published, Role, Whose, WindowSpec, merge_into_share, merge_shares},
 };
 
 /// The newest partial panes of one pane. `S` identifies a store: when a node loses its store, the partial pane of the
 /// lost one still counts next to that of the new one.
 #[derive(Debug)]
-pub(crate) struct PaneShares<S>(BTreeMap<S, Share>);
+pub(crate) struct PaneShares<S> {
+    stores: BTreeMap<S, Share>,
+    /// The best one of each site, with the store that has published it.
+    wholes: Vec<(S, Pane)>,
+    /// The last total that sinks have got.
+    total: Option<Box<Pane>>,
+    is_withheld: bool,
+}
+
+/// Identifies a store.
+pub(crate) trait Store: Ord {
+    fn is_of_same_site(&self, other: &Self) -> bool;
+}
+
+/// An origin and its founding incarnation, within one site.
+impl Store for (Origin, u16) {
+    fn is_of_same_site(&self, _: &Self) -> bool {
+        true
+    }
+}
 
 /// The partial pane of one store: its own, and the one that holders of its replica have published.
 #[derive(Debug, Default)]
@@ -73,14 +94,25 @@ impl Exclusions {
 
 impl<S: Ord> Default for PaneShares<S> {
     fn default() -> PaneShares<S> {
-        PaneShares(BTreeMap::new())
+        PaneShares { stores: BTreeMap::new(), wholes: Vec::new(), total: None, is_withheld: false }
     }
 }
 
-impl<S: Ord> PaneShares<S> {
+impl<S: Store> PaneShares<S> {
     /// Adds a partial pane. Returns whether it is newer than the known one.
     pub fn take(&mut self, store: S, said: Said) -> bool {
-        let share = self.0.entry(store).or_default();
+        match said.pane.basis.role {
+            Role::Whole { .. } => return self.take_whole(store, said.pane),
+            Role::Total => {
+                if self.total.as_ref().is_none_or(|known| known.revision < said.pane.revision) {
+                    self.total = Some(Box::new(said.pane));
+                }
+                return false;
+            }
+            Role::Withheld => self.is_withheld = true,
+            Role::First => {}
+        }
+        let share = self.stores.entry(store).or_default();
         if said.incarnation.is_branch() || said.has_branches() {
             return share.take_of_branch(said);
         }
@@ -95,7 +127,7 @@ impl<S: Ord> PaneShares<S> {
 
     /// Adds the total that a node of a cell has published. Returns whether it is newer than that node's known one.
     pub fn take_total(&mut self, cell: S, node: Origin, said: Said) -> bool {
-        let totals = &mut self.0.entry(cell).or_default().totals;
+        let totals = &mut self.stores.entry(cell).or_default().totals;
         match totals.iter_mut().find(|(of, known)| (*of, known.incarnation) == (node, said.incarnation)) {
             Some((_, known)) if known.at >= said.at => return false,
             Some((_, known)) => *known = said,
@@ -105,51 +137,90 @@ impl<S: Ord> PaneShares<S> {
     }
 
     pub fn stores(&self) -> usize {
-        self.0.len()
+        self.stores.len() + self.wholes.len()
     }
 
     /// Like [`merged`](Self::merged), with the partial aggregates.
     pub fn total(&self, spec: &WindowSpec, exclusions: &BTreeMap<S, Exclusions>) -> Option<Pane> {
-        let newest = self.0.iter().filter_map(|(store, share)| share.newest(share.left_out(exclusions.get(store))));
-        merge_into_share(spec, &newest.collect::<Vec<&Pane>>())
+        merge_into_share(spec, &self.counted(exclusions))
     }
 
     /// The sum of the ranks by which the stores choose their partial panes. Each record that changes a choice raises a
     /// rank, and so the sum. A node that has all records of another one therefore has a higher version, or the same pane.
     pub fn version(&self, exclusions: &BTreeMap<S, Exclusions>) -> Vec<u64> {
         let mut sum = Version::default();
-        for (store, share) in &self.0 {
+        for (store, share) in &self.stores {
             share.add_ranks(share.left_out(exclusions.get(store)), &mut sum);
+        }
+        for (_, whole) in &self.wholes {
+            sum.iter_mut().zip(whole_rank(whole)).for_each(|(sum, more)| *sum = sum.saturating_add(more));
         }
         sum.to_vec()
     }
 
     /// The merged pane.
     pub fn merged(&self, spec: &WindowSpec, exclusions: &BTreeMap<S, Exclusions>) -> Option<Pane> {
-        let newest = self.0.iter().filter_map(|(store, share)| share.newest(share.left_out(exclusions.get(store))));
-        merge_shares(spec, &newest.collect::<Vec<&Pane>>())
+        merge_shares(spec, &self.counted(exclusions))
+    }
+
+    /// What one site has published.
+    pub fn published(&self, spec: &WindowSpec, exclusions: &BTreeMap<S, Exclusions>) -> Published {
+        let parts =
+            Vec::from_iter(self.stores.iter().filter_map(|(store, share)| share.newest_in(exclusions.get(store))));
+        Published {
+            first: merge_shares(spec, &parts),
+            parts: parts.len(),
+            is_withheld: self.is_withheld,
+            definitions: parts.iter().map(|part| part.basis.definition).filter(|known| *known != 0).collect(),
+            total: self.total.as_deref().cloned(),
+            whole: self.wholes.first().map(|(_, whole)| Pane { share: None, ..whole.clone() }),
+        }
+    }
+
+    fn counted(&self, exclusions: &BTreeMap<S, Exclusions>) -> Vec<&Pane> {
+        let is_replaced = |store: &S| self.wholes.iter().any(|(of, _)| of.is_of_same_site(store));
+        let stores = self.stores.iter().filter(|(store, share)| !share.totals.is_empty() || !is_replaced(store));
+        let parts = stores.filter_map(|(store, share)| share.newest_in(exclusions.get(store)));
+        parts.chain(self.wholes.iter().map(|(_, whole)| whole)).collect()
+    }
+
+    fn take_whole(&mut self, store: S, pane: Pane) -> bool {
+        let rank = |pane: &Pane| (whole_rank(pane), pane.digest());
+        let known = self.wholes.iter().position(|(of, _)| of.is_of_same_site(&store));
+        if known.is_some_and(|at| rank(&self.wholes[at].1) >= rank(&pane)) {
+            return false;
+        }
+        if let Some(at) = known {
+            self.wholes.remove(at);
+        }
+        // Among the panes of several sites it is one part.
+        self.wholes.push((store, Pane { merged: false, ..pane }));
+        true
     }
 
     /// Whether the pane has continued on several paths of a store, and their total is missing. `fork` returns the last record
     /// that all paths of a store share.
     pub fn lacks_total(&self, fork: impl Fn(&S) -> Seq) -> bool {
-        self.0.iter().any(|(store, share)| !share.branches.is_empty() && share.lacks_total(fork(store)))
+        self.wholes.is_empty()
+            && self.stores.iter().any(|(store, share)| !share.branches.is_empty() && share.lacks_total(fork(store)))
     }
 
     /// Whether a branch of a store has closed the pane, or is in its total.
     pub fn has_branch_of(&self, store: &S) -> bool {
-        self.0.get(store).is_some_and(|share| share.branches.iter().any(|said| said.has_branches() || !said.pane.open))
+        self.stores
+            .get(store)
+            .is_some_and(|share| share.branches.iter().any(|said| said.has_branches() || !said.pane.open))
     }
 
     /// Whether a store has closed the pane, or another node has continued it.
     pub fn has_end_of(&self, store: &S) -> bool {
         let is_closed = |said: &Said| !said.pane.open;
-        self.0.get(store).is_some_and(|share| share.adopted.is_some() || share.own.as_ref().is_some_and(is_closed))
+        self.stores.get(store).is_some_and(|share| share.adopted.is_some() || share.own.as_ref().is_some_and(is_closed))
     }
 
     /// Stores on whose behalf other nodes have published.
     pub fn spoken_for(&self) -> impl Iterator<Item = &S> {
-        self.0.iter().filter(|(_, share)| share.adopted.is_some()).map(|(store, _)| store)
+        self.stores.iter().filter(|(_, share)| share.adopted.is_some()).map(|(store, _)| store)
     }
 }
 
@@ -168,6 +239,10 @@ impl Share {
     fn left_out(&self, exclusions: Option<&Exclusions>) -> Seq {
         let of = self.adopted.as_ref().and_then(|adopted| adopted.pane.of);
         of.zip(exclusions).map_or(Seq(0), |(of, exclusions)| exclusions.last_for(of))
+    }
+
+    fn newest_in(&self, exclusions: Option<&Exclusions>) -> Option<&Pane> {
+        self.newest(self.left_out(exclusions))
     }
 
     fn take_of_branch(&mut self, said: Said) -> bool {
@@ -226,6 +301,12 @@ impl Share {
         let total = self.branches.iter().filter(|said| said.has_branches()).max_by_key(largest).map(|said| &said.pane);
         total.filter(|total| single.is_none_or(|single| size(total) >= size(single))).or(single)
     }
+}
+
+/// Two holders of the duty can give the same revision. Then the one that has read later counts.
+fn whole_rank(pane: &Pane) -> Version {
+    let read_at = if let Role::Whole { read_at } = pane.basis.role { read_at.as_millis().max(0) } else { 0 };
+    [1, pane.revision.into(), read_at.unsigned_abs(), 0, 0, 0]
 }
 
 /// Of two with the same revision, the one from the later record counts.

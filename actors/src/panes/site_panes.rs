@@ -116,7 +116,11 @@ impl SitePanes {
 
     fn horizon(&self, newest: Timestamp) -> Timestamp {
         // Rules judge only the newest pane.
-        newest.saturating_sub(if self.spec.by == GroupBy::Device { Span::ZERO } else { KEEP.max(self.spec.lateness) })
+        newest.saturating_sub(if self.spec.by == GroupBy::Device {
+            Span::ZERO
+        } else {
+            KEEP.max(self.spec.allowed_lateness())
+        })
     }
 
     pub fn take(&mut self, now: Mono, Source { journal, record, is_past }: Source, pane: Pane) {
@@ -124,7 +128,7 @@ impl SitePanes {
             Some(key) => key.complete.as_ref().is_some_and(|(newest, _)| pane.end < self.horizon(*newest)),
             None => self.keys.len() >= RULE_KEYS_MAX,
         };
-        if is_too_old || pane.merged || pane.window != self.spec.name {
+        if is_too_old || pane.merged && !pane.is_whole() || pane.window != self.spec.name {
             return;
         }
         self.due.insert(pane.key.clone());
@@ -132,7 +136,7 @@ impl SitePanes {
         let parts = panes.entry((pane.end, pane.start)).or_default();
         let (origin, incarnation, at) =
             pane.of.map_or((journal.0, journal.1, record), |of| (of.origin, of.incarnation, of.through));
-        if !pane.open || pane.of.is_some() || self.spec.emit != Emit::Update {
+        if !pane.is_whole() && (!pane.open || pane.of.is_some() || self.spec.emit != Emit::Update) {
             *parts.nodes.entry(origin).or_default() |= !pane.open && pane.of.is_none();
         }
         parts.closed_at = parts.closed_at.or((!pane.open).then_some(now));

@@ -8,8 +8,9 @@ use millpond_core::{
     content,
     ids::{Incarnation, Origin, Seq},
     record::{Class, RecordKind},
-    time::Timestamp,
-    window::{self, Pane, WindowSpec},
+    revision::Times,
+    time::{Span, Timestamp},
+    window::{self, Pane, Published, WindowSpec},
 };
 use millpond_env::Env;
 use millpond_query::{
@@ -29,6 +30,9 @@ use crate::journal::{
 };
 
 const RESTORED: &str = "a node was restored or cloned";
+
+/// A pane is journaled at most its length and this much before its end.
+pub const AHEAD_MAX: Span = Span::from_secs(600);
 
 /// Why no node writes to a journal any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +65,7 @@ pub async fn list(
         let wanted = |pane: &Pane| {
             asked.selects(pane) && tenant.as_deref().is_none_or(|tenant| tenant_of(&spec, &pane.key) == Some(tenant))
         };
-        let mut shares = Shares { meter: asked.meter.clone(), me: Some(own.origin), ..Shares::new(&spec) };
+        let mut shares = Shares { meter: asked.meter.clone(), me: Some(own.origin), ..Shares::of_query(&spec, &asked) };
         let mut add = |copy: &Replica| {
             shares.void((copy.origin, copy.incarnation), copy.left_out);
             shares.read(&copy.reader, (copy.origin, copy.incarnation), *limit, wanted)
@@ -111,6 +115,8 @@ pub struct Shares {
     me: Option<Origin>,
     merged_by_me: BTreeSet<Name>,
     meter: Meter,
+    /// Records without these times have no wanted pane.
+    times: Times,
 }
 
 impl Shares {
@@ -123,7 +129,18 @@ impl Shares {
             me: None,
             merged_by_me: BTreeSet::new(),
             meter: Meter::default(),
+            times: Times::new(Timestamp::MIN, Timestamp::MAX),
         }
+    }
+
+    pub fn of_query(spec: &WindowSpec, asked: &PaneQuery) -> Shares {
+        Shares::new(spec).within(Times::new(asked.start.unwrap_or(Timestamp::MIN), asked.end.unwrap_or(Timestamp::MAX)))
+    }
+
+    /// Only panes that touch these times are wanted.
+    #[must_use]
+    pub fn within(self, times: Times) -> Shares {
+        Shares { times, ..self }
     }
 
     /// Sets a journal's last record that excludes events, 0 for none. Partial panes that other nodes published without
@@ -132,7 +149,8 @@ impl Shares {
         self.exclusions.entry((origin, incarnation.founding())).or_default().note(incarnation, left_out);
     }
 
-    /// Reads about the newest `limit` panes of a journal.
+    /// Reads a journal, and keeps the `limit` panes with the newest ends. A revision can have any end, so only the times of
+    /// a record tell whether it is needed.
     pub fn read(
         &mut self,
         reader: &Reader,
@@ -148,9 +166,14 @@ impl Shares {
             }
             self.exclusions.entry(store).or_default().set_timeline(timeline);
         }
-        let (mut found, mut failure) = (0, None);
+        let mut failure = None;
+        let ahead = self.spec.length() + AHEAD_MAX;
+        let mut first = self.times.first.max(self.keep_newest(limit));
         newest(reader, Class::Pane, |row| {
-            if row.kind != RecordKind::Panes {
+            if row.max_time < first {
+                return row.hlc.wall_ms() >= first.saturating_sub(ahead).as_millis();
+            }
+            if row.kind != RecordKind::Panes || row.min_time > self.times.last {
                 return true;
             }
             let panes = match reader.decode(&content::PANES, &row) {
@@ -163,16 +186,17 @@ impl Shares {
             for pane in panes.into_iter().rev().filter(|pane| wanted(pane)) {
                 let shares = pane.share.as_deref().map_or(0, size_of_val);
                 let bytes = 2 * size_of::<Pane>() + size_of_val(&*pane.metrics) + shares;
-                if !self.take((origin, incarnation), row.seq, pane) {
+                let is_full = self.panes.len() >= limit;
+                if pane.end < first || !self.take((origin, incarnation), row.seq, pane) {
                     continue;
                 }
-                found += 1;
-                if let Err(exceeded) = self.meter.add(bytes) {
+                first = first.max(self.keep_newest(limit));
+                if !is_full && let Err(exceeded) = self.meter.add(bytes) {
                     failure = Some(exceeded.into());
                     return false;
                 }
             }
-            found < limit.saturating_mul(2)
+            true
         })?;
         failure.map_or(Ok(()), Err)
     }
@@ -181,10 +205,11 @@ impl Shares {
     pub fn take(&mut self, by: (Origin, Incarnation), record: Seq, pane: Pane) -> bool {
         let (origin, incarnation, at) =
             pane.of.map_or((by.0, by.1, record), |of| (of.origin, of.incarnation, of.through));
-        let alone = (!window::of_site(&self.spec) && !pane.merged).then_some(origin);
+        let is_of_cloud = pane.merged && !pane.basis.role.is_of_site();
+        let alone = (!window::of_site(&self.spec) && !is_of_cloud).then_some(origin);
         let name = (pane.end, pane.start, pane.key.clone(), alone);
         let said = Said { incarnation, at, pane };
-        if !said.pane.merged {
+        if !is_of_cloud {
             return self.panes.entry(name).or_default().take((origin, incarnation.founding()), said);
         }
         if self.me == Some(origin) {
@@ -233,6 +258,11 @@ impl Shares {
         let is_counted = self.panes.iter().any(|((end, ..), shares)| last < *end && counts(shares));
         let cause = if is_branch { RESTORED } else { "a node has lost its disk" };
         Ok((is_listed && !is_counted).then(|| lack_around(last, cause)))
+    }
+
+    /// What the site has published of each pane, the oldest ends first.
+    pub fn published(&self) -> Vec<Published> {
+        self.panes.values().map(|shares| shares.published(&self.spec, &self.exclusions)).collect()
     }
 
     /// The merged panes, the newest ends first.

@@ -11,6 +11,7 @@ use millpond_core::{
     ids::{Incarnation, Origin, Seq},
     notice::{Missing, Notice},
     record::{self, Class, LeftOut},
+    revision::{Marks, Target, Task, Times, Work},
     time::Timestamp,
 };
 use millpond_query::ApiError;
@@ -51,7 +52,7 @@ impl Skipped {
     }
 }
 
-/// The rows for those excluded events that stay in their panes: they are in the oldest checkpoint, or in a journal that has
+/// At a level without revisions, the rows for those excluded events that stay in their panes: they are in the oldest checkpoint, or in a journal that has
 /// ended. `replicas` are those of such journals.
 ///
 /// # Errors
@@ -86,6 +87,31 @@ pub fn marks_of_late(
     let Some((&first, &last)) = times.iter().min().zip(times.iter().max()) else { return Ok(Vec::new()) };
     // No record has this number, so the row makes windows skip nothing.
     Ok(vec![poison_put(Seq(0), &Skipped { device: String::new(), first, last, count_twice: true })])
+}
+
+/// The marks for the panes that may have excluded events. `replicas` are those of journals that have ended.
+///
+/// # Errors
+/// When the store cannot be read.
+pub fn marks_of_excluded(
+    reader: &Reader,
+    excluded: &[LeftOut],
+    replicas: &BTreeMap<(Origin, Incarnation), Reader>,
+) -> Result<Marks, ApiError> {
+    let mut marks = Marks::default();
+    for left in excluded {
+        let (reader, left) = match left.clone().into_ended() {
+            Some(ended) => (replicas.get(&(ended.origin, ended.incarnation)), ended.left),
+            None => (Some(reader), left.clone()),
+        };
+        let Some(reader) = reader else { continue };
+        let scanned = reader.scan(Class::Raw, Seq(left.record), |row| {
+            marks.add(Task::new(Target::All, Work::Events), &left.device, Times::new(row.min_time, row.max_time));
+            ControlFlow::Break(())
+        });
+        scanned.map_err(unreadable)?;
+    }
+    Ok(marks)
 }
 
 /// One for each device. The marks of version 0.4 and earlier have no times, and are not among them.

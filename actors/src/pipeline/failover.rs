@@ -12,6 +12,7 @@ use millpond_core::{
     content,
     ids::Seq,
     record::Class,
+    revision::Marks,
     rule::{Phase, Signal},
     time::Timestamp,
     window::{Pane, Whose, WindowEffect},
@@ -36,6 +37,8 @@ pub struct Recovered {
     pub last_seen: BTreeMap<String, Timestamp>,
     /// What its rules on events have raised and ended since its checkpoint. It may have failed before it told that.
     pub signals: Vec<Signal>,
+    /// For the events that its results have missed. It may have failed before it saved these.
+    pub marks: Marks,
     /// Number of replayed records and events.
     pub records: u64,
     pub events: u64,
@@ -92,7 +95,15 @@ impl Recovered {
         signals.retain(|signal| {
             matches!(signal.phase, Phase::Firing | Phase::Cleared) && !site_panes::is_on_window(settings, &signal.rule)
         });
-        Recovered { panes, devices, last_seen, signals, records: recovered.records, events: recovered.events }
+        Recovered {
+            panes,
+            devices,
+            last_seen,
+            signals,
+            marks: recovered.marks,
+            records: recovered.records,
+            events: recovered.events,
+        }
     }
 }
 
@@ -106,7 +117,7 @@ fn keep_larger(panes: &mut Vec<Pane>, copy: &Reader, cursor: Seq) -> Result<(), 
     let mut sizes: BTreeMap<_, u64> = panes.iter().map(|pane| (name(pane), 0)).collect();
     copy.scan(Class::Pane, cursor.next(), |row| {
         let published = copy.decode_or_report(&content::PANES, &row);
-        for pane in published.iter().filter(|pane| pane.of.is_none()) {
+        for pane in published.iter().filter(|pane| pane.of.is_none() && !pane.merged) {
             sizes.entry(name(pane)).and_modify(|known| *known = size(pane));
         }
         ControlFlow::Continue(())

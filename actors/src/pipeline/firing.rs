@@ -28,7 +28,9 @@ impl Firing {
     pub fn pane(&mut self, pane: &Pane) {
         if !self.packer.add(pane) {
             self.cut();
-            self.records.push(pane_record(std::slice::from_ref(pane)));
+            if !self.packer.add(pane) {
+                self.records.push(pane_record(&[Pane { basis: self.packer.defined(pane.basis), ..pane.clone() }]));
+            }
         }
         self.cut_when_full();
     }

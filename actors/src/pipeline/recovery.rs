@@ -20,9 +20,10 @@ use millpond_core::{
     planted::{self, Bug},
     problem::SpecProblem,
     record::{Class, Hlc, Homecoming, RecordKind},
+    revision::Marks,
     rule::Signal,
     time::Timestamp,
-    window::{LateEvent, Pane, WindowEffect},
+    window::{LateEvent, Pane, Role, WindowEffect},
 };
 use millpond_store::{Put, ReadError, Reader, RowKind, Table};
 
@@ -54,6 +55,8 @@ pub struct Recovered {
     /// Per window: effects that, according to the journal, were not carried out.
     pub effects: Vec<Vec<WindowEffect>>,
     pub signals: Vec<Signal>,
+    /// For the replayed events that results have missed.
+    pub marks: Marks,
     pub alerts: Alerts,
     pub defined: Defined,
     pub hlc: Hlc,
@@ -150,7 +153,7 @@ pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Re
     if !left_out.events.is_empty() {
         take_back(&mut recovered);
     }
-    for pane in journaled.iter().filter(|pane| !pane.open) {
+    for pane in journaled.iter().filter(|pane| !pane.open && pane.basis.role != Role::Total) {
         if let Some(index) = settings.windows.iter().position(|spec| spec.name == pane.window) {
             recovered.windows[index].rules.apply(pane, &mut recovered.signals);
         }
@@ -198,6 +201,7 @@ pub fn redefine(
         is_repeated: recovered.is_repeated,
         records: recovered.records,
         events: recovered.events,
+        marks: std::mem::take(&mut recovered.marks),
         ..fresh(settings, reader, trips)?
     };
     for (shard, old) in redefined.shards.iter_mut().zip(&recovered.shards) {
@@ -274,6 +278,7 @@ fn fresh(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Recovere
         windows: windows.collect::<Result<_, _>>().map_err(RecoveryError::Settings)?,
         effects: settings.windows.iter().map(|_| Vec::new()).collect(),
         signals: Vec::new(),
+        marks: Marks::default(),
         alerts,
         defined: Defined::read(reader)?,
         hlc: Hlc::default(),
@@ -407,7 +412,9 @@ fn take_over(recovered: &mut Recovered, arrivals: &mut VecDeque<(Seq, Timestamp,
         arrivals.drain(..arrivals.partition_point(|(seq, ..)| *seq < before))
     {
         let shard = shard_of(&device, recovered.shards.len());
-        rules.iter().for_each(|rules| recovered.shards[shard].take_over(&device, rules, at, &mut recovered.signals));
+        let mut out = recovered.shards[shard].outputs();
+        rules.iter().for_each(|rules| recovered.shards[shard].take_over(&device, rules, at, &mut out));
+        pass_on(recovered, shard, out);
     }
 }
 
@@ -458,7 +465,12 @@ fn apply_in(recovered: &mut Recovered, shard: usize, batch: &Batch, received: Ti
     core.observe(received, batch, &mut devices);
     let mut out: Outputs = core.outputs();
     core.apply(batch, &devices, received, &mut out);
+    pass_on(recovered, shard, out);
+}
+
+fn pass_on(recovered: &mut Recovered, shard: usize, mut out: Outputs) {
     recovered.signals.append(&mut out.signals);
+    recovered.marks.extend(out.marks);
     for (index, deltas) in out.deltas.into_iter().enumerate() {
         let effects = &mut recovered.effects[index];
         let from = effects.len();

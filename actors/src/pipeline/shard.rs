@@ -696,6 +696,12 @@ impl State {
 
     /// Saves the state as of the last verdict, without pending and collected units.
     fn barrier(&mut self, id: u64) {
+        // After this checkpoint, no recovery finds these marks again.
+        let puts = self.args.site.save_marks();
+        if !puts.is_empty() {
+            let _ =
+                self.args.journal.cast(JournalMsg::Append(Unit::other(Class::State, Work { puts, ..Work::default() })));
+        }
         let gate = self.settled_gate();
         let gate = gate.as_ref().unwrap_or(&self.args.core.gate);
         let saved = self.args.core.save(gate, &self.args.settings.windows);
@@ -720,7 +726,7 @@ impl State {
         let (now, core) = (self.args.env.wall(), &mut self.args.core);
         let mut out = core.outputs();
         for (Homecoming { device, rules, .. }, known) in devices {
-            rules.iter().for_each(|rules| core.take_over(&device, rules, now, &mut out.signals));
+            rules.iter().for_each(|rules| core.take_over(&device, rules, now, &mut out));
             known.iter().for_each(|known| core.gate.learn(known, now));
             let alerts = self.args.alerted.unfinished(&device);
             if !alerts.is_empty() {
@@ -762,6 +768,7 @@ impl State {
     }
 
     fn send_with(&self, out: Outputs, causes: Causes) {
+        self.args.site.mark(out.marks, &self.args.settings.windows);
         for (window, deltas) in out.deltas.into_iter().enumerate().filter(|(_, deltas)| !deltas.is_empty()) {
             self.tell_window(window, deltas, None);
         }

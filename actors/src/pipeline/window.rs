@@ -10,9 +10,10 @@ use millpond_core::{
     content,
     ids::{Incarnation, Origin, Seq},
     record::{self, Blob, Class, RecordKind},
+    revision::{Marks, Times, Withholding},
     rule::{PaneRules, Signal},
     time::{Span, Timestamp},
-    window::{Change, Emit, LateEvent, Packer, Pane, Panes, WindowEffect},
+    window::{Change, Complete, Emit, GroupBy, LateEvent, Packer, Pane, Panes, Role, WindowEffect},
 };
 use millpond_env::Env;
 use millpond_store::{Append, Reader};
@@ -47,7 +48,7 @@ pub enum WindowMsg {
         id: u64,
     },
     Verdict(Verdict),
-    /// Merged panes of other sites for this window. `stored` gets whether they are on disk; it is dropped when this
+    /// Merged panes of other sites, or whole panes and totals of this one. `stored` gets whether they are on disk; it is dropped when this
     /// actor stops before that.
     Merged {
         panes: Vec<Pane>,
@@ -159,7 +160,9 @@ impl Actor for Window {
         crate::every(&args.env, TICK, me.clone(), || WindowMsg::Tick);
         let backlog = std::mem::take(&mut args.backlog);
         let alignment = Alignment::new(args.settings.shards);
-        let (in_flight, packer) = (VecDeque::new(), Packer::default());
+        let in_flight = VecDeque::new();
+        let mut packer = Packer::default();
+        packer.definition = args.core.panes.spec().fingerprint();
         let mut state = State { args, plane: None, alignment, in_flight, next_no: 1, packer, of_site: None };
         state.follow_site();
         state.carry_out(backlog, None);
@@ -184,7 +187,7 @@ impl Actor for Window {
             WindowMsg::Merged { panes, stored } => {
                 let mut firing = state.firing();
                 panes.iter().for_each(|pane| firing.pane(pane));
-                state.append(firing, &[], Some(stored), None);
+                state.append(firing, &[], Marks::default(), Some(stored), None);
             }
             WindowMsg::Parts { by, record, panes } => {
                 state.follow_site();
@@ -237,7 +240,8 @@ impl State {
         let Some((panes, signals)) = self.of_site.as_mut().map(|of_site| of_site.news(self.args.env.now())) else {
             return;
         };
-        panes.iter().for_each(|pane| self.show(pane));
+        // The node that has computed a whole pane shows it to the whole site.
+        panes.iter().filter(|pane| !pane.is_whole()).for_each(|pane| self.show(pane));
         self.signal(signals);
     }
 
@@ -261,16 +265,35 @@ impl State {
         let (mut firing, mut late) = (self.firing(), Vec::new());
         let forgotten = self.args.site.rows.corrections().own().forgotten().clone();
         let coverage = forgotten.by_time();
+        let spec = self.args.core.panes.spec().clone();
+        let site = self.args.site.clone();
+        let fires =
+            effects.iter().any(|effect| matches!(effect, WindowEffect::Fire(_) | WindowEffect::Complete { .. }));
+        let withholding = fires.then(|| site.withholding(&spec)).flatten();
+        let mut marks = self.args.core.panes.take_marks();
+        let mut judge = |pane: Pane| {
+            let Some(withholding) = &withholding else { return pane };
+            let is_away = spec.by == GroupBy::Device && site.is_away(&pane.key);
+            withholding.judge(pane, is_away, &mut marks)
+        };
+        // Panes stay in columns unless one of them is special.
+        let are_plain = |windows: &Complete| {
+            let is_withheld =
+                |of: &Withholding<'_>| windows.ends().any(|(key, end)| of.work(key, Times::at(end), false).is_some());
+            let has_forgotten = !forgotten.is_empty() && windows.keys().any(|key| forgotten.get(key).is_some());
+            !has_forgotten && !withholding.as_ref().is_some_and(|of| !of.is_idle() && is_withheld(of))
+        };
         for effect in effects {
             match effect {
                 // Windows of a forgotten device may still be open.
                 WindowEffect::Fire(pane) if coverage.covers_pane(&pane) => {}
                 WindowEffect::Late(event) if coverage.covers(&event.device, event.time) => {}
-                WindowEffect::Complete { windows, shares }
-                    if !forgotten.is_empty() && windows.keys().any(|key| forgotten.get(key).is_some()) =>
-                {
-                    let panes = windows.panes(self.args.core.panes.spec(), shares);
-                    panes.filter(|pane| !coverage.covers_pane(pane)).for_each(|pane| firing.pane(&pane));
+                WindowEffect::Complete { windows, shares } if !are_plain(&windows) => {
+                    let panes = windows.panes(&spec, shares).filter(|pane| !coverage.covers_pane(pane));
+                    let mut panes = Vec::from_iter(panes.map(&mut judge));
+                    // The panes of a record have one role.
+                    panes.sort_by_key(|pane| pane.basis.role == Role::Withheld);
+                    panes.iter().for_each(|pane| firing.pane(pane));
                 }
                 // Open panes are published but not stored, unless other nodes need them.
                 WindowEffect::Fire(pane) if pane.open && !self.keeps_open() && self.shows_merged() => {
@@ -279,25 +302,26 @@ impl State {
                     self.add_part(self.args.own.0, Seq(self.args.env.now().0), pane);
                 }
                 WindowEffect::Fire(pane) if pane.open && !self.keeps_open() => self.show(&pane),
-                WindowEffect::Fire(pane) => firing.pane(&pane),
+                WindowEffect::Fire(pane) => firing.pane(&judge(pane)),
                 WindowEffect::Complete { windows, shares } => firing.complete(&windows, shares),
                 WindowEffect::Late(event) => late.push(event),
                 WindowEffect::Watermark { key, at } => self.share_watermark(&key, at),
             }
         }
-        self.append(firing, &late, None, credit);
+        self.append(firing, &late, marks, None, credit);
     }
 
     fn append(
         &mut self,
         firing: Firing,
         late: &[LateEvent],
+        marks: Marks,
         stored: Option<oneshot::Sender<bool>>,
         mut credit: Option<Credit>,
     ) {
         let (mut records, packer) = firing.finish();
         self.packer = packer;
-        if records.is_empty() && late.is_empty() && stored.is_none() {
+        if records.is_empty() && late.is_empty() && marks.is_empty() && stored.is_none() {
             return;
         }
         self.args.metrics.fired.inc_by(records.iter().map(|record| u64::from(record.rows)).sum());
@@ -307,7 +331,8 @@ impl State {
         if let Some(credit) = &mut credit {
             Credits::keep(credit, records.iter().map(|record| record.payload.len()).sum());
         }
-        let work = Work { records, ..Work::default() };
+        let puts = self.args.site.puts_of_marks(marks.of_node(self.args.own.0.0, &self.args.settings.windows));
+        let work = Work { records, puts, ..Work::default() };
         let unit = Unit::new(Party::Window(self.args.index), self.next_no, self.args.generation, Class::Pane, work);
         self.in_flight.push_back(InFlight { no: self.next_no, panes, stored, _credit: credit });
         self.next_no += 1;
@@ -336,10 +361,10 @@ impl State {
                 )
             };
             for pane in panes.iter().filter(|_| are_wanted).filter_map(|record| decode(&record[..]).ok()).flatten() {
-                if !pane.open && self.of_site.is_none() {
+                if !pane.open && self.of_site.is_none() && pane.basis.role != Role::Total {
                     self.args.core.rules.apply(&pane, &mut signals);
                 }
-                if !self.shows_merged() {
+                if !self.shows_merged() || pane.is_whole() {
                     self.show(&pane);
                 }
                 self.add_part(self.args.own.0, verdict.through, pane);
@@ -367,7 +392,8 @@ impl State {
 
     fn show(&self, pane: &Pane) {
         let topic = format!("windows/{}/{}", pane.window, pane.key);
-        let reach = if self.shows_merged() { millpond_api::Reach::EachNode } else { millpond_api::Reach::Site };
+        let is_merged_here = self.shows_merged() && !pane.is_whole();
+        let reach = if is_merged_here { millpond_api::Reach::EachNode } else { millpond_api::Reach::Site };
         if self.args.publisher.wanted(&topic)
             && let Ok(json) = serde_json::to_vec(&self.args.site.lacks.shown(self.args.core.panes.spec(), pane))
         {

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use millpond_core::{
     correction, dead_letter::DeadLetter, description::rows as descriptions, forgotten::Coverage, level::Level,
-    plant::clock::Date, record, time::Timestamp,
+    plant::clock::Date, record, revision, time::Timestamp,
 };
 use millpond_link::{
     sealed::Sealed,
@@ -235,6 +235,11 @@ pub const fn declaration(kind: Kind) -> Declaration {
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },
+        // A mark lasts until its work is done, and other rows name no device.
+        Kind::Revision => Declaration {
+            since: Level::REVISIONS,
+            ..of_peers(RowKind::Revision, join::<revision::Row>, Erased::ByOwner)
+        },
         Kind::Device => Declaration {
             stored_as: RowKind::SharedDevice,
             since: Level::SHARED_STATE,
@@ -393,6 +398,12 @@ impl Joinable for DeviceRow {
 }
 
 impl Joinable for SourcePosition {}
+
+impl Joinable for revision::Row {
+    fn fits(&self, key: &[u8]) -> bool {
+        self.key().map_or(key.starts_with(b"mark/"), |own| own.as_bytes() == key)
+    }
+}
 
 impl Joinable for correction::Row {
     fn fits(&self, key: &[u8]) -> bool {

@@ -39,6 +39,7 @@ use tokio::sync::{Notify, futures::Notified};
 use super::{
     kinds::{Joined, Limited, Malformed, declaration},
     mirrors::Mirrors,
+    revisions::Revisions,
 };
 use crate::{DataPlaneHandle, journal::read::unreadable};
 
@@ -61,6 +62,7 @@ pub struct SharedRows {
     wishes: RwLock<wishes::Book>,
     catalog: RwLock<Catalog>,
     mirrors: RwLock<Mirrors>,
+    pub(super) revisions: RwLock<Revisions>,
     /// The rows that their owners have not taken yet, by key.
     untaken: Mutex<BTreeMap<Kind, BTreeMap<Bytes, Bytes>>>,
     /// A random number for this start of the node.
@@ -90,6 +92,7 @@ impl SharedRows {
             wishes: RwLock::default(),
             catalog: RwLock::default(),
             mirrors: RwLock::default(),
+            revisions: RwLock::default(),
             untaken: Mutex::default(),
             stray_letters: AtomicU64::new(0),
             names: Arc::new(Names::of_site()),
@@ -119,6 +122,9 @@ impl SharedRows {
         let Change::Row(key, value) = change else { return Ok(()) };
         if key.kind == Kind::Mirror || declaration(key.kind).mirror().is_some() {
             self.mirrors.write().committed(key, value.as_deref());
+        }
+        if key.kind == Kind::Revision {
+            self.revisions.write().committed(&key.bytes, value.as_deref().map(decoded).transpose()?);
         }
         let Some(value) = value else { return Ok(()) };
         match key.kind {

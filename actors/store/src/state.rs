@@ -98,6 +98,8 @@ pub enum RowKind {
     /// A retained MQTT message.
     Retained,
     Schema,
+    /// A mark or a claim of the results that are computed again.
+    Revision,
     /// A part of an MQTT session.
     Session,
     /// The last record that became final while a peer was away.
@@ -173,6 +175,7 @@ impl RowKind {
             RowKind::Reservation => (Table::Meta, b"reservation/"),
             RowKind::Retained => (Table::Retained, b""),
             RowKind::Schema => (Table::Meta, b"schema/"),
+            RowKind::Revision => (Table::Meta, b"revision/"),
             RowKind::Session => (Table::Sessions, b""),
             RowKind::Settled => (Table::Meta, b"settled"),
             RowKind::SharedDevice => (Table::Meta, b"shared device/"),

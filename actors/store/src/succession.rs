@@ -38,7 +38,8 @@ use crate::{
 const NUMBERS: u64 = 256;
 /// The kinds of later records that the new journal gets. Panes, late events and drop ranges belong to the old journal,
 /// and the new one creates its own.
-const CONTINUES: [RecordKind; 4] = [RecordKind::Events, RecordKind::Homes, RecordKind::Twin, RecordKind::Alerts];
+const CONTINUES: [RecordKind; 5] =
+    [RecordKind::Events, RecordKind::Homes, RecordKind::Twin, RecordKind::Alerts, RecordKind::Corrected];
 
 /// From a record on, up to the next row: how much greater the first numbers were. The last row is that
 /// of the first new record.

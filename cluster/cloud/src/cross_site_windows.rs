@@ -1,4 +1,4 @@
-//! Windows over all sites of a tenant. When the cloud defines a window with the same name as the sites, the panes of
+//! Windows over all sites of a tenant. When the cloud defines a window that the sites have, the panes of
 //! the sites are merged into one pane, a *total*. It is journaled, published and evaluated by rules like any other.
 //!
 //! One actor publishes the totals that have changed, a few times a second. So their number does not grow with the sites.
@@ -28,6 +28,7 @@ use millpond_core::{
     planted::{self, Bug},
     record::{Class, RecordKind},
     time::{Mono, Span, Timestamp},
+    window::WindowSpec,
 };
 use millpond_env::{Encoding, StateFile};
 use millpond_mesh::{replication::JournalId, wire::Record};
@@ -163,7 +164,25 @@ impl Windows {
     pub fn problems(&self) -> Vec<String> {
         let now = self.node.env.now();
         let of_late = self.late_failure.read().problem(now);
-        of_late.into_iter().chain(self.progress.read().failing.problem(now)).collect()
+        let mut problems = Vec::from_iter(of_late.into_iter().chain(self.progress.read().failing.problem(now)));
+        let mut misfits = BTreeMap::new();
+        for (site, sources) in self.merged.lock().sources() {
+            for (window, (_, why)) in &sources.misfits {
+                misfits
+                    .entry(window.clone())
+                    .or_insert_with(|| format!("the window {window} lacks the site {site}: {why}"));
+            }
+        }
+        problems.extend(misfits.into_values());
+        problems
+    }
+
+    /// Follows the windows that a site announces.
+    fn announce(&self, site: &str, theirs: &[WindowSpec]) {
+        let has_changed = self.merged.lock().announce(site, theirs);
+        if has_changed {
+            self.invalidate();
+        }
     }
 
     /// The merged panes may lack something that will not be applied.
@@ -219,6 +238,9 @@ impl Windows {
         let now = cloud.env.wall();
         let mut merged = Merged::new(&definitions.windows, &definitions.rules, KEEP);
         merged.clock(now);
+        for site in cloud.replicas.sites() {
+            merged.announce(&site, &cloud.replicas.windows(&site));
+        }
 
         let deleted_until = self.deleted_until(cloud).await?;
         let whole_from = deleted_until.map_or(Timestamp::MIN, |until| until.saturating_add(Span(1)));
@@ -257,7 +279,9 @@ impl Windows {
     async fn note_redefined(&self, cloud: &Context, merged: &Merged, oldest: Timestamp) {
         let file = StateFile::<u64>::new(&cloud.env, "control/totals.json", Encoding::Json);
         let windows = serde_json::json!(Vec::from_iter(merged.windows()));
-        let digest = device_hash(&windows.to_string()) ^ self.node.site.tenants.digest();
+        let sources = merged.sources().iter().map(|of_site| device_hash(&serde_json::json!(of_site).to_string()));
+        let digest =
+            sources.fold(device_hash(&windows.to_string()) ^ self.node.site.tenants.digest(), |all, one| all ^ one);
         // A file that cannot be read counts as another digest.
         let saved = file.load().await.unwrap_or(Some(!digest));
         let mut due = Vec::new();

@@ -1,18 +1,15 @@
 //! Runs a computed metric over stored events.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use millpond_api::plant::ComputedPreview;
 use millpond_core::{
-    batch::{Batch, Metric, Shape},
     expr::Expr,
     plant::{ComputedSpec, Plant, PlantSpec, computed::Computer},
     problem::did_you_mean,
     time::Timestamp,
-    value::{Quality, Value},
 };
-use millpond_query::{ApiError, Json, Query, budget::Meter, historian::time_of, json_of, series::DeviceTypes};
-use serde::Deserialize;
+use millpond_query::{ApiError, Query, budget::Meter, epoch_ms, events, json_of, series::DeviceTypes};
 
 use super::Floor;
 
@@ -42,10 +39,14 @@ pub async fn of(
     let device_type = types.of(device).unwrap_or_default();
     let mut computer = Computer::default();
     let mut preview = ComputedPreview { warnings: found.warnings, ..ComputedPreview::default() };
-    for (ms, event) in events.iter().rev() {
-        let extended =
-            computer.extend(&plant, &inputs(&expr, device, time_of(*ms), event), &|_| true, &|_| device_type);
-        preview.points.extend(extended.and_then(|batch| Some((*ms, json_of(batch.columns.last()?.value(0)?)))));
+    let oldest_first = events.iter().rev().map(|(_, event)| (device, event));
+    for batch in events::batches(oldest_first, |name| expr.metrics().any(|input| input == name)) {
+        let Some(extended) = computer.extend(&plant, &batch, &|_| true, &|_| device_type) else { continue };
+        let results =
+            extended.columns.last().into_iter().flat_map(|column| (0..batch.rows()).map(|row| column.value(row)));
+        let points =
+            batch.times.iter().zip(results).filter_map(|(time, result)| Some((epoch_ms(*time), json_of(result?))));
+        preview.points.extend(points);
     }
     preview.problems.extend(computer.take_errors().map(|(_, error)| error));
     let sent = events.iter().filter_map(|(_, event)| event["metrics"].as_object()).flatten();
@@ -55,20 +56,4 @@ pub async fn of(
         preview.problems.push(format!("the last {} events of {device} have no `{input}`{meant}", events.len()));
     }
     Ok(preview)
-}
-
-fn inputs(expr: &Expr, device: &str, time: Timestamp, event: &Json) -> Batch {
-    let value = |name: &str| match &event["metrics"][name] {
-        Json::Bool(on) => Some(Value::Bool(*on)),
-        Json::String(text) => Some(Value::Text(text)),
-        other => other.as_f64().map(Value::F64),
-    };
-    let metric =
-        |name: &str| Some(Metric { name: name.into(), value_type: value(name)?.value_type(), unit: "".into() });
-    let mut batch = Batch::empty(Arc::new(Shape::new(expr.metrics().filter_map(metric).collect())));
-    batch.push_run(device, 1);
-    batch.times = vec![time];
-    batch.marks = vec![Quality::deserialize(&event["quality"]).unwrap_or_default().into()];
-    batch.columns.iter_mut().zip(batch.shape.metrics()).for_each(|(column, metric)| column.push(value(&metric.name)));
-    batch
 }

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use millpond_core::{
     duty::Duty,
     plant::clock::Date,
+    revision::Settling,
     time::{Mono, Span, Timestamp},
 };
 use millpond_macros::boxed_async;
@@ -38,7 +39,7 @@ struct Agenda {
     /// The fingerprint of the model and the changes: at the last visit, and at the last round.
     visited: Option<(u64, u64)>,
     seen: (u64, u64),
-    changing_since: Option<Mono>,
+    settling: Settling,
     /// The times from the last visit until the next shift is due. The clock may also be set back.
     quiet: Range<Timestamp>,
     /// By metric, the earliest last reading of a day that waits for the next one.
@@ -134,11 +135,12 @@ impl Agenda {
     async fn follow(&mut self, days: &mut Days<'_>) -> Result<(), ApiError> {
         let now = days.survey.floor.plane.env.now();
         let fingerprint = (days.survey.history.fingerprint, days.changes.fingerprint());
-        let is_changing = std::mem::replace(&mut self.seen, fingerprint) != fingerprint;
-        if is_changing && now.since(*self.changing_since.get_or_insert(now)) < CHANGING_MAX {
+        if std::mem::replace(&mut self.seen, fingerprint) != fingerprint {
+            self.settling.changed(now);
+        }
+        if !self.settling.has_settled(now, EVERY, CHANGING_MAX) {
             return Ok(());
         }
-        self.changing_since = None;
         let mut is_due = self.visited != Some(fingerprint) || !self.quiet.contains(&days.survey.now);
         if now >= self.next_look {
             self.next_look = now.after(LOOK_EVERY);

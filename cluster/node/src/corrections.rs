@@ -13,7 +13,7 @@ use millpond_api::{
     devices::{Device, DeviceApi, RegistryApi},
 };
 use millpond_core::{
-    correction::{self, Action, CORRECTIONS_MAX, Entry, Row, Signature, VALUES_MAX},
+    correction::{self, Action, CORRECTIONS_MAX, Entry, Signature, VALUES_MAX},
     signal::Kind,
     time::Timestamp,
 };
@@ -180,7 +180,7 @@ impl Corrector {
                  `void` need no values"
             )));
         }
-        self.node.plane.store_corrections(vec![Row { site: String::new(), entry }]).await
+        self.node.plane.correct(entry).await
     }
 
     async fn confirmed(&self, id: &str) -> Result<Correction, ApiError> {

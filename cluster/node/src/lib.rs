@@ -20,6 +20,7 @@ mod listeners;
 mod machines;
 mod opcua;
 mod own;
+mod revisions;
 mod services;
 mod setup;
 mod standing;
@@ -487,7 +488,12 @@ impl Parts {
         let sharing = tasks.clone().run_until_cancelled_owned(sharing);
         env.spawn(async { _ = sharing.await });
         let sinks = Arc::new(millpond_connectors::sinks::Board::default());
+        let reviser =
+            Arc::new(revisions::Reviser { node: combined.clone(), sinks: sinks.clone(), problems: Default::default() });
+        let revising = tasks.clone().run_until_cancelled_owned(reviser.clone().follow());
+        env.spawn(async { _ = revising.await });
         let registered = status::Parts {
+            reviser,
             plane: plane.clone(),
             cloud: self.cloud.clone(),
             intake: intake.clone(),

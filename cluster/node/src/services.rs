@@ -7,6 +7,7 @@ mod devices;
 mod plan;
 mod preview;
 mod queries;
+pub mod run;
 pub mod state;
 #[cfg(test)]
 mod tests;
@@ -18,12 +19,10 @@ use millpond_actors::DataPlaneHandle;
 use millpond_api::{
     calls::{Call, Handlers},
     peers::PeerApi,
-    rules::Preview,
 };
 use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
-use millpond_core::time::Span;
-use millpond_mesh::replication::JournalId;
+
 use millpond_query::DEFAULT_TENANT;
 
 use crate::configuration::Configuration;
@@ -36,15 +35,11 @@ pub struct Combined {
 }
 
 const SERVICES: &str = "question/services";
-/// A peer tries a rule on the journals that it has.
-const PREVIEW: Call<preview::Trying, Vec<(JournalId, Preview)>> =
-    Call::json(SERVICES).variant("preview").within(Span::from_secs(60));
 /// Ends a quarantine that the data of the device has caused.
 const RELEASE: Call<String, ()> = Call::json(SERVICES).variant("release");
 
 pub fn handlers() -> Handlers<Arc<Combined>> {
     Handlers::<Arc<Combined>>::default()
-        .on(PREVIEW, async |node, _, trying| node.preview_here(trying).await)
         .on(RELEASE, async |node, _, device| node.plane.quarantine_here(&device, false).await)
 }
 

@@ -1,4 +1,4 @@
-//! Notices the metrics that rules, models and machines read, but that nothing has ever sent. It also reports the
+//! Notices the metrics that rules, windows, computed metrics, models and machines read, but that nothing has ever sent. It also reports the
 //! [streaks](millpond_payload::streaks) of what arrives, but cannot be used.
 //!
 //! A new plant is described before its devices send. So a name is reported soon only if a similar one has arrived, and
@@ -12,12 +12,13 @@ use std::{
 use millpond_actors::DataPlaneHandle;
 use millpond_api::queries::QueryApi;
 use millpond_core::{
+    expr::Expr,
     plant::Plant,
     problem::did_you_mean,
     rule::{Condition, RuleSpec},
     time::{Mono, Span},
 };
-use millpond_query::{ApiError, Query};
+use millpond_query::{ApiError, Query, scope::Scope};
 use parking_lot::Mutex;
 
 use crate::configuration::Configuration;
@@ -57,6 +58,15 @@ pub fn notice<'a>(metric: &str, sender: Option<&str>, arrived: impl IntoIterator
     }
 }
 
+/// Says that a name which no device sends is that of an attribute.
+pub fn attribute(name: &str, plant: &Plant) -> Option<String> {
+    let of_machines = plant.spec.machines.iter().map(|machine| plant.description(&machine.name));
+    let mut descriptions = of_machines.chain((0..plant.device_types().len()).map(|at| plant.description_of_type(at)));
+    let is_attribute = name.starts_with("attributes.") || descriptions.any(|of| of.attributes.contains_key(name));
+    is_attribute
+        .then(|| format!("`{name}` is an attribute, and expressions read only metrics: select devices by `attributes`"))
+}
+
 /// Says that a rule on states applies to no machine.
 pub fn without_machines(rule: &RuleSpec, plant: &Plant) -> Option<&'static str> {
     let mut machines = plant.spec.machines.iter().filter(|machine| plant.selects(&machine.name, &rule.places));
@@ -78,7 +88,7 @@ impl Unheard {
             needs.retain(|need| !heard.contains(need));
             let is_old = |need: &Need| missing_since.get(need).is_some_and(|since| env.now().since(*since) > RARELY);
             let is_unchanged = needs.len() == missing_since.len() && needs.iter().all(is_old);
-            let idle = [self.idle_rules(), self.streaks().await].concat();
+            let idle = [self.idle_rules(), self.streaks().await, self.rules_of_cloud().await].concat();
             if is_unchanged && idle == reported_idle && env.now().since(looked) < RARELY {
                 continue;
             }
@@ -100,6 +110,23 @@ impl Unheard {
         let plant = settings.plant.now();
         let problem = |rule: &RuleSpec| Some(format!("rule {}: {}", rule.name, without_machines(rule, &plant)?));
         settings.rules.iter().filter_map(problem).take(REPORTED_MAX).collect()
+    }
+
+    /// The rules of a cloud on metrics that only its sites have.
+    async fn rules_of_cloud(&self) -> Vec<String> {
+        let settings = self.plane.settings.now();
+        let rules = Vec::from_iter(settings.rules.iter().filter(|rule| !matches!(rule.when, Condition::Window { .. })));
+        if !self.plane.site.is_cloud() || rules.is_empty() {
+            return Vec::new();
+        }
+        let own = Scope { tenant: None, site: Some(self.configuration.mesh.site_name()) };
+        let found = (self.queries.metric_units(&own).await, self.queries.metric_units(&Scope::default()).await);
+        // The queries of users report a failure.
+        let (Ok((own, _)), Ok((all, _))) = found else { return Vec::new() };
+        let is_of_sites = |metric: &String| all.contains_key(metric) && !own.contains_key(metric);
+        let idle = rules.into_iter().filter(|rule| rule.when.metrics().iter().any(is_of_sites));
+        let why = "a cloud does not judge the events of its sites: roll the rule out to them with `millpond apply`";
+        idle.map(|rule| format!("rule {}: {why}", rule.name)).take(REPORTED_MAX).collect()
     }
 
     async fn streaks(&self) -> Vec<String> {
@@ -127,6 +154,15 @@ impl Unheard {
         for rule in &settings.rules {
             let need = |metric| Need { reader: format!("rule {}", rule.name), device: None, metric };
             needs.extend(rule.when.metrics().into_iter().map(need));
+        }
+        for window in &settings.windows {
+            let filter = window.filter.as_deref().and_then(|filter| Expr::compile(filter).ok());
+            let inputs = window.metrics.iter().map(String::as_str).chain(filter.iter().flat_map(Expr::metrics));
+            let reader = format!("window {}", window.name);
+            needs.extend(inputs.map(|metric| Need { reader: reader.clone(), device: None, metric: metric.to_owned() }));
+        }
+        for (entry, metric) in settings.plant.now().computed_inputs() {
+            needs.insert(Need { reader: format!("computed metric {entry}"), device: None, metric: metric.to_owned() });
         }
         for model in self.configuration.models.lock().iter() {
             let need = |metric: &str| Need {
@@ -156,6 +192,7 @@ impl Unheard {
         missing_since: &BTreeMap<Need, Mono>,
     ) -> Result<(BTreeMap<Need, Mono>, Vec<String>), ApiError> {
         let now = self.plane.env.now();
+        let plant = self.plane.settings.now().plant.now();
         let mut missing = BTreeMap::new();
         let mut problems = Vec::new();
         let mut arrived = BTreeMap::<Option<String>, Option<BTreeSet<String>>>::new();
@@ -171,14 +208,12 @@ impl Unheard {
             let since = missing_since.get(&need).copied().unwrap_or(now);
             if let Some(names) = names.filter(|names| !names.is_empty()) {
                 let names = || names.iter().map(String::as_str);
-                let patience =
-                    if did_you_mean(&need.metric, names()).is_some() { MISSPELT_AFTER } else { UNSENT_AFTER };
+                let attribute = attribute(&need.metric, &plant).filter(|_| need.device.is_none());
+                let is_mistake = attribute.is_some() || did_you_mean(&need.metric, names()).is_some();
+                let patience = if is_mistake { MISSPELT_AFTER } else { UNSENT_AFTER };
                 if now.since(since) >= patience && problems.len() < REPORTED_MAX {
-                    problems.push(format!(
-                        "{}: {}",
-                        need.reader,
-                        notice(&need.metric, need.device.as_deref(), names())
-                    ));
+                    let why = attribute.unwrap_or_else(|| notice(&need.metric, need.device.as_deref(), names()));
+                    problems.push(format!("{}: {why}", need.reader));
                 }
             }
             missing.insert(need, since);

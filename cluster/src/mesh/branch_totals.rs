@@ -77,19 +77,21 @@ impl Mesh {
         let node = self.context.node.clone();
         let actor = self.context.actor.clone();
         let settings = node.settings.now();
+        let site = node.site.clone();
         let advance = move || {
             let mut totals = reading();
-            Ok::<_, ReadError>((failover::records(&totals.news(&settings.windows)?), totals))
+            let (panes, marks) = site.withhold_adopted(totals.news(&settings.windows)?, &settings.windows);
+            Ok::<_, ReadError>((failover::records(&panes), marks, totals))
         };
         self.context.env.spawn(async move {
             let begun = node.env.now();
             let mut kept = None;
             match node.env.unblock(advance).await {
-                Some(Ok((records, totals))) => {
+                Some(Ok((records, marks, totals))) => {
                     for record in &records {
                         node.merge_panes((node.opened.origin, node.opened.incarnation), Seq(0), &record.payload);
                     }
-                    if records.is_empty() || node.writer.write(Class::Pane, records, Vec::new()).await {
+                    if records.is_empty() || node.writer.write(Class::Pane, records, marks).await {
                         kept = Some((changes, totals));
                     }
                 }

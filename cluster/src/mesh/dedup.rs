@@ -388,7 +388,12 @@ async fn homes_of(env: &Env, actor: &Address<MeshMsg>, link: &Link, query: Homes
 async fn exclude(node: &DataPlaneHandle, excluded: &[LeftOut], ended: BTreeMap<(Origin, Incarnation), Reader>) -> bool {
     node.checkpoints.suspend();
     let all = excluded.to_vec();
-    let Ok(marks) = node.read(move |reader| skipped::marks_of_late(reader, &all, &ended)).await else { return false };
+    let site = node.site.clone();
+    let marks = node.read(move |reader| match site.revises() {
+        true => skipped::marks_of_excluded(reader, &all, &ended).map(|marks| site.puts_of_marks(marks)),
+        false => skipped::marks_of_late(reader, &all, &ended),
+    });
+    let Ok(marks) = marks.await else { return false };
     let record = |excluded: &[LeftOut]| Append::new(RecordKind::LeftOut, record::encode(&excluded));
     if !node.writer.write(Class::State, Append::split(excluded, record), marks).await {
         return false;

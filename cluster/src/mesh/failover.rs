@@ -5,14 +5,16 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use millpond_actors::{
     DataPlaneHandle,
     pipeline::{failover, recalled},
+    site::revisions,
 };
 use millpond_core::{
     ids::{Seq, device_hash},
     plant::clock::Date,
     record::Class,
+    revision::{self, ALL_KEYS, Marks, Task, Times, Work},
     rule::Signal,
     time::Span,
-    window::{Pane, Whose},
+    window::{self, Pane, Whose},
 };
 use millpond_mesh::{
     failover::{Recovered, Recovery},
@@ -49,10 +51,15 @@ impl Mesh {
             });
             let recovered = match recovered.await.flatten() {
                 Some(Ok(recovered)) => {
-                    match recalled {
-Some(replica) => env.spawn(revise_shifts(node, journal_id, replica, recovered.last_seen.keys().cloned().collect())),
-None => env.spawn(repeat(node, recovered.signals)),
-}
+                    let windows = &node.settings.now().windows;
+                    let marks = recovered.marks.of_node(origin, windows);
+                    if let Some(replica) = recalled {
+                        env.spawn(revise_results(node.clone(), journal_id, replica.clone(), marks));
+                        env.spawn(revise_shifts(node, journal_id, replica, recovered.last_seen.keys().cloned().collect()));
+                    } else {
+                        node.site.mark(marks, windows);
+                        env.spawn(repeat(node, recovered.signals));
+                    }
                     Some(Recovered { panes: recovered.panes, devices: recovered.devices, last_seen: recovered.last_seen })
                 }
                 Some(Err(error)) => {
@@ -71,6 +78,7 @@ None => env.spawn(repeat(node, recovered.signals)),
         let forgotten = self.context.node.site.rows.corrections().own().forgotten().clone();
         let panes = Vec::from_iter(panes.iter().filter(|pane| !forgotten.by_time().covers_pane(pane)).cloned());
         let writer = self.context.node.writer.clone();
+        let (panes, marks) = self.context.node.site.withhold_adopted(panes, &self.context.node.settings.now().windows);
         let records = failover::records(&panes);
         for record in &records {
             self.context.node.merge_panes(
@@ -80,8 +88,39 @@ None => env.spawn(repeat(node, recovered.signals)),
             );
         }
         self.context.env.spawn(async move {
-            writer.write(Class::Pane, records, Vec::new()).await;
+            writer.write(Class::Pane, records, marks).await;
         });
+    }
+}
+
+/// Marks what a journal that the site has got back has missed, and the whole panes that were computed without it. The
+/// recovery is repeated at each start, and this is not.
+async fn revise_results(node: DataPlaneHandle, journal_id: JournalId, replica: Reader, mut marks: Marks) {
+    let read = move || {
+        let mut times: Option<Times> = None;
+        let mut events = 0;
+        let scanned = replica.scan(Class::Raw, Seq(0), |row| {
+            let of_row = Times::new(row.min_time, row.max_time);
+            times = Some(times.map_or(of_row, |known| known.covering(of_row)));
+            events += u64::from(row.rows);
+            ControlFlow::Continue(())
+        });
+        scanned.map(|()| (times, events))
+    };
+    let Some(Ok((Some(times), events))) = node.env.unblock(read).await else { return };
+    let journal = format!("{}/{}", journal_id.origin, journal_id.incarnation.0);
+    if !node.site.revises() || node.site.revisions(|book| book.recalled(&journal)) >= events {
+        return;
+    }
+    for spec in node.settings.now().windows.iter().filter(|spec| window::of_site(spec)) {
+        if let Some(ends) = node.site.revisions(|book| book.claim(&spec.name)?.within(spec.ends_of(times))) {
+            marks.add(Task::of_window(&spec.name, Work::Panes), ALL_KEYS, ends);
+        }
+    }
+    let mut puts = node.site.puts_of_marks(marks);
+    puts.extend(revisions::put_of(&revision::Row::Recalled { journal, events }));
+    if node.write_rows(puts).await.is_err() {
+        tracing::warn!("panes could not be marked for a revision; retrying at the next start");
     }
 }
 

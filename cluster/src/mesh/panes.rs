@@ -10,13 +10,13 @@ use millpond_api::{
 };
 use millpond_core::{
     ids::Origin,
-    notice::Subject,
+    notice::{ALWAYS, Subject},
     record::{RecordKind, Track},
-    time::{Span, Timestamp},
+    time::Span,
     window::{Pane, WindowSpec},
 };
 use millpond_env::Boxed;
-use millpond_mesh::{mesh::query_plan::Needed, replication::JournalId, wire::Run};
+use millpond_mesh::{mesh::query_plan::Needed, wire::Run};
 use millpond_query::{
     ApiError,
     warnings::{Listed, Missing, Warning, Warnings},
@@ -75,7 +75,7 @@ impl MeshApi {
         subject: Subject,
     ) -> Boxed<'_, Result<Listed<Pane>, ApiError>> {
         Box::pin(async move {
-            let Compared { mut warnings, needed, lagging, peers } = self.compare(Track::Results, subject).await?;
+            let Compared { mut warnings, needed, lagging, peers } = self.compare(subject).await?;
             let question = asked.clone();
             let here = self.read(move |mesh| mesh.select_panes(spec, question)).await?.await;
             if let Err(refusal @ (ApiError::Busy(_) | ApiError::TooLarge(_))) = here {
@@ -97,37 +97,26 @@ impl MeshApi {
         })
     }
 
-    /// For reading a track at each node: what no node that responds has, and the journals of the peers that can read their
-    /// own.
-    pub fn preview_plan(
-        &self,
-        track: Track,
-        start: Timestamp,
-    ) -> Boxed<'_, Result<(Warnings, Vec<JournalId>), ApiError>> {
-        Box::pin(async move {
-            let Compared { mut warnings, mut lagging, .. } =
-                self.compare(track, Subject::of(missing_of(track), [start, Timestamp::MAX])).await?;
-            let writers = self.read(|mesh| Vec::from_iter(mesh.core.writers())).await?;
-            lagging.retain(|node| writers.iter().all(|writer| writer.origin != *node));
-            warnings.add(self.lacking(lagging, missing_of(track), "this node has no complete replica of them").await?);
-            Ok((warnings, writers))
-        })
+    /// Whether this node has all results that its peers have, after a short wait for them.
+    pub fn has_all_results(&self) -> Boxed<'_, Result<bool, ApiError>> {
+        let subject = Subject::of(Missing::Panes, ALWAYS);
+        Box::pin(async move { Ok(self.compare(subject).await?.lagging.is_empty()) })
     }
 
     /// The replicas on this node, for reading the results of its peers, and what they lack.
     pub fn replicas_of_results(&self, subject: Subject) -> Boxed<'_, Result<Listed<Reader>, ApiError>> {
         Box::pin(async move {
             let missing = subject.missing;
-            let Compared { mut warnings, lagging, .. } = self.compare(Track::Results, subject).await?;
+            let Compared { mut warnings, lagging, .. } = self.compare(subject).await?;
             warnings.add(self.lacking(lagging, missing, "they have not reached this node yet").await?);
             let items = self.read(|mesh| mesh.replicas.readers().map(|(_, reader)| reader.clone()).collect()).await?;
             Ok(Listed { items, warnings })
         })
     }
 
-    async fn compare(&self, track: Track, subject: Subject) -> Result<Compared, ApiError> {
+    async fn compare(&self, subject: Subject) -> Result<Compared, ApiError> {
         let (survey, _) = self.survey(&BTreeSet::new(), &mut BTreeSet::new(), None).await?;
-        let needed = survey.needed(track);
+        let needed = survey.needed(Track::Results);
         let (warnings, peers) = self
             .read(move |mesh| {
                 let warnings = mesh.warnings(&survey, &mesh.core.plan_query(&survey).gaps, &subject);
@@ -138,7 +127,7 @@ impl MeshApi {
         let begun = self.env.now();
         loop {
             let wanted = needed.clone();
-            let lagging = self.read(move |mesh| mesh.core.lagging_behind(track, &wanted)).await?;
+            let lagging = self.read(move |mesh| mesh.core.lagging_behind(Track::Results, &wanted)).await?;
             if lagging.is_empty() || self.env.now().since(begun) >= CATCH_UP {
                 return Ok(Compared { warnings, needed, lagging, peers });
             }
@@ -161,10 +150,6 @@ impl MeshApi {
         })
         .await
     }
-}
-
-fn missing_of(track: Track) -> Missing {
-    if track == Track::Raw { Missing::Events } else { Missing::Panes }
 }
 
 impl Mesh {

@@ -187,6 +187,7 @@ pub fn check_record(reader: &Reader, seq: Seq, kind: RecordKind, payload: &[u8])
         RecordKind::DropRange => content::DROP_RANGES.of(kind, payload).is_ok(),
         RecordKind::Homes => content::HOMES.of(kind, payload).is_ok(),
         RecordKind::LeftOut => content::EXCLUSIONS.of(kind, payload).is_ok(),
+        RecordKind::Corrected => content::CORRECTED.of(kind, payload).is_ok(),
         RecordKind::Twin => REPORTS.of(kind, payload).is_ok(),
     };
     if !is_readable {

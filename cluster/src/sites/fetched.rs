@@ -176,7 +176,7 @@ pub fn shares(copies: &[Replica], windows: &[WindowSpec], asked: &PaneQuery) -> 
     let window = &asked.window;
     let spec = windows.iter().find(|spec| spec.name == *window);
     let spec = spec.ok_or_else(|| ApiError::NotFound(format!("the other site does not share a window `{window}`")))?;
-    let mut shares = Shares::new(spec);
+    let mut shares = Shares::of_query(spec, asked);
     for copy in copies {
         shares.read(&copy.reader, (copy.origin, copy.incarnation), asked.limit, |pane| asked.selects(pane))?;
         shares.void((copy.origin, copy.incarnation), copy.left_out.max(last_left_out(&copy.reader)?));

@@ -141,7 +141,7 @@ impl Journal {
                 Ok(all) => self.left_out.extend(all),
                 Err(error) => self.unreadable.add(|| bad(error.to_string())),
             },
-            RecordKind::Panes | RecordKind::Late | RecordKind::Homes | RecordKind::Twin => {}
+            RecordKind::Panes | RecordKind::Late | RecordKind::Homes | RecordKind::Twin | RecordKind::Corrected => {}
         }
     }
 

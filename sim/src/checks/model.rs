@@ -28,7 +28,7 @@ impl Rules {
             WindowKind::Session => None,
         };
         let gap = spec.gap.map_or(1, |gap| gap.0);
-        Rules { aligned, gap, bound: spec.bound.0, lateness: spec.lateness.0, by: spec.by }
+        Rules { aligned, gap, bound: spec.bound.0, lateness: spec.allowed_lateness().0, by: spec.by }
     }
 
     /// Whether a window with this end fires, when the greatest timestamp so far is `high`.

@@ -1,5 +1,7 @@
 //! All places answer alike, and as the unfailing node of the [oracle](crate::oracle) does, or say what they lack.
 
+mod limits;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::record::Class;
@@ -16,7 +18,6 @@ use crate::{
         Answer, Input, Place, Taken,
         comparison::{differences, has_only_more, without},
         input::{has_deleted, polled_devices, refused_devices, reporting_devices, untold_devices},
-        known,
     },
     promise::Promise,
     scenario::Fault,
@@ -38,49 +39,35 @@ pub fn check(evidence: &Evidence, verdicts: &mut Verdicts) {
     let scenario = &evidence.scenario;
     let whole_run = (Instant(0), evidence.ended.1);
     for first in scenario.first_nodes().filter(|_| scenario.has_oracle()) {
-        let run = known::Run {
-            faults: kinds_of_faults(evidence),
-            is_only_box: scenario.mates(first).count() == 1,
-            has_lost_all_disks: scenario.mates(first).all(|node| faults::loses_disk(evidence, &node.name, whole_run)),
-            scenario: toml::to_string(scenario).expect("a trace has it too"),
-        };
+        let has_lost_all_disks = scenario.mates(first).all(|node| faults::loses_disk(evidence, &node.name, whole_run));
         // Types and devices without events leave a site only with its state.
         let withholds_state =
             scenario.trusts_of(&first.name).iter().any(|trust| !trust.uplink && !trust.classes.contains(&Class::State));
         let references = References::of(evidence, &first.name, verdicts);
+        let limits = limits::of_alerts(evidence, &first.name);
         let mut said = Findings::new(Promise::LikeOneNode, &first.name);
         let mut tallies = BTreeMap::<String, Tally>::new();
         for answer in references.complete.iter().copied() {
             let Some(reference) = references.of_answer(answer) else { continue };
-            if run.has_lost_all_disks && answer.asked.entry.is_not_refilled {
+            if has_lost_all_disks && answer.asked.entry.is_not_refilled {
                 continue;
             }
             said.compared(1);
-            for (field, example) in compare(answer, &reference, &references.left_out(answer.place)) {
+            let left_out = references.left_out(answer.place);
+            for (field, example) in compare(answer, &reference, &left_out) {
                 let is_of_state = field.ends_with("/type") || field == "/devices";
                 if withholds_state && answer.place == Place::OtherSite && is_of_state {
                     continue;
                 }
                 let route = answer.asked.entry.question();
                 let what = format!("{} {} differs in {field}", route.route(), place(answer.place));
-                match known::of(&what, &example, &run) {
-                    Some(finding) => *verdicts.known.entry(finding.name.clone()).or_default() += 1,
-                    None => tallies.entry(what).or_default().add(|| example),
-                }
+                let excused = limits.iter().find(|limit| limit.accounts_for(&field, answer, &reference, &left_out));
+                tallies.entry(what).or_default().add_unless(excused.map(|limit| limit.excused), || example);
             }
         }
         tallies.iter().for_each(|(what, tally)| said.tell_first(tally, &format!("times {what}")));
         said.finish(verdicts);
     }
-}
-
-/// A request that disconnects clients counts as the fault that does the same.
-fn kinds_of_faults(evidence: &Evidence) -> Vec<&'static str> {
-    let mut kinds = Vec::from_iter(evidence.injections.iter().map(|injection| injection.fault.name()));
-    if evidence.scenario.has_request("POST /v1/clients/disconnect") {
-        kinds.push("reconnect_storm");
-    }
-    kinds
 }
 
 /// The answers about one site.

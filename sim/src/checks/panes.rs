@@ -115,8 +115,8 @@ impl Panes {
     }
 
     fn take(&mut self, pane: &Pane, said: Timestamp, config: &Config) {
-        // A pane published on behalf of another node is not about this node's journal.
-        if pane.of.is_some() {
+        // A pane of another node or of the whole site is not about this node's journal.
+        if pane.of.is_some() || pane.basis.role.is_of_site() {
             return;
         }
         let Some(window) = config.windows.iter().position(|spec| spec.name == pane.window) else {

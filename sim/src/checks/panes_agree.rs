@@ -5,18 +5,20 @@
 //! the model accepts the node's late events, if some device's timestamps allow them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::ControlFlow,
 };
 
 use millpond_core::{
     batch::{Batch, DeviceRef},
-    block,
+    block, content,
     ids::Seq,
-    record::{Class, LeftOut, RecordKind},
+    record::{Class, Homecoming, LeftOut, RecordKind},
+    rule::RuleBook,
     time::{Span, Timestamp},
     window::GroupBy,
 };
+use millpond_store::Reader;
 
 use super::{
     journal::Journal,
@@ -29,6 +31,20 @@ use crate::{
     evidence::{Evidence, NodeEvidence},
     scenario::Fault,
 };
+
+/// The devices that have come from other nodes, each with its record and the time of its newest event there.
+fn arrivals(reader: &Reader) -> Result<VecDeque<(Seq, String, Timestamp)>, String> {
+    let mut arrivals = VecDeque::new();
+    let scan = reader.scan(Class::State, Seq(0), |row| {
+        for Homecoming { device, rules, .. } in reader.decode_or_report(&content::HOMECOMINGS, &row) {
+            if let Some((newest, _)) = rules.filter(|(_, state)| *state != RuleBook::no_stages()) {
+                arrivals.push_back((row.seq, device, newest.min(row.committed_at())));
+            }
+        }
+        ControlFlow::Continue(())
+    });
+    scan.map(|()| arrivals).map_err(|error| error.to_string())
+}
 
 /// The rows that count here.
 fn without(batch: &Batch, left_out: &[&LeftOut]) -> Batch {
@@ -159,7 +175,11 @@ impl<'a> Checker<'a> {
         let (mut decoder, mut next_late) = (block::Decoder::new(), 0);
         let mut left_out: BTreeMap<u64, Vec<&LeftOut>> = BTreeMap::new();
         journal.left_out.iter().for_each(|left| left_out.entry(left.record).or_default().push(left));
+        let mut arrivals = arrivals(&reader)?;
         let scan = reader.scan(Class::Raw, Seq(0), |row| {
+            while let Some((_, device, newest)) = arrivals.pop_front_if(|(record, ..)| *record < row.seq) {
+                self.follow(&device, newest);
+            }
             while let Some(late) = self.panes.late.get(next_late).filter(|late| late.record < row.seq.0) {
                 self.judge_late_of_group(*late);
                 next_late += 1;
@@ -178,8 +198,27 @@ impl<'a> Checker<'a> {
             ControlFlow::Continue(())
         });
         scan.map_err(|error| error.to_string())?;
+        arrivals.iter().for_each(|(_, device, newest)| self.follow(device, *newest));
         self.panes.late[next_late..].iter().for_each(|late| self.judge_late_of_group(*late));
         Ok(())
+    }
+
+    /// The watermark of a device comes with it from another node.
+    fn follow(&mut self, device: &str, newest: Timestamp) {
+        let number = self.names.enter(device);
+        for window in 0..self.windows.len() {
+            let Window { plan, keys, .. } = &mut self.windows[window];
+            if plan.rules.by != GroupBy::Device || !plan.is_modelled() {
+                continue;
+            }
+            let key = keys.entry(number).or_default();
+            key.high = key.high.max(newest.0);
+            let mut left = Vec::new();
+            key.settle(&plan.rules, |start, ended| left.push((start, ended)));
+            for (start, ended) in left {
+                self.compare((window as u32, number, start, ended.end), &ended, None);
+            }
+        }
     }
 
     /// No timestamp counts beyond the node's clock, even if the clock is set back.

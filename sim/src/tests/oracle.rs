@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     asking::Response,
-    oracle::{known, questions::TABLE},
+    oracle::questions::TABLE,
     promise::Promise,
     swarm::works::{self, Need},
 };
@@ -121,16 +121,11 @@ fn it_finds_an_acknowledgement_before_the_commit_without_any_checker() {
     assert!(report.broken.iter().any(|broken| broken.detail.contains("GET /v1/query at its site")), "{report:#?}");
 }
 
-/// A finding that its trace no longer shows has been fixed, and leaves the list.
 #[test]
 #[ignore = "slow: a long simulation"]
-fn each_known_finding_is_shown_by_its_trace() {
-    let traces = traces_in("known");
-    assert_eq!(traces.len(), known::all().len());
-    for finding in known::all() {
-        let is_own = |path: &std::path::Path| path.file_stem().is_some_and(|stem| *stem == *finding.name);
-        let (_, trace) = traces.iter().find(|(path, _)| is_own(path)).expect(&finding.name);
-        let shows = |seed: u64| replay(trace, seed).known.contains_key(&finding.name);
-        assert!([trace.seed, 1, 2, 3, 4].into_iter().any(shows), "{}", finding.name);
+fn derived_results_are_those_of_one_node() {
+    for (path, trace) in traces_in("regressions/derived") {
+        let report = replay(&trace, trace.seed);
+        assert!(report.kept(), "{}: {:#?}", path.display(), report.broken);
     }
 }

@@ -251,6 +251,7 @@ fn pane(spec: &WindowSpec, size: Span, time: Timestamp) -> Pane {
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }
 

@@ -142,6 +142,7 @@ impl Lines<'_> {
             RecordKind::Homes => self.each(record::decode::<Vec<record::Home>>(record.payload)?)?,
             RecordKind::Twin => self.each(record::decode::<Vec<serde_json::Value>>(record.payload)?)?,
             RecordKind::LeftOut => self.each(record::decode::<Vec<record::LeftOut>>(record.payload)?)?,
+            RecordKind::Corrected => self.each(record::decode::<Vec<record::Corrected>>(record.payload)?)?,
             RecordKind::DropRange => {
                 self.each(vec![record::DropRange::decode(record.payload)?])?;
             }

@@ -110,7 +110,6 @@ struct Totals {
     trials: BTreeMap<Promise, Trial>,
     /// The runs in which each promise was kept.
     kept: BTreeMap<Promise, u64>,
-    known: BTreeMap<String, u64>,
     omissions: BTreeSet<String>,
 }
 
@@ -231,7 +230,6 @@ impl Totals {
         sum.cpu_ns += ran.cpu.0.max(0) as u64;
         sum.faults += ran.injections.len() as u64;
         sum.power_losses += report.nodes.iter().map(|node| node.disk.power_losses).sum::<u64>();
-        report.known.iter().for_each(|(name, count)| *self.known.entry(name.clone()).or_default() += count);
         self.omissions.extend(report.omissions.iter().cloned());
         for (promise, trial) in &report.trials {
             self.trials.entry(*promise).or_default().add(trial);
@@ -261,7 +259,7 @@ impl Totals {
             Column("COMPARED", "compared"),
             Column("EXCUSED", "excused"),
         ];
-        let notes = [summary::excuses(&self.trials), summary::known(&self.known), summary::omissions(&self.omissions)];
+        let notes = [summary::excuses(&self.trials), summary::omissions(&self.omissions)];
         table::render(&columns, &rows) + &notes.concat() + "\n"
     }
 }

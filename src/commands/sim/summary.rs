@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use millpond_core::time::Span;
 use millpond_sim::{
-    oracle,
     promise::Promise,
     report::{NodeReport, Report},
     verdict::{Trial, Verdict},
@@ -65,7 +64,7 @@ pub fn summary(report: &Report, cpu: Option<Span>) -> String {
         let _ = writeln!(text, "{}", format!("  {mark} {:<22}{note}", promise.name()).trim_end());
     }
     text.push_str(&excuses(&report.trials));
-    text.push_str(&known(&report.known));
+
     text.push_str(&omissions(&report.omissions));
     text.push_str(&broken(report));
     text
@@ -91,14 +90,6 @@ pub fn excuses(trials: &BTreeMap<Promise, Trial>) -> String {
         let _ = writeln!(text, "  {:<24}{} (docs/{})", excuse.name(), faults.join(", "), excuse.limit().page);
     }
     if text.is_empty() { text } else { format!("\n  excused by limits in the manual:\n{text}") }
-}
-
-/// The known findings that answers have shown; nothing when there are none.
-pub fn known(shown: &BTreeMap<String, u64>) -> String {
-    let findings = oracle::known::all().iter().filter_map(|finding| Some((finding, shown.get(&finding.name)?)));
-    let lines =
-        findings.map(|(finding, count)| format!("{} ({}): {}", finding.name, plural(*count, "answer"), finding.about));
-    section("known faults of Millpond, which do not fail the run", lines)
 }
 
 /// What was not simulated; nothing when all was.

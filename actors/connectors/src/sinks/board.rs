@@ -42,6 +42,11 @@ impl Board {
         shared
     }
 
+    /// Whether the node runs no sink.
+    pub fn is_empty(&self) -> bool {
+        self.0.lock().values().all(|sink| sink.strong_count() == 0)
+    }
+
     fn find(&self, sink: &str) -> Option<Arc<Shared>> {
         self.0.lock().get(sink)?.upgrade()
     }

@@ -1,12 +1,19 @@
 //! Reads the records after a sink's cursors into a load.
 
-use std::{collections::BTreeMap, fmt::Write, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt::Write,
+    ops::ControlFlow,
+    sync::{Arc, Weak},
+};
 
 use anyhow::{Context, Result};
 use millpond_actors::{
     DataPlaneHandle,
     journal::feed::{Forwarded, Ready},
+    site::Site,
 };
+use millpond_api::corrections::Correction;
 use millpond_core::{
     alert::Alert,
     batch::Batch,
@@ -15,10 +22,10 @@ use millpond_core::{
     exclusions::{ExcludedRows, Exclusions},
     forgotten::Coverage,
     ids::{Incarnation, Origin, Seq, device_hash},
-    record::{self, Class, LeftOut, RecordKind, Track},
+    record::{self, Class, Corrected, LeftOut, RecordKind, Track},
     time::Timestamp,
     value::{Quality, Value},
-    window::Pane,
+    window::{Pane, Role},
 };
 use millpond_lake::{
     Lakes, Source,
@@ -76,7 +83,14 @@ struct Notes {
 
 impl Reader {
     pub fn new(node: &Arc<Node>, selection: Selection, encode: Encode, scope: Scope, cursors: Cursors) -> Reader {
-        let items = Items { selection, encode, scope, load: Load::default() };
+        let items = Items {
+            selection,
+            encode,
+            scope,
+            site: Arc::downgrade(&node.plane.site),
+            takes_parts: false,
+            load: Load::default(),
+        };
         Reader {
             node: node.clone(),
             scope,
@@ -96,6 +110,13 @@ impl Reader {
     pub fn take(&mut self) -> Load {
         (self.is_full, self.last_event) = (false, None);
         std::mem::take(&mut self.items.load).finish()
+    }
+
+    /// For a model, which runs on the panes of its own node.
+    #[must_use]
+    pub fn taking_parts(mut self) -> Reader {
+        self.items.takes_parts = true;
+        self
     }
 
     /// The cursors when everything is read.
@@ -283,7 +304,12 @@ impl Reader {
         let mut lose = |class: Class, (first, last): (u64, u64), records: u64, items: u64| {
             let (track, counted) = (class.track() as usize, &mut notes.lost_through[class as usize]);
             let pending = last.saturating_sub(done[track].0.max(*counted));
-            if classes.contains(&class) && pending > 0 && first <= journal.results.max(journal.raw).0 {
+            // Few records of state have an item.
+            if class != Class::State
+                && classes.contains(&class)
+                && pending > 0
+                && first <= journal.results.max(journal.raw).0
+            {
                 *counted = last;
                 self.items.load.lost.add(pending.min(records), items, "retention has deleted them");
             }
@@ -400,6 +426,10 @@ struct Items {
     encode: Encode,
     scope: Scope,
     load: Load<Vec<u8>>,
+    /// It has the corrections of the node's own site.
+    site: Weak<Site>,
+    /// It takes the first answers of its node, and not the results of the site.
+    takes_parts: bool,
 }
 
 impl Items {
@@ -434,6 +464,11 @@ impl Items {
                     }
                 }
             }
+            RecordKind::Corrected => {
+                for (n, Corrected { id }) in content::CORRECTED.of(kind, payload)?.iter().enumerate() {
+                    self.add_correction(&format!("{record}/{n}"), site, id);
+                }
+            }
             _ => {}
         }
         self.load.records += u64::from(self.load.len() > before);
@@ -441,6 +476,11 @@ impl Items {
     }
 
     fn add_pane(&mut self, key: &str, site: &str, pane: &Pane) {
+        let role = pane.basis.role;
+        let is_for_others = if self.takes_parts { role.is_of_site() } else { role == Role::Withheld };
+        if is_for_others {
+            return;
+        }
         if let Some(pane) = self.selection.pane(site, pane.into()) {
             self.add_document(key, site, Class::Pane, &pane.key, pane.start, &json!(pane));
         }
@@ -453,6 +493,21 @@ impl Items {
         }
         if let Some(alert) = self.selection.alert(site, alert.into()) {
             self.add_document(key, site, Class::Alert, &alert.key, alert.changed, &json!(alert));
+        }
+    }
+
+    /// The correction as it is now, unless its device is forgotten.
+    fn add_correction(&mut self, key: &str, site: &str, id: &str) {
+        let Some(own) = self.site.upgrade() else { return };
+        let shown = {
+            let books = own.rows.corrections();
+            let book = books.own();
+            book.find(id)
+                .map(|(made, undone)| (Correction::of(book, "", made, undone), undone.unwrap_or(&made.made).at))
+        };
+        let Some((correction, at_ms)) = shown else { return };
+        if let Some((device, document)) = self.selection.correction(site, &correction) {
+            self.add_document(key, site, Class::State, &device, at_ms, &document);
         }
     }
 
@@ -552,6 +607,8 @@ mod tests {
     fn excluded_and_forgotten_events_are_not_forwarded_and_the_others_keep_their_keys() {
         let settings = toml::from_str("").unwrap();
         let mut items = Items {
+            site: Weak::new(),
+            takes_parts: false,
             selection: Selection::new(&settings, &[Class::Raw]),
             encode: crate::sinks::format::json::line,
             scope: Scope::Own,

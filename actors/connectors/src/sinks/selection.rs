@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use millpond_actors::site::Site;
-use millpond_api::{alerts::Alert, tenants::SiteOfCloud, windows::Pane};
+use millpond_api::{alerts::Alert, corrections::Correction, tenants::SiteOfCloud, windows::Pane};
 use millpond_core::{
     batch::Metric,
     description::{Circle, Description, Enrichment, Scalar, Traits},
@@ -14,6 +14,7 @@ use millpond_core::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
 
 use crate::problems::Problems;
 
@@ -22,7 +23,7 @@ const DEVICE: &str = "device";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SelectionSettings {
-    /// Classes of records to deliver: `alert`, `pane`, `raw`. Default: all three, unless the kind names others.
+    /// Classes of records to deliver: `alert`, `pane`, `raw`, and `state` for corrections. Default: all four, unless the kind names others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub classes: Option<Vec<Class>>,
     /// Sites whose records are delivered; `*` stands for any run of characters. Default: all.
@@ -218,6 +219,19 @@ impl Selection {
         let withdraws = pane.metrics.is_empty();
         pane.metrics.retain(|name, _| self.has_metric(name) && !self.masks(name));
         (withdraws || !pane.metrics.is_empty()).then_some(pane)
+    }
+
+    /// The device and the document of a correction. With a mask, it only says which readings have changed.
+    pub fn correction(&self, site: &str, correction: &Correction) -> Option<(String, Json)> {
+        let device = self.device(site, &correction.device_id)?.into_owned();
+        let Correction { id, action, metric, start, end, .. } = correction;
+        let document = if self.mask.is_empty() {
+            json!(correction)
+        } else {
+            let id = self.token(Value::Text(id));
+            json!({ "id": id, "action": action, "device_id": device, "metric": metric, "start": start, "end": end })
+        };
+        metric.as_ref().is_none_or(|metric| self.has_metric(metric)).then_some((device, document))
     }
 
     /// With a mask, free text does not leave, because it can contain anything.

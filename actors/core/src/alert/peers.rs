@@ -18,6 +18,9 @@ const PENDING_MAX: usize = 1000;
 /// How long after its end another node may still judge the events of an alert.
 const JUDGED_AGAIN_WITHIN: Span = Span::from_secs(600);
 
+/// Each so many glimpses have all values, for the peers that have started or missed one.
+const ALL_VALUES_EVERY: u64 = 5;
+
 /// What changes too often to be stored.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Glimpse {
@@ -90,6 +93,11 @@ impl Alerts {
 
     /// The pending alerts of this node, and the values that have changed since the last call.
     pub fn glimpse(&mut self) -> Glimpse {
+        self.glimpses += 1;
+        if self.glimpses.is_multiple_of(ALL_VALUES_EVERY) {
+            self.valued.retain(|subject| self.open.contains_key(subject));
+            self.revalued.extend(self.valued.iter().cloned());
+        }
         let pending = self.open.values().filter(|alert| alert.state == AlertState::Pending);
         let revalued = std::mem::take(&mut self.revalued).into_iter().filter_map(|subject| self.open.get(&subject));
         Glimpse {
@@ -105,12 +113,15 @@ impl Alerts {
         for (id, value, peak) in values {
             if let Ok(alert) = self.firing(&id) {
                 (alert.value, alert.peak) = (value, peak);
+                let subject = subject(alert);
+                self.valued.remove(&subject);
             }
         }
     }
 
     /// Ends the pending alerts of devices that another node judges now.
     pub fn leave(&mut self, now: Timestamp, is_away: impl Fn(&str) -> bool, out: &mut Vec<AlertEffect>) {
+        self.valued.retain(|(_, key)| !is_away(key));
         let left = self.open.values().filter(|alert| alert.state == AlertState::Pending && is_away(&alert.key));
         for subject in left.map(subject).collect::<Vec<_>>() {
             self.withdraw(now, &subject, now, out);
@@ -123,6 +134,14 @@ impl Alerts {
         let subject = holds.then(|| self.subject_of(signal))?;
         let alert = self.last_before(&subject, signal.since)?;
         alert.cleared.filter(|_| alert.since == signal.since && !self.is_continued(&subject, &alert.id))
+    }
+
+    /// Has the next glimpse tell the value of an alert.
+    pub(super) fn note_value(&mut self, subject: Subject) {
+        if self.site.has_peers {
+            self.valued.insert(subject.clone());
+            self.revalued.insert(subject);
+        }
     }
 
     pub(super) fn raiser(&self) -> Option<Raiser> {

@@ -1,7 +1,8 @@
 //! Keeps the order of rows that only their order tells apart.
 //!
 //! Rows with other metrics go to other batches, and batches are stored one after the other. That swaps two readings of one
-//! device, metric and time if the later row has the shape of an earlier batch. Such batches are united.
+//! device, metric and time if the later row has the shape of an earlier batch. Such batches are united. So are those that
+//! would give rules the readings of one metric against the order of their times.
 
 use std::sync::Arc;
 
@@ -32,9 +33,52 @@ pub(super) fn restore(batches: &mut Vec<Batch>, turns: &[Turn]) {
     let is_swapped = swapped(batches, &rows);
     let Some(first) = is_swapped.iter().position(|is_swapped| *is_swapped) else { return };
     let Some(united) = unite(batches, &rows, &is_swapped) else { return };
+    replace(batches, &is_swapped, first, united);
+}
+
+/// Unites the batches in which a device has a metric with interleaved times. Returns whether there were such.
+pub fn unite_interleaved(batches: &mut Vec<Batch>) -> bool {
+    let is_interleaved = interleaved(batches);
+    let Some(first) = is_interleaved.iter().position(|is_it| *is_it) else { return false };
+    let mut rows = Vec::new();
+    for (at, batch) in batches.iter().enumerate().filter(|(at, _)| is_interleaved[*at]) {
+        for run in batch.runs() {
+            rows.extend(run.rows().map(|row| Row { batch: at, row, device: batch.device(run) }));
+        }
+    }
+    rows.sort_by_key(|row| (row.device, batches[row.batch].times[row.row]));
+    let Some(united) = unite(batches, &rows, &is_interleaved) else { return false };
+    replace(batches, &is_interleaved, first, united);
+    true
+}
+
+fn replace(batches: &mut Vec<Batch>, is_replaced: &[bool], first: usize, united: Batch) {
     batches[first] = united;
     let mut at = 0..;
-    batches.retain(|_| at.next().is_some_and(|at| at == first || !is_swapped[at]));
+    batches.retain(|_| at.next().is_some_and(|at| at == first || !is_replaced[at]));
+}
+
+/// For each batch, whether it has a reading that is older than one of the same series in an earlier batch, or that one.
+fn interleaved(batches: &[Batch]) -> Vec<bool> {
+    let mut is_interleaved = vec![false; batches.len()];
+    // The batches that have a device, each with the newest time in it.
+    let mut earlier: FixedMap<&str, smallvec::SmallVec<(usize, Timestamp), 2>> = FixedMap::default();
+    let mut shared: FixedMap<(usize, usize), bool> = FixedMap::default();
+    for (at, batch) in batches.iter().enumerate() {
+        for run in batch.runs() {
+            let (oldest, newest) = batch.times_of(run);
+            let of_device = earlier.entry(batch.device(run)).or_default();
+            for &(other, _) in of_device.iter().filter(|(other, time)| *other != at && *time > oldest) {
+                let has_metric = |metric: &Metric| batches[other].shape.position(&metric.name).is_some();
+                if *shared.entry((at, other)).or_insert_with(|| batch.shape.metrics().iter().any(has_metric)) {
+                    is_interleaved[at] = true;
+                    is_interleaved[other] = true;
+                }
+            }
+            of_device.push((at, newest));
+        }
+    }
+    is_interleaved
 }
 
 fn in_order_of_arrival<'a>(batches: &'a [Batch], turns: &[Turn]) -> Vec<Row<'a>> {

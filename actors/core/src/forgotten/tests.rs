@@ -39,6 +39,7 @@ fn pane(window: &str, start_s: i64) -> Pane {
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }
 

@@ -194,7 +194,7 @@ fn what_was_learned_follows_a_device() {
     let (mut stays, mut before, mut after) = (Plant::new(""), Plant::new(""), Plant::new(""));
     stays.run(0..4 * DAY, vibration);
     before.run(0..3 * DAY, vibration);
-    let state = before.book.hand_over(0).expect("it has learned");
+    let state = before.book.hand_over(0, None).expect("it has learned");
     after.book.take_over(DeviceRef { index: 0, device_type: 0 }, "press-0", &state.0, &mut Vec::new());
     after.run(3 * DAY..4 * DAY, vibration);
     assert_eq!((after.fired().len(), &after.signals), (1, &stays.signals));

@@ -118,7 +118,31 @@ pub struct Computer {
     errors: BTreeMap<String, Option<String>>,
 }
 
+/// What a [`Computer`] holds for one device, by entry.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Inputs(BTreeMap<String, (Held, Option<Turn>)>);
+
 impl Computer {
+    /// What follows a device to another node.
+    pub fn hand_over(&self, device: &str) -> Inputs {
+        let turn = |entry: &String| self.turns.get(entry)?.get(device).copied();
+        let held = self.held.iter().filter_map(|(entry, devices)| Some((entry, devices.get(device)?)));
+        Inputs(held.map(|(entry, held)| (entry.clone(), (held.clone(), turn(entry)))).collect())
+    }
+
+    /// Continues with the inputs that a device has sent to another node. Without them, those from here may have been
+    /// replaced, and are forgotten.
+    pub fn take_over(&mut self, device: &str, inputs: Option<Inputs>) {
+        let Some(Inputs(entries)) = inputs else {
+            self.held.values_mut().for_each(|devices| _ = devices.remove(device));
+            return;
+        };
+        for (entry, (held, turn)) in entries {
+            self.turns.entry(entry.clone()).or_default().extend(turn.map(|turn| (device.to_owned(), turn)));
+            self.held.entry(entry).or_default().entry(device.to_owned()).or_default().join(held);
+        }
+    }
+
     /// The batch with the computed metrics of its accepted rows; `None` when it has none. `type_of` names the type of a device.
     pub fn extend<'a>(
         &mut self,
@@ -196,6 +220,11 @@ impl Computer {
 }
 
 impl Plant {
+    /// The metrics that computed ones read, each with the name of its entry.
+    pub fn computed_inputs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.formulas.iter().flat_map(|formula| formula.expr.metrics().map(|input| (formula.name.as_str(), input)))
+    }
+
     pub fn is_computed(&self, device: &str, metric: &str) -> bool {
         let mut formulas = self.formulas.iter().filter(|formula| *formula.metric == *metric);
         formulas.any(|formula| formula.is_for(self, device))

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Phase, RuleSpec, Signal,
+    held::Deadline,
     judge::{Estimate, Previous, Test},
     pace::Pace,
     phase::{Slot, Step},
-    state::Deadline,
     watch::{Events, Plan, Rule, RuleCounters, of_device},
 };
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
     plant::Plant,
     problem::SpecProblem,
     record::Blob,
+    revision::Marks,
     time::{Span, Timestamp},
     value::{Quality, ValueType},
 };
@@ -101,6 +102,9 @@ struct SavedRule {
     /// With the `for` that they were computed from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deadlines: Option<(Span, BTreeMap<u32, Deadline>)>,
+    /// The last values of the occurrences that fire.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    values: BTreeMap<u32, Signal>,
 }
 
 impl RuleBook {
@@ -246,7 +250,7 @@ impl RuleBook {
 
     /// The same, with silence only for the devices that are `watched`. With `None`, silence is evaluated later.
     pub fn tick_watching(&mut self, now: Timestamp, watched: Option<&dyn Fn(&str) -> bool>, out: &mut Vec<Signal>) {
-        out.extend(self.rules.iter_mut().flat_map(|rule| std::mem::take(&mut rule.standing).into_values()));
+        self.rules.iter_mut().for_each(|rule| rule.state_values(watched, out));
         if self.started.is_none() {
             for rule in &mut self.rules {
                 rule.deadlines.values_mut().for_each(|deadline| deadline.resume(now, rule.hold));
@@ -293,6 +297,8 @@ impl RuleBook {
             }
             let at = index as usize;
             rule.standing.remove(&index);
+            rule.stated.remove(&index);
+            rule.unstated.remove(&index);
             rule.deadlines.remove(&index);
             rule.slots.get_mut(at).map(std::mem::take);
             rule.newest.get_mut(at).map(std::mem::take);
@@ -303,6 +309,13 @@ impl RuleBook {
         }
         self.heard.get_mut(index as usize).map(std::mem::take);
         self.paces.get_mut(index as usize).map(std::mem::take);
+    }
+
+    /// Adds the marks for the backlogs that rules have not judged since the last call.
+    pub fn take_marks(&mut self, out: &mut Marks) {
+        for rule in self.rules.iter_mut().filter(|rule| !rule.marks.is_empty()) {
+            out.extend(std::mem::take(&mut rule.marks));
+        }
     }
 
     /// For each rule, the events that it could not evaluate.
@@ -322,6 +335,7 @@ impl RuleBook {
             estimates: rule.estimates.clone(),
             models: matches!(rule.test, Test::Learned(_)).then(|| Blob(rule.models.save())),
             deadlines: (!rule.deadlines.is_empty()).then(|| (rule.hold, rule.deadlines.clone())),
+            values: (0..rule.slots.len() as u32).filter_map(|at| Some((at, rule.last_value(at)?.clone()))).collect(),
         };
         let (heard, paces) = (self.heard.clone(), self.paces.clone());
         let saved = Saved { rules: self.rules.iter().map(rule).collect(), heard, paces };
@@ -345,6 +359,7 @@ impl RuleBook {
                 rule.models = before.models.map(|saved| Models::load(&saved.0)).unwrap_or_default();
                 let (hold, deadlines) = before.deadlines.unwrap_or_default();
                 rule.deadlines = deadlines;
+                rule.unstated = before.values;
                 for deadline in rule.deadlines.values_mut() {
                     deadline.due = deadline.due.saturating_sub(hold).saturating_add(rule.hold);
                 }

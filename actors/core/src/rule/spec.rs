@@ -22,8 +22,8 @@ pub struct RuleSpec {
     /// The condition, as a table with `type`: `threshold`, `rate`, `state`, `silence`, `window`, `zscore`, `learned` or
     /// `expression`.
     pub when: Condition,
-    /// How long the condition must hold, in event time, before the alert fires. For a threshold or an expression, every
-    /// event of the device advances that time. Default: 0s.
+    /// How long the condition must hold, in event time, before the alert fires. For a threshold, an expression or a state, that time
+    /// also passes while the device sends nothing, because its value holds. Default: 0s.
     #[serde(default, rename = "for")]
     pub hold: Span,
     /// `info`, `warning` or `critical`. Default: `warning`.
@@ -211,4 +211,13 @@ pub enum Severity {
 
 fn default_samples() -> u32 {
     300
+}
+
+impl RuleSpec {
+    /// Whether history is enough to tell its episodes. The others depend on times of receipt, or on what they have learned.
+    pub fn finds_late_episodes(&self) -> bool {
+        let has_memory =
+            matches!(self.when, Condition::Silence { .. } | Condition::Zscore { .. } | Condition::Learned(_));
+        !self.shadow && !has_memory
+    }
 }

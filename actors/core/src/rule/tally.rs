@@ -122,7 +122,7 @@ impl Beside {
         let (own, other) = if is_new { (&mut pair.new, &mut pair.old) } else { (&mut pair.old, &mut pair.new) };
         match signal.phase {
             // Repeated after a recovery.
-            Phase::Standing => {}
+            Phase::Standing | Phase::Restated => {}
             Phase::Firing if own.is_some() => {}
             Phase::Firing => {
                 *own = Some(Raising { met: other.is_some(), counts: true });

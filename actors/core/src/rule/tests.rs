@@ -369,6 +369,7 @@ fn pane(key: &str, end: f64, mean: Option<f64>) -> Pane {
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }
 

@@ -6,10 +6,10 @@ use smallvec::SmallVec;
 
 use super::{
     Phase, RuleSpec, Signal,
+    held::Deadline,
     judge::{Estimate, Previous, Test},
     phase::{Levels, Slot, Step},
     spec::Condition,
-    state::Deadline,
 };
 use crate::{
     batch::{Batch, Column, ColumnValues, DeviceRef, Run, Shape},
@@ -18,8 +18,10 @@ use crate::{
     identity,
     learned::{GIVEN_MAX, LearnedSpec, Models, REASON, Reading, Verdict},
     limits::FACT_BYTES_MAX,
-    plant::Plant,
+    plant::{Plant, StateKind},
     quality::Qualities,
+    revision::{Marks, Target, Task, Times, Work},
+    signal::Datum,
     time::{Span, Timestamp},
     value::{Quality, Value},
 };
@@ -48,8 +50,14 @@ pub(super) struct Rule {
     pub counters: RuleCounters,
     /// The changed values of firing alerts since this was last read, by device.
     pub standing: BTreeMap<u32, Signal>,
-    /// Of the pending conditions on states, by device.
+    /// The last of those that were read, by device. They are valid as long as their occurrence fires.
+    pub stated: BTreeMap<u32, Signal>,
+    /// Such values from a checkpoint or from another node, which the alerts may lack.
+    pub unstated: BTreeMap<u32, Signal>,
+    /// Of the pending conditions whose values hold, by device.
     pub deadlines: BTreeMap<u32, Deadline>,
+    /// Marks for the backlogs that it has not judged, until they are taken.
+    pub marks: Marks,
 }
 
 /// The positions of a rule's columns in a shape.
@@ -136,7 +144,10 @@ impl Rule {
             models: Models::default(),
             counters: RuleCounters::default(),
             standing: BTreeMap::new(),
+            stated: BTreeMap::new(),
+            unstated: BTreeMap::new(),
             deadlines: BTreeMap::new(),
+            marks: Marks::default(),
         })
     }
 
@@ -152,6 +163,29 @@ impl Rule {
 
     pub fn is_active(&self, index: u32) -> bool {
         self.slots.get(index as usize).is_some_and(Slot::is_active)
+    }
+
+    /// The last value of the occurrence that fires for a device, if that has changed since it fired.
+    pub fn last_value(&self, index: u32) -> Option<&Signal> {
+        let firing = self.slots.get(index as usize)?.standing()?;
+        let last = [&self.standing, &self.stated, &self.unstated].into_iter().filter_map(|values| values.get(&index));
+        last.filter(|signal| signal.since == firing.since).rev().max_by_key(|signal| signal.at)
+    }
+
+    /// Reports the values of firing occurrences that the alerts lack.
+    pub fn state_values(&mut self, is_watched: Option<&dyn Fn(&str) -> bool>, out: &mut Vec<Signal>) {
+        if let Some(is_watched) = is_watched {
+            let watched = self.unstated.iter().filter(|(_, signal)| is_watched(&signal.key));
+            let last =
+                Vec::from_iter(watched.filter_map(|(index, _)| Some((*index, self.last_value(*index)?.clone()))));
+            self.unstated.clear();
+            for (index, signal) in last {
+                out.push(Signal { phase: Phase::Restated, ..signal.clone() });
+                self.stated.insert(index, signal);
+            }
+        }
+        out.extend(self.standing.values().cloned());
+        self.stated.extend(std::mem::take(&mut self.standing));
     }
 
     /// Ends the occurrence for a device to which the rule no longer applies.
@@ -181,19 +215,18 @@ impl Rule {
         }
     }
 
-    /// Whether events without the rule's metrics let its `for` run on.
-    pub fn runs_on(&self) -> bool {
-        self.hold > Span::ZERO && matches!(self.test, Test::Threshold(_) | Test::Expression(_))
+    /// Processes events without the rule's metrics, which let its `for` run on.
+    pub fn run_on(&mut self, events: &Events<'_>, out: &mut Vec<Signal>) {
+        if self.is_active(events.device.index) {
+            events.rows(self.qualities).for_each(|row| self.run_on_at(events, row, out));
+        }
     }
 
-    /// Processes such events.
-    pub fn run_on(&mut self, events: &Events<'_>, out: &mut Vec<Signal>) {
-        for row in events.rows(self.qualities) {
-            let Some(slot) = self.slots.get(events.device.index as usize) else { return };
-            let Some((value, began)) = slot.pending.zip(slot.active()) else { return };
-            if events.batch.times[row] > began.since {
-                self.step(events, row, (value, true), out);
-            }
+    fn run_on_at(&mut self, events: &Events<'_>, row: usize, out: &mut Vec<Signal>) {
+        let Some(slot) = self.slots.get(events.device.index as usize).filter(|_| self.runs_on()) else { return };
+        let Some((value, began)) = slot.pending.zip(slot.active()) else { return };
+        if events.batch.times[row] > began.since {
+            self.step(events, row, (value, true), out);
         }
     }
 
@@ -206,13 +239,16 @@ impl Rule {
                 let end = self.abandon(events.device.index);
                 return out.extend(end.map(|step| self.signal(events.name(), step, events.high, 0.0)));
             };
-            let Some(column) = events.batch.shape.position(metric) else { return };
+            let Some(column) = events.batch.shape.position(metric) else { return self.run_on(events, out) };
             of_machine = Plan { column, binding: None, given: plan.given };
             plan = &of_machine;
         }
         let newest = of_device(&mut self.newest, events.device.index);
         let since = newest.map_or(events.since, |newest| newest.min(events.since));
         *newest = Some(events.high.max(since));
+        if events.batch.times.get(events.run.start as usize).is_some_and(|first| *first < since) {
+            self.mark_backlog(plan, events, since);
+        }
         self.judge_rows(plan, &Events { since, ..*events }, out);
         let is_stale = |row| !self.qualities.has(events.batch.quality_of(row));
         if events.high >= since
@@ -220,6 +256,38 @@ impl Rule {
             && self.is_active(events.device.index)
         {
             self.slot(events.device.index).pending = None;
+        }
+    }
+
+    /// Marks the rows that are too old to be judged, if they can be a part of an episode.
+    #[cold]
+    fn mark_backlog(&mut self, plan: &Plan, events: &Events<'_>, since: Timestamp) {
+        let may_raise = |row: &usize| match &self.test {
+            Test::Threshold(levels) => {
+                let value = events.batch.columns[plan.column].value(*row).and_then(|value| value.as_f64());
+                value.is_some_and(|value| levels.hold(value, false))
+            }
+            Test::Rate(_) | Test::Expression(_) | Test::State(_) => true,
+            Test::Zscore(_) | Test::Learned(_) | Test::Silence { .. } => false,
+        };
+        let skipped = events.run.rows().filter(|row| events.batch.times[*row] < since).filter(may_raise);
+        if let Some(times) = skipped.map(|row| Times::at(events.batch.times[row])).reduce(Times::covering) {
+            self.marks.add(Task::new(Target::Rule(self.name.to_string()), Work::Events), events.name(), times);
+        }
+    }
+
+    fn judge_state(&mut self, kind: StateKind, column: &Column, events: &Events<'_>, out: &mut Vec<Signal>) {
+        let Some(machine) = events.plant.machine(events.name()) else { return };
+        for row in events.rows(self.qualities) {
+            let Some(datum) = column.value(row).and_then(Datum::of) else {
+                self.run_on_at(events, row, out);
+                continue;
+            };
+            let holds = machine.meaning(&datum.word()).1 == kind;
+            if holds || self.is_active(events.device.index) {
+                self.step(events, row, (f64::from(u8::from(holds)), holds), out);
+                self.hold_value(events, row);
+            }
         }
     }
 
@@ -243,6 +311,7 @@ impl Rule {
         }
         for row in events.rows(self.qualities) {
             let Some(value) = column.value(row).and_then(|value| value.as_f64()).filter(|value| !value.is_nan()) else {
+                self.run_on_at(events, row, out);
                 continue;
             };
             let (at, active) = (events.batch.times[row], self.is_active(index));
@@ -261,6 +330,7 @@ impl Rule {
                 && (holds || active)
             {
                 self.step(events, row, (value, holds), out);
+                self.hold_value(events, row);
             }
         }
     }
@@ -269,6 +339,7 @@ impl Rule {
         let Test::Expression(expr) = &self.test else { return };
         let (expr, index) = (expr.clone(), events.device.index);
         let has_several = expr.metrics().nth(1).is_some();
+        let has_gaps = events.batch.columns.iter().any(|column| column.present.is_some());
         for row in events.run.rows().filter(|row| events.rows.is_none_or(|rows| rows[*row])) {
             let (event, quality) = (events.view(row), events.batch.quality_of(row));
             let (is_ignored, is_backlog) = (!self.qualities.has(quality), event.time < events.since);
@@ -276,6 +347,11 @@ impl Rule {
                 of_device(&mut self.held, index).take(&expr, &event, is_ignored || quality == Quality::Bad, is_backlog);
             }
             if is_ignored || is_backlog {
+                continue;
+            }
+            if has_gaps && expr.metrics().next().is_some() && expr.metrics().all(|metric| event.value(metric).is_none())
+            {
+                self.run_on_at(events, row, out);
                 continue;
             }
             let held = self.held.get(index as usize);
@@ -300,6 +376,7 @@ impl Rule {
                     self.metric = metric.into();
                 }
                 self.step(events, row, (value, holds), out);
+                self.hold_value(events, row);
             }
         }
     }
@@ -331,6 +408,7 @@ impl Rule {
     fn step(&mut self, events: &Events<'_>, row: usize, (value, holds): (f64, bool), out: &mut Vec<Signal>) {
         let at = events.batch.times[row];
         let index = events.device.index;
+        self.fire_before(index, at, out);
         let Some(step) = self.advance(index, at, holds, value) else {
             if let Some(step) = self.slot(index).standing() {
                 let signal = self.signal(events.name(), step, at, value);
@@ -339,6 +417,7 @@ impl Rule {
             return;
         };
         self.standing.remove(&index);
+        self.stated.remove(&index);
         let mut signal = self.signal(events.name(), step, at, value);
         if step.phase == Phase::Firing {
             signal.facts = self.facts(&events.view(row));
@@ -359,7 +438,7 @@ impl Rule {
     }
 
     /// The enrichment of an event. Facts without a value are omitted; for those that fail, the value is the error.
-    fn facts(&mut self, event: &EventView<'_>) -> Vec<(String, String)> {
+    pub fn facts(&mut self, event: &EventView<'_>) -> Vec<(String, String)> {
         let mut facts = Vec::with_capacity(self.facts.len());
         for (name, expr) in &self.facts {
             let mut text = match expr.eval(event) {

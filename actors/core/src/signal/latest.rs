@@ -38,6 +38,13 @@ impl<V> Latest<V> {
         }
     }
 
+    /// Takes the readings that are not older than its own.
+    pub fn join(&mut self, other: Latest<V>) {
+        for (metric, (time, value)) in other.0 {
+            self.set(&metric, time, value, true);
+        }
+    }
+
     /// The last value, unless `gap_max` has ended it before `time`.
     pub fn last(&self, metric: &str, time: Timestamp, gap_max: Option<Span>) -> Option<&V> {
         let (since, value) = self.0.get(metric)?;

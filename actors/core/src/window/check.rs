@@ -75,7 +75,7 @@ impl WindowSpec {
     }
 
     fn check_waits(&self, problems: &mut Vec<SpecProblem>) {
-        for (place, span) in [("bound", self.bound), ("lateness", self.lateness)] {
+        for (place, span) in [("bound", self.bound), ("lateness", self.allowed_lateness())] {
             if span < Span::ZERO || span > LENGTH_MAX {
                 problems.push(SpecProblem::new(place, format!("{span} is not between 0s and 366d")));
             }
@@ -132,7 +132,7 @@ impl WindowSpec {
             grid::Shape::Session { gap } => (gap, gap, "gap"),
             grid::Shape::Calendar(_) => return,
         };
-        let held = (size + self.bound.0 + self.lateness.0) / slice;
+        let held = (size + self.bound.0 + self.allowed_lateness().0) / slice;
         if held > WINDOW_PARTS_MAX as i64 {
             let message =
                 format!("each key would have {held} open slices of {}, more than {WINDOW_PARTS_MAX}", Span(slice));

@@ -77,6 +77,11 @@ impl Complete {
         self.rows.iter().map(|row| &*row.key)
     }
 
+    /// The key and the end of each window.
+    pub fn ends(&self) -> impl Iterator<Item = (&str, Timestamp)> {
+        self.rows().iter().map(|row| (&*row.key, row.end))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -176,6 +181,7 @@ impl Complete {
                 of: None,
                 merged: false,
                 version: Vec::new(),
+                basis: Default::default(),
             }
         })
     }

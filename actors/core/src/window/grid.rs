@@ -44,7 +44,7 @@ impl Grid {
                 Shape::Aligned { slice: slice_length(Span(size), Some(Span(slide))).0, size, slide }
             }
         };
-        Grid { shape, bound: spec.bound.0, lateness: spec.lateness.0 }
+        Grid { shape, bound: spec.bound.0, lateness: spec.allowed_lateness().0 }
     }
 
     /// The watermark after an event at `high`: `high − bound − 1`.

@@ -1,6 +1,6 @@
 //! Encodes panes in columns, so that a pane needs about as much space as an event with the same values.
 //!
-//! A record is a map in MessagePack: the window, the quantiles, and two [blocks](crate::block).
+//! A record is a map in MessagePack: the window, the quantiles, the basis, and two [blocks](crate::block).
 //!
 //! ```text
 //! panes    device  the key                time  start
@@ -33,7 +33,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::packer::Packer;
-use super::{Pane, stats::Stats};
+use super::{Basis, Pane, stats::Stats};
 use crate::record::{self, Blob, Undecodable};
 
 const OPEN: i64 = 1;
@@ -106,4 +106,7 @@ struct Packed {
     /// By the `no` of a merged pane.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     versions: BTreeMap<i64, Vec<u64>>,
+    /// That of all its panes.
+    #[serde(default, skip_serializing_if = "Basis::is_default")]
+    basis: Basis,
 }

@@ -42,6 +42,44 @@ pub struct Pane {
     /// Version 0.3 has none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub version: Vec<u64>,
+    #[serde(default, skip_serializing_if = "Basis::is_default")]
+    pub basis: Basis,
+}
+
+/// How a pane was made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Basis {
+    /// The [fingerprint](super::WindowSpec::fingerprint) of its window's definition. 0 when that is unknown.
+    pub definition: u32,
+    pub role: Role,
+}
+
+/// Totals and whole panes are also `merged`, and have no `version`. So version 0.5 prefers them in the list of their site,
+/// and adds them to no sum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// The first answer of one node.
+    #[default]
+    First,
+    /// The same, but sinks get a total or a whole pane in its place.
+    Withheld,
+    /// The first answers of all nodes of a site, merged. Only sinks read it.
+    Total,
+    /// A run has computed it from the site's history. It outranks all first answers of that site.
+    Whole { read_at: Timestamp },
+}
+
+impl Basis {
+    pub(super) fn is_default(&self) -> bool {
+        *self == Basis::default()
+    }
+}
+
+impl Role {
+    /// Whether the pane stands for all nodes of its site.
+    pub fn is_of_site(self) -> bool {
+        matches!(self, Role::Total | Role::Whole { .. })
+    }
 }
 
 /// A failed node, and the last of its records that the publisher had.
@@ -139,6 +177,16 @@ pub enum WindowEffect {
 }
 
 impl Pane {
+    #[must_use]
+    pub fn with_role(self, role: Role) -> Pane {
+        Pane { basis: Basis { role, ..self.basis }, ..self }
+    }
+
+    /// Whether a run has computed it.
+    pub fn is_whole(&self) -> bool {
+        matches!(self.basis.role, Role::Whole { .. })
+    }
+
     /// Whether the pane withdraws what was published under its name.
     pub fn is_retraction(&self) -> bool {
         self.metrics.is_empty()

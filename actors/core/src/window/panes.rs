@@ -53,7 +53,10 @@ use super::{
     grid::Grid,
     stats::{Stats, Wants},
 };
-use crate::time::Timestamp;
+use crate::{
+    revision::{ALL_KEYS, Marks, Reason, Task, Times, Work},
+    time::{Span, Timestamp},
+};
 
 /// Combines the deltas of all shards into panes.
 #[derive(Debug)]
@@ -75,6 +78,8 @@ pub struct Panes {
     /// Late events that are in the journal and will occur again in the deltas, by digest, with their number.
     known_late: BTreeMap<u64, u32>,
     left_out: u64,
+    /// Marks for the parts that came after their windows were dropped early, until they are taken.
+    marks: Marks,
 }
 
 /// Data that all keys share.
@@ -137,6 +142,7 @@ impl Panes {
             newest: 0,
             known_late: BTreeMap::new(),
             left_out: 0,
+            marks: Marks::default(),
         }
     }
 
@@ -246,6 +252,10 @@ impl Panes {
         self.keys.iter().flat_map(|(name, key)| key.open(&self.definition, name)).collect()
     }
 
+    pub fn take_marks(&mut self) -> Marks {
+        std::mem::take(&mut self.marks)
+    }
+
     /// The whole state, valid between any two calls.
     pub fn save(&self) -> Vec<u8> {
         let Panes { keys, known_late, left_out, newest, .. } = self;
@@ -300,7 +310,15 @@ impl Panes {
             key.forget(&self.definition, &delta.key, out);
         }
         for part in delta.parts {
-            self.left_out += key.add(&self.definition, &delta.key, part, delta.judged.0, out);
+            let times = Times::new(part.start, part.end.saturating_sub(Span(1)));
+            let left_out = key.add(&self.definition, &delta.key, part, delta.judged.0, out);
+            self.left_out += left_out;
+            if left_out > 0 {
+                let spec = &self.definition.spec;
+                let work = if spec.lateness.is_none() { Work::Panes } else { Work::Kept(Reason::TooManySlices) };
+                let key = if by_device { &delta.key } else { ALL_KEYS };
+                self.marks.add(Task::of_window(&spec.name, work), key, spec.ends_of(times));
+            }
         }
         let watermark = key.watermark;
         key.hear(if by_device { 0 } else { shard }, delta.judged.0, delta.progress);

@@ -37,7 +37,7 @@ impl Rules {
             Some((size, slide)) => testing::sliding(size, slide),
             None => testing::session(self.gap),
         };
-        WindowSpec { bound: Span::from_millis(self.bound), lateness: Span::from_millis(self.lateness), ..spec }
+        WindowSpec { bound: Span::from_millis(self.bound), lateness: Some(Span::from_millis(self.lateness)), ..spec }
     }
 
     fn watermark(&self, high: Option<i64>) -> i64 {
@@ -287,7 +287,7 @@ proptest! {
 #[test]
 fn times_at_the_ends_of_the_range_do_no_harm() {
     for spec in [testing::tumbling(1000), testing::sliding(5000, 700), testing::session(300)] {
-        let mut rig = Rig::new(WindowSpec { lateness: Span::from_secs(60), ..spec }, 1);
+        let mut rig = Rig::new(WindowSpec { lateness: Some(Span::from_secs(60)), ..spec }, 1);
         let times = [0, i64::MAX, i64::MIN + 1, i64::MAX - 1, 5, i64::MIN];
         for time in times {
             let mut batch = testing::batch(&[(0, 0, 1.0), (0, 1, 2.0)]);

@@ -3,6 +3,8 @@
 //! It is a part of the window's definition. So a change of the plant that concerns the window takes the way of any other
 //! change, with a checkpoint, and a replay cannot move events to another key.
 
+use serde::{Deserialize, Serialize};
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -11,6 +13,7 @@ use std::{
 use super::{GroupBy, WindowSpec, stats::Wants};
 use crate::{
     description::{Description, Traits},
+    ids::device_hash,
     plant::Plant,
     schema::TypeIndex,
     signal::{Kind, Meaning, RateLimit},
@@ -30,6 +33,17 @@ struct Member {
     /// `None` when it is not selected. It is empty unless descriptions give the keys.
     key: Option<Arc<str>>,
     counters: BTreeMap<String, Meaning>,
+}
+
+/// By the hash of a device's name, so that erasing a device leaves no name in them.
+pub type Assignments = BTreeMap<u64, Assignment>;
+
+/// For which key a device counts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Assignment {
+    AsItsType,
+    NotSelected,
+    Key(String),
 }
 
 impl WindowSpec {
@@ -88,6 +102,35 @@ impl Roster {
         self.member(device).key.as_ref()
     }
 
+    /// What differs from the sum of earlier changes.
+    pub fn changes_since<'a>(&self, earlier: impl Iterator<Item = &'a Assignments>) -> Assignments {
+        let before: BTreeMap<&u64, &Assignment> = earlier.flatten().collect();
+        let mut changes = Assignments::from_iter(before.keys().map(|device| (**device, Assignment::AsItsType)));
+        for (name, member) in &self.machines {
+            let assignment =
+                member.key.as_ref().map_or(Assignment::NotSelected, |key| Assignment::Key(key.to_string()));
+            changes.insert(device_hash(name), assignment);
+        }
+        changes.retain(|device, now| before.get(device).copied().unwrap_or(&Assignment::AsItsType) != now);
+        changes
+    }
+
+    /// The roster in which these devices have the keys of an earlier time.
+    pub(super) fn with_assignments(&self, assignments: &Assignments, devices: &[String]) -> Roster {
+        let mut roster = self.clone();
+        for name in devices {
+            let key = match assignments.get(&device_hash(name)) {
+                None | Some(Assignment::AsItsType) => self.of_type(name).key.clone(),
+                Some(Assignment::NotSelected) => None,
+                Some(Assignment::Key(key)) => Some(key.as_str().into()),
+            };
+            if key != self.member(name).key {
+                roster.machines.insert(name.clone(), Member { key, ..self.member(name).clone() });
+            }
+        }
+        roster
+    }
+
     pub(super) fn keys(&self) -> BTreeSet<&Arc<str>> {
         self.members().filter_map(|member| member.key.as_ref()).collect()
     }
@@ -97,8 +140,11 @@ impl Roster {
     }
 
     fn member(&self, device: &str) -> &Member {
-        let of_type = || self.index.position(device).map_or(&self.untyped, |at| &self.types[at]);
-        self.machines.get(device).unwrap_or_else(of_type)
+        self.machines.get(device).unwrap_or_else(|| self.of_type(device))
+    }
+
+    fn of_type(&self, device: &str) -> &Member {
+        self.index.position(device).map_or(&self.untyped, |at| &self.types[at])
     }
 
     fn members(&self) -> impl Iterator<Item = &Member> {

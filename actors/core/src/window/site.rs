@@ -8,8 +8,8 @@
 //! A node that holds the records of a failed node can publish its partial pane on its behalf. The partial pane is a
 //! function of the records, so it is the same, including its revision, that the node itself publishes when it is back.
 //!
-//! Limits: sessions of one key on several nodes are not merged, because their starts and ends differ. Windows with `by
-//! = "node"` are not merged either.
+//! Sessions of one key on several nodes differ in their starts and ends, so a [run](crate::revision) joins them. Windows
+//! with `by = "node"` are not merged.
 
 use super::{GroupBy, Pane, PartMetric, WindowSpec, delta::merge};
 
@@ -62,6 +62,7 @@ pub fn merge_into_share(spec: &WindowSpec, shares: &[&Pane]) -> Option<Pane> {
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     })
 }
 

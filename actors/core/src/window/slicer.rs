@@ -44,6 +44,7 @@ use crate::{
     batch::{Batch, DeviceRef, Run},
     map::FixedMap,
     problem::SpecProblem,
+    revision::{Marks, Task, Times, Work},
     time::{Span, Timestamp},
 };
 
@@ -81,6 +82,8 @@ pub struct Slicer {
     /// The node's clock at the last batch.
     clock: i64,
     left_out: u64,
+    /// Marks for the rows that some pane lacks, until they are taken.
+    marks: Marks,
     /// Windows that are over are sent without their deltas.
     sends_complete: bool,
     scratch: Scratch,
@@ -197,6 +200,7 @@ impl Slicer {
             idle_check: i64::MIN,
             clock: i64::MAX,
             left_out: 0,
+            marks: Marks::default(),
             scratch: Scratch::default(),
             spec,
         })
@@ -306,6 +310,40 @@ impl Slicer {
     pub fn tick(&mut self, now: Timestamp, out: &mut Vec<Change>) {
         out.extend(self.pending.drain(..).map(Change::Delta));
         if self.types.by == GroupBy::Device { self.tick_devices(now, out) } else { self.tick_groups(now, out) }
+    }
+
+    /// Adds the marks for the events and metrics that panes have missed since the last call.
+    #[inline]
+    pub fn take_marks(&mut self, out: &mut Marks) {
+        if !self.marks.is_empty() {
+            out.extend(std::mem::take(&mut self.marks));
+        }
+    }
+
+    /// Continues the watermark of a device whose events up to `newest` are at another node, and marks the panes that may
+    /// have parts at both nodes.
+    pub fn follow(&mut self, name: &str, device: DeviceRef, newest: Timestamp, now: Timestamp, out: &mut Vec<Change>) {
+        if self.types.by != GroupBy::Device || !self.types.admit(device.device_type, || name) {
+            return;
+        }
+        let key = match self.numbers.get(device.index as usize) {
+            Some(number) if *number != UNKNOWN => *number,
+            _ => self.meet(name, device, now),
+        };
+        let state = &mut self.keys[key as usize];
+        if newest.0.min(now.0) <= state.high {
+            return;
+        }
+        state.high = newest.0.min(now.0);
+        self.settle(key, out);
+        let work = if self.spec.is_session() { Work::Panes } else { Work::Parts };
+        self.marks.add(Task::of_window(&self.spec.name, work), name, self.spec.ends_of(Times::at(newest)));
+    }
+
+    /// The number of aggregates that it holds: one for each key, slice and metric.
+    pub(super) fn cells(&self) -> usize {
+        let current = self.keys.iter().map(|key| self.layouts.names(key.layout).len());
+        self.held.iter().flatten().map(|held| held.block.len as usize).chain(current).sum()
     }
 
     /// Sends everything that is held.

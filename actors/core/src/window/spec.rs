@@ -44,9 +44,10 @@ pub struct WindowSpec {
     /// How far out of order events may arrive before the watermark passes them. Default: 2s.
     #[serde(default = "Span::seconds::<2>")]
     pub bound: Span,
-    /// How long after its end a window still accepts late events and fires again with a higher revision. Default: 0s.
-    #[serde(default)]
-    pub lateness: Span,
+    /// How long after its end a window still accepts late events and fires again with a higher revision. Later events do not
+    /// count. Default: unset, so that each event counts, and results are revised however late it comes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lateness: Option<Span>,
     /// Time without events after which a device no longer holds back the watermark. Default: 30s.
     #[serde(default = "Span::seconds::<30>")]
     pub idle_after: Span,
@@ -96,6 +97,11 @@ pub struct WindowSpec {
 }
 
 impl WindowSpec {
+    /// How long a first answer waits for late events.
+    pub fn allowed_lateness(&self) -> Span {
+        self.lateness.unwrap_or_default()
+    }
+
     /// `None` unless its keys come from the descriptions of devices.
     pub fn grouping(&self) -> Option<Grouping> {
         match self.by {

@@ -21,7 +21,7 @@ pub fn tumbling(size_ms: i64) -> WindowSpec {
         gap: None,
         by: GroupBy::Device,
         bound: Span::ZERO,
-        lateness: Span::ZERO,
+        lateness: Some(Span::ZERO),
         idle_after: Span::from_secs(30),
         metrics: Vec::new(),
         device_types: Vec::new(),

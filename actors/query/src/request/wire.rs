@@ -24,6 +24,8 @@ pub(super) struct Query {
     /// The metrics of a scan after the first one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     more_metrics: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    only_metrics: Option<Vec<String>>,
     #[serde(default)]
     tenant: Option<String>,
     /// The choice of many devices as JSON, which replaces `device_id`.
@@ -65,6 +67,7 @@ impl From<super::Query> for Query {
             metric: query.metric().to_owned(),
             more_metrics: query.metrics.iter().skip(1).cloned().collect(),
             many: query.sought().map(|sought| serde_json::json!(sought).to_string()),
+            only_metrics: query.only_metrics,
             tenant: query.scope.tenant,
             start: query.start,
             end: query.end,
@@ -115,6 +118,7 @@ impl From<Query> for super::Query {
         let mut query = super::Query {
             scope: Scope { tenant: sent.tenant, site: None },
             devices: sought.map(Arc::new).map_or(DeviceChoice::One(sent.device_id), DeviceChoice::Many),
+            only_metrics: sent.only_metrics,
             start: sent.start,
             end: sent.end,
             form,

@@ -27,7 +27,11 @@ pub fn published(reader: &Reader, ends: RangeInclusive<Timestamp>, mut see: impl
         }
         if row.kind == RecordKind::Panes && row.max_time >= *ends.start() && row.min_time <= *ends.end() {
             let panes = reader.decode_or_report(&content::PANES, &row);
-            panes.into_iter().rev().filter(|pane| pane.merged && ends.contains(&pane.end)).for_each(&mut see);
+            panes
+                .into_iter()
+                .rev()
+                .filter(|pane| pane.merged && !pane.basis.role.is_of_site() && ends.contains(&pane.end))
+                .for_each(&mut see);
         }
         ControlFlow::Continue(())
     })

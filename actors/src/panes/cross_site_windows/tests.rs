@@ -133,6 +133,7 @@ fn made_up(window: usize, key: u8, slot: i64, values: &[f64]) -> Pane {
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     };
     match panes.open().into_iter().next() {
         Some(pane) => Pane { metrics: pane.metrics, share: pane.share, ..empty },
@@ -214,7 +215,7 @@ proptest! {
         picks in vec((0usize..3, 0usize..9), 0..30),
     ) {
         for spec in &windows()[..2] {
-            let spec = WindowSpec { lateness: Span::from_secs(3600), ..spec.clone() };
+            let spec = WindowSpec { lateness: Some(Span::from_secs(3600)), ..spec.clone() };
             let mut nodes: Vec<Node> = (0..3).map(|_| Node::new(&spec)).collect();
             let mut one = Node::new(&spec);
             for (node, device, second, value) in &events {
@@ -481,7 +482,7 @@ fn a_query_keeps_the_newest_panes_whole() {
     for (node, site) in SITES.into_iter().enumerate().take(3) {
         let sender =
             Sender { tenant: DEFAULT_TENANT.into(), site: site.into(), journal: journal_id(node), record: Seq(1) };
-        [3, 0, 4, 1, 2].into_iter().for_each(|slot| newest.relearn(&sender, made_up(1, 0, slot, &[1.0])));
+        [3, 0, 4, 1, 2].into_iter().for_each(|slot| newest.relearn(&sender, made_up(1, 0, slot, &[1.0]), None));
     }
     let counts = newest.news().into_iter().map(|pane| (pane.end.0 / S, pane.metrics[0].count));
     assert_eq!(Vec::from_iter(counts), [(40, 3), (50, 3)]);

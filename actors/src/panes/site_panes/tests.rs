@@ -69,7 +69,7 @@ fn two_parts_for_a_failed_node_give_the_same_pane_in_any_order() {
         let mut shares = PaneShares::default();
         for revision in revisions {
             let pane = Pane { revision, of: Some(of), ..part(0) };
-            shares.take(of.origin, Said { incarnation: of.incarnation, at: of.through, pane });
+            shares.take((of.origin, 0), Said { incarnation: of.incarnation, at: of.through, pane });
         }
         shares.merged(&spec(), &Default::default()).expect("a pane")
     };

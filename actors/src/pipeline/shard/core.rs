@@ -6,16 +6,15 @@ use std::sync::Arc;
 use millpond_core::{
     admission::{Admitted, Gate, Known, Sender, Stored, WrongClock},
     batch::{Batch, DeviceRef},
-    expr::Expr,
     identity,
-    plant::computed::Computer,
+    plant::computed::{Computer, Inputs},
     planted::{self, Bug},
     problem::SpecProblem,
-    quality::Qualities,
     record::Blob,
+    revision::Marks,
     rule::{RuleBook, Signal, Unfinished},
     time::{Span, Timestamp},
-    window::{Change, Slicer, WindowSpec},
+    window::{Change, WindowSpec, Windowing},
 };
 use millpond_env::Trace;
 use serde::{Deserialize, Serialize};
@@ -24,20 +23,14 @@ use crate::settings::Settings;
 
 pub struct ShardCore {
     pub gate: Gate,
-    slicers: Vec<Window>,
+    slicers: Vec<Windowing>,
     pub rules: RuleBook,
     has_rules: bool,
     plant: crate::settings::CurrentPlant,
     computer: Computer,
-    mask: Vec<bool>,
+
     types: Arc<[String]>,
     trips: Trips,
-}
-
-struct Window {
-    slicer: Slicer,
-    filter: Option<Expr>,
-    qualities: Qualities,
 }
 
 /// The results of a batch, a tick or a flush for windows and alerts.
@@ -46,6 +39,7 @@ pub struct Outputs {
     /// One list per window, in the order of the settings.
     pub deltas: Vec<Vec<Change>>,
     pub signals: Vec<Signal>,
+    pub marks: Marks,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -64,27 +58,14 @@ struct Saved {
 impl ShardCore {
     pub fn new(settings: &Settings, trips: &Trips) -> Result<ShardCore, Vec<SpecProblem>> {
         let types: Arc<[String]> = settings.device_types.iter().map(|spec| spec.name.clone()).collect();
-        let window = |spec: &WindowSpec| -> Result<Window, Vec<SpecProblem>> {
-            let filter = match &spec.filter {
-                Some(source) => Some(Expr::compile(source).map_err(|error| {
-                    vec![SpecProblem {
-                        place: format!("windows.{}.filter", spec.name),
-                        message: error.to_string(),
-                        hint: None,
-                    }]
-                })?),
-                None => None,
-            };
-            let qualities = Qualities::of(spec.quality.as_deref(), filter.as_ref());
-            Ok(Window { slicer: Slicer::new(Arc::new(spec.clone()), &types)?, filter, qualities })
-        };
+        let window = |spec: &WindowSpec| Windowing::new(Arc::new(spec.clone()), types.clone());
         let slicers = settings.windows.iter().map(window).collect::<Result<Vec<_>, _>>()?;
         Ok(ShardCore {
             gate: Gate::new(settings.ingest.clone(), settings.device_types.clone(), settings.schemas.clone())?,
             rules: RuleBook::new(settings.rules.clone(), &types)?,
             slicers,
             has_rules: !settings.rules.is_empty(),
-            mask: Vec::new(),
+
             plant: settings.plant.clone(),
             computer: Computer::default(),
             types,
@@ -93,7 +74,7 @@ impl ShardCore {
     }
 
     pub fn outputs(&self) -> Outputs {
-        Outputs { deltas: self.slicers.iter().map(|_| Vec::new()).collect(), signals: Vec::new() }
+        Outputs { deltas: self.slicers.iter().map(|_| Vec::new()).collect(), ..Outputs::default() }
     }
 
     /// Checks a received batch.
@@ -139,20 +120,15 @@ impl ShardCore {
     pub fn apply(&mut self, batch: &Batch, devices: &[DeviceRef], received: Timestamp, out: &mut Outputs) {
         trip(&self.trips.windows, batch);
         for (window, deltas) in self.slicers.iter_mut().zip(&mut out.deltas) {
-            self.mask.clear();
-            let mut is_partial = window.qualities.mask(batch, &mut self.mask);
-            if let Some(filter) = &window.filter {
-                filter.mask(batch, devices, &self.types, &mut self.mask);
-                is_partial = true;
-            }
-            window.slicer.set_clock(received, deltas);
-            window.slicer.apply(batch, devices, is_partial.then_some(&self.mask[..]), received, deltas);
+            window.apply(batch, devices, received, deltas);
+            window.slicer.take_marks(&mut out.marks);
         }
         self.rules.plant = self.plant.now();
         match self.has_rules.then(|| in_time_order(batch)).flatten() {
             Some(sorted) => self.rules.apply(&sorted, &self.refs(&sorted), None, received, &mut out.signals),
             None => self.rules.apply(batch, devices, None, received, &mut out.signals),
         }
+        self.rules.take_marks(&mut out.marks);
     }
 
     /// The shard's references to the devices of a checked batch: one per run.
@@ -171,26 +147,40 @@ impl ShardCore {
         self.gate.learn(&Known { device: device.to_owned(), last_time: i64::MIN, ..Known::default() }, received);
     }
 
-    /// Adds the state of the rules to what the gate knows about a device.
+    /// Adds the state of rules and computed metrics to what the gate knows about a device.
     pub fn with_rules(&self, known: Known) -> Known {
-        Known { rules: self.gate.find(&known.device).and_then(|index| self.rules.hand_over(index)), ..known }
+        // A watermark follows the device too, so with windows there is always a state.
+        let inputs = self.computer.hand_over(&known.device);
+        let inputs = (!self.slicers.is_empty() || inputs != Inputs::default()).then_some(inputs);
+        Known { rules: self.gate.find(&known.device).and_then(|index| self.rules.hand_over(index, inputs)), ..known }
     }
 
-    /// Continues the rules of a device from the state of its former home node, unless this one has seen later events.
+    /// Continues the rules, the computed metrics and the windows of a device from the state of its former home node, unless
+    /// this one has seen later events.
     pub fn take_over(
         &mut self,
         device: &str,
         (newest, rules): &(Timestamp, Blob),
         received: Timestamp,
-        out: &mut Vec<Signal>,
+        out: &mut Outputs,
     ) {
         // Without a state, no node may have accepted the device, and the gate has yet to decide on it.
-        if *rules != RuleBook::no_stages() {
+        let has_state = *rules != RuleBook::no_stages();
+        if has_state {
             self.register(device, received);
         }
         let is_behind = self.gate.known(device).is_some_and(|own| own.last_time > newest.0);
-        if let Some(found) = self.find(device).filter(|_| !is_behind && !planted::is(Bug::LoseAlertInHandover)) {
-            self.rules.take_over(found, device, &rules.0, out);
+        let inputs = RuleBook::inputs_in(&rules.0);
+        if inputs.is_some() || !is_behind {
+            self.computer.take_over(device, inputs);
+        }
+        let Some(found) = self.find(device).filter(|_| !is_behind) else { return };
+        for (window, deltas) in self.slicers.iter_mut().zip(&mut out.deltas).filter(|_| has_state) {
+            window.slicer.follow(device, found, *newest, received, deltas);
+            window.slicer.take_marks(&mut out.marks);
+        }
+        if !planted::is(Bug::LoseAlertInHandover) {
+            self.rules.take_over(found, device, &rules.0, &mut out.signals);
             self.rules.expect(found, device, received);
         }
     }

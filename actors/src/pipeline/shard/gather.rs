@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millpond_core::{
     admission::Admitted,
-    batch::{Batch, DeviceRef},
+    batch::{Batch, DeviceRef, unite_interleaved},
     map::FixedSet,
     time::{Mono, Span, Timestamp},
 };
@@ -79,6 +79,7 @@ impl Gather {
     }
 
     /// Joins the loose batches: one for each shape, with one run per device, in the order in which the shapes arrived.
+    /// Shapes become one batch where that order would not be the order of a series.
     pub fn join(&mut self) -> Vec<(Batch, Option<Vec<DeviceRef>>)> {
         let mut shapes: Vec<Vec<(Arc<Batch>, Option<Vec<DeviceRef>>)>> = Vec::new();
         for part in self.loose.drain(..) {
@@ -98,6 +99,14 @@ impl Gather {
             let joined = if devices.len() == joined.runs().len() { joined } else { joined.grouped() };
             (joined, Some(devices))
         };
-        shapes.into_iter().map(join).collect()
+        let joined = Vec::from_iter(shapes.into_iter().map(join));
+        if joined.len() < 2 {
+            return joined;
+        }
+        let (mut batches, mut devices): (Vec<Batch>, Vec<_>) = joined.into_iter().unzip();
+        if unite_interleaved(&mut batches) {
+            devices.fill(None);
+        }
+        batches.into_iter().zip(devices).collect()
     }
 }

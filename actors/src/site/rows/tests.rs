@@ -9,6 +9,7 @@ use millpond_core::{
     ids::{Origin, Seq},
     ranges::RangeSet,
     record::{Class, Hlc},
+    revision,
     rule::Severity,
     time::Timestamp,
 };
@@ -65,6 +66,11 @@ fn position() -> impl Strategy<Value = SourcePosition> {
     })
 }
 
+fn claim() -> impl Strategy<Value = revision::Row> {
+    let ends = |(first, length): (i64, i64)| revision::Times::new(Timestamp(first), Timestamp(first + length));
+    (0..5i64, 0..5i64).prop_map(move |range| revision::Row::Claim { window: "minute".into(), ends: ends(range) })
+}
+
 #[test]
 fn every_join_is_commutative_associative_and_idempotent() {
     for kind in Kind::ALL {
@@ -97,6 +103,7 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::SinkProgress => check(sink()),
             Kind::Losses => check(open_losses()),
             Kind::Device => check(device()),
+            Kind::Revision => check(claim()),
             // A dead letter never changes, and a mirrored row has the join of its own kind.
             Kind::Letter | Kind::Mirror => {}
             Kind::Wish => {
@@ -161,6 +168,7 @@ fn versions(kind: Kind) -> BoxedStrategy<Version> {
         Kind::SiteReport => keyed(report(), |_| b"mill".into()),
         Kind::SinkProgress => keyed(sink(), |_| b"out".into()),
         Kind::Losses => keyed(open_losses(), |_| vec![1; 24]),
+        Kind::Revision => keyed(claim(), |_| b"claim/minute".into()),
         Kind::Device => keyed(device(), |_| b"press".into()),
         Kind::Mirror => {
             let of_mill =

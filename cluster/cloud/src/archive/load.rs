@@ -86,7 +86,11 @@ impl Reading {
                 results::twins(&reports)
             }
             // Late events are among the events, and the saved state has what the others say.
-            RecordKind::Late | RecordKind::DropRange | RecordKind::Homes | RecordKind::LeftOut => None,
+            RecordKind::Late
+            | RecordKind::DropRange
+            | RecordKind::Homes
+            | RecordKind::LeftOut
+            | RecordKind::Corrected => None,
         })
     }
 

@@ -8,7 +8,10 @@ use std::{
     ops::ControlFlow,
 };
 
-use millpond_actors::{panes::cross_site_windows::Merged, site::lacks::Lacking};
+use millpond_actors::{
+    panes::{cross_site_windows::Merged, cross_site_windows::source_of},
+    site::lacks::Lacking,
+};
 use millpond_api::windows::Lack;
 use millpond_cluster::intake::Intake;
 use millpond_core::{
@@ -165,12 +168,16 @@ impl Absences {
 /// What the totals lack of one site, or of a cell and its sites.
 fn lacks_of(cloud: &Context, site: &str, absent: Option<(Reached, &str)>, windows: &[WindowSpec]) -> Vec<Lack> {
     let announced = cloud.replicas.windows(site);
+    cloud.windows.announce(site, &announced);
     let of_cell = cloud.presence.read().reports.get(site).and_then(|(_, report)| report.lacks.clone());
     let mut lacks = Vec::new();
     for ours in windows {
-        let (after, why) = match (announced.iter().find(|theirs| theirs.name == ours.name), absent) {
+        let theirs = source_of(ours, &announced);
+        let (after, why) = match (theirs, absent) {
+            _ if let Some(why) = theirs.and_then(|theirs| ours.why_not_from(theirs)) => (None, why),
             (Some(theirs), Some((Reached { end, at }, why))) => {
-                let closed = at.map(|at| at.saturating_sub(theirs.bound + theirs.idle_after + theirs.lateness));
+                let closed =
+                    at.map(|at| at.saturating_sub(theirs.bound + theirs.idle_after + theirs.allowed_lateness()));
                 (end.min(closed), why)
             }
             (None, _) if of_cell.is_some() => (None, "it delivers no window of this name"),

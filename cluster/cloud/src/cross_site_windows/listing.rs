@@ -2,7 +2,10 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use millpond_actors::{journal::read::unreadable, panes::cross_site_windows::Late};
+use millpond_actors::{
+    journal::read::unreadable,
+    panes::{cross_site_windows::Late, cross_site_windows::source_of},
+};
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
     record::Class,
@@ -13,11 +16,7 @@ use millpond_env::Boxed;
 use millpond_query::{ApiError, warnings::Listed};
 use parking_lot::Mutex;
 
-use super::{
-    late::kept_since,
-    reading::{Reading, length_max},
-    tenants_of,
-};
+use super::{late::kept_since, reading::Reading, tenants_of};
 use crate::{
     Cloud, Context,
     results::{warning, warning_unless},
@@ -35,7 +34,7 @@ impl Cloud {
         Box::pin(async move {
             let cloud = &self.context;
             let last = asked.end.unwrap_or(Timestamp::MAX);
-            let unlisted = unlisted_until(cloud).await?.map(|until| until.saturating_add(length_max(spec)).min(last));
+            let unlisted = unlisted_until(cloud).await?.map(|until| until.saturating_add(spec.length()).min(last));
             let mut tenants = tenants_of(cloud);
             tenants.retain(|tenant| asked.tenant.as_ref().is_none_or(|asked| asked == tenant));
             for tenant in tenants {
@@ -47,6 +46,13 @@ impl Cloud {
                 }
             }
             listed.warnings.add(cloud.plane.site.lacks.warnings(asked, listed.items.first().map(|pane| pane.end)));
+            let sites = cloud.replicas.sites();
+            let has_source = |site: &String| source_of(spec, &cloud.replicas.windows(site)).is_some();
+            if listed.items.is_empty() && !sites.is_empty() && !sites.iter().any(has_source) {
+                let message = "no site delivers a window with this name or definition, and a cloud computes none from their \
+                               events (hint: roll it out with `millpond apply`)";
+                listed.warnings.add([warning(Class::Pane, message.to_owned())]);
+            }
             let first = first_needed(asked, &listed.items);
             let concerns = |late: &Late| {
                 let is_of_tenant = asked.tenant.as_ref().is_none_or(|tenant| *tenant == late.tenant);

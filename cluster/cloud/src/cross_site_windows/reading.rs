@@ -4,7 +4,10 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_actors::{
     journal::read::unreadable,
-    panes::cross_site_windows::{Late, Merged, Sender},
+    panes::{
+        cross_site_windows::source_of,
+        cross_site_windows::{Late, Merged, Sender},
+    },
 };
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
@@ -12,7 +15,7 @@ use millpond_core::{
     ids::Seq,
     record::{Class, RecordKind},
     time::{Span, Timestamp},
-    window::Pane,
+    window::{Pane, WindowSpec},
 };
 use millpond_lake::Source;
 use millpond_query::{ApiError, budget::Gauge};
@@ -53,9 +56,10 @@ pub(super) async fn read_recent(
     // them to this node yet.
     let is_delivered = |window: &String| {
         let mut announced = places.journals.keys().map(|source| cloud.replicas.windows(&source.site));
-        announced.any(|all| all.is_empty() || all.iter().any(|spec| spec.name == *window))
+        let spec = merged.lock().windows().find(|spec| spec.name == *window).cloned();
+        announced.any(|all| all.is_empty() || spec.as_ref().is_some_and(|spec| source_of(spec, &all).is_some()))
     };
-    windows.retain(|window| merged.lock().knows(window, tenant) || is_delivered(window));
+    windows.retain(|window| is_delivered(window) || merged.lock().knows(window, tenant));
     let deleted_until = places.journals.values().map(|journal| journal.deleted_until).fold(deleted_until, Option::max);
     let reading = Reading::new(merged, places, windows, Timestamp::MAX, PaneQuery::default());
     reading.read_replicas(cloud).await?;
@@ -112,9 +116,7 @@ impl Reading {
         let PaneQuery { key, start, .. } = &self.asked;
         let mut merged = self.merged.lock();
         for pane in panes.filter(|pane| start.is_none_or(|start| pane.start >= start)) {
-            if key.is_none() || merged.key_for(&sender, &pane) == *key {
-                merged.relearn(&sender, pane);
-            }
+            merged.relearn(&sender, pane, key.as_deref());
         }
         Ok(self.gauge.lock().reach(merged.parts() * PART_BYTES)?)
     }
@@ -139,7 +141,7 @@ impl Reading {
             (source.origin, source.incarnation),
             replica.left_out,
         );
-        let longest = self.merged.lock().windows().map(length_max).max().unwrap_or_default();
+        let longest = self.merged.lock().windows().map(WindowSpec::length).max().unwrap_or_default();
         let mut first = self.first();
         let mut outcome = Ok(());
         let scanned = replica.reader.scan_newest(Class::Pane, Seq(u64::MAX), |row| {
@@ -165,10 +167,4 @@ impl Reading {
         };
         read_archived(cloud, &self.places, None, self.last, &mut take).await
     }
-}
-
-/// A pane is written at most this long before its end.
-pub(super) fn length_max(spec: &millpond_core::window::WindowSpec) -> Span {
-    const MONTH: Span = Span::from_secs(32 * 86_400);
-    spec.size.or(spec.gap).unwrap_or(MONTH)
 }

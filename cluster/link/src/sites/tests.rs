@@ -88,6 +88,7 @@ fn pane(window: &str, key: &str) -> Pane {
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }
 

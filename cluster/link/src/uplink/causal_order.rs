@@ -132,6 +132,7 @@ mod tests {
             of: Some(record_40(None)),
             merged: false,
             version: Vec::new(),
+            basis: Default::default(),
         };
         let record = |seq, kind, payload: Vec<u8>| {
             let (seq, hlc, payload) = (Seq(seq), Hlc(0), payload.into());

@@ -51,6 +51,8 @@ pub enum Kind {
     Recovery = 27,
     /// What the site has set for a device, as its receivers get it.
     Device = 28,
+    /// The marks and claims of results that are computed again.
+    Revision = 29,
 }
 
 impl Kind {
@@ -76,6 +78,7 @@ impl Kind {
                 | Kind::Addition
                 | Kind::Letter
                 | Kind::Losses
+                | Kind::Revision
         )
     }
 

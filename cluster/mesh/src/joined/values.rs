@@ -1,6 +1,6 @@
 //! The joins of the values that this crate and `core` define.
 
-use millpond_core::{alert::Alert, correction, ranges::RangeSet};
+use millpond_core::{alert::Alert, correction, ranges::RangeSet, revision};
 use millpond_plant::ledger;
 
 use super::Join;
@@ -15,6 +15,12 @@ impl Join for Alert {
 impl Join for correction::Row {
     fn join(&self, other: &correction::Row) -> correction::Row {
         if other.rank() > self.rank() { other } else { self }.clone()
+    }
+}
+
+impl Join for revision::Row {
+    fn join(&self, other: &revision::Row) -> revision::Row {
+        self.joined(other)
     }
 }
 

@@ -182,6 +182,7 @@ impl Masking {
             }),
             RecordKind::Twin => list(record, |twin| self.twin(twin)),
             RecordKind::DropRange => Some(record),
+            RecordKind::Corrected => None,
         }
     }
 

@@ -324,7 +324,7 @@ impl Filter {
 
     /// The permitted part of a record, if any.
     pub fn record(&mut self, record: Record) -> Option<Record> {
-        if !self.classes.contains(&class_of(record.kind)) {
+        if !self.classes.contains(&class_of(record.kind)) || record.kind == RecordKind::Corrected {
             return None;
         }
         let gets_all_values = self.classes.contains(&Class::Raw) && self.masking.is_none() && self.devices.is_none();
@@ -363,6 +363,7 @@ impl Filter {
             RecordKind::Twin => part_of_list(record, |(name, _): &(String, Reported)| device(name)),
             RecordKind::LeftOut => part_of_list(record, |left: &LeftOut| device(&left.device)),
             RecordKind::DropRange => Some(record),
+            RecordKind::Corrected => None,
         }
     }
 }

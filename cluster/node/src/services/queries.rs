@@ -42,7 +42,7 @@ impl Reader for Readings {
 
     fn subject(&self, _: &[Self::Item]) -> Subject {
         let device = Some(self.query.device().to_owned()).filter(|name| !name.is_empty());
-        Subject { missing: Missing::Events, times: [self.query.start, self.query.end], device }
+        Subject { missing: Missing::Events, times: [self.query.start, self.query.end], device, window: None }
     }
 
     fn meter(&mut self) -> Option<&mut Meter> {

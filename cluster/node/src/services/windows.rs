@@ -48,7 +48,7 @@ impl Reader for Panes {
         let oldest = found.iter().map(|pane| pane.start).min().filter(|_| found.len() >= *limit);
         let times = [oldest.or(*start).unwrap_or(Timestamp::MIN), end.unwrap_or(Timestamp::MAX)];
         let device = key.clone().filter(|_| self.own.as_ref().is_some_and(|spec| spec.by == GroupBy::Device));
-        Subject { missing: Missing::Panes, times, device }
+        Subject { missing: Missing::Panes, times, device, window: Some(self.asked.window.clone()) }
     }
 
     fn meter(&mut self) -> Option<&mut Meter> {
@@ -130,6 +130,11 @@ fn late_events<'a>(
 }
 
 impl Combined {
+    /// The panes of one of the node's own windows, the newest ends first.
+    pub(super) async fn panes(&self, spec: &WindowSpec, asked: PaneQuery) -> Result<Listed<Pane>, ApiError> {
+        self.read(&Scope::default(), Panes { asked, own: Some(spec.clone()) }).await
+    }
+
     /// The replicas that have the results of the node's peers, and what they and the node's own journal lack.
     pub(super) async fn results_of_site(&self, subject: Subject) -> Result<Listed<JournalReader>, ApiError> {
         let mut replicas = self.site.replicas_of_results(subject.clone()).await?;
@@ -137,7 +142,7 @@ impl Combined {
         Ok(replicas)
     }
 
-    fn known_window(&self, name: &str) -> Result<WindowSpec, ApiError> {
+    pub(super) fn known_window(&self, name: &str) -> Result<WindowSpec, ApiError> {
         let settings = self.plane.settings.now();
         let known = settings.windows.iter().find(|spec| spec.name == name).cloned();
         known.ok_or_else(|| {

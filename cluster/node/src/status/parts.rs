@@ -10,7 +10,7 @@ use millpond_core::notice::Topic;
 use super::{losses, undecodable};
 use crate::{
     backup::Backups, configuration::Configuration, corrections::Erasing, inventory::Inventory, listeners::Renewal,
-    unheard::Unheard, upgrade::Upgrades,
+    revisions::Reviser, unheard::Unheard, upgrade::Upgrades,
 };
 
 pub struct Parts {
@@ -22,6 +22,7 @@ pub struct Parts {
     pub trail: Trail,
     pub floor: Arc<millpond_floor::Floor>,
     pub unheard: Arc<Unheard>,
+    pub reviser: Arc<Reviser>,
     pub erasing: Arc<Erasing>,
     pub inventory: Option<Arc<Inventory>>,
     pub upgrades: Arc<Upgrades>,
@@ -34,7 +35,7 @@ pub struct Parts {
 type Problems = fn(&Parts) -> Vec<String>;
 
 /// The parts whose problems affect no answer.
-const PROBLEMS: [(Topic, Problems); 19] = [
+const PROBLEMS: [(Topic, Problems); 20] = [
     (Topic::Archive, |node| node.cloud.iter().flat_map(Cloud::problems).collect()),
     (Topic::Site, |node| if node.cloud.is_some() { Vec::new() } else { node.intake.problems() }),
     (Topic::Configuration, |node| Vec::from_iter(node.configuration.formats.outages())),
@@ -53,6 +54,7 @@ const PROBLEMS: [(Topic, Problems); 19] = [
     (Topic::Configuration, |node| Vec::from_iter(node.unheard.problems.lock().clone())),
     (Topic::Unreadable, |node| Vec::from_iter(node.plane.sealing.problem())),
     (Topic::Unreadable, |node| Vec::from_iter(node.erasing.problems())),
+    (Topic::Unreadable, |node| node.reviser.problems.lock().values().cloned().collect()),
     (Topic::Unreadable, |node| Vec::from_iter(node.configuration.auth.damage().map(str::to_owned))),
 ];
 

@@ -24,7 +24,9 @@ fn notice(site: Option<String>, kind: RecordKind) -> Notice {
         RecordKind::Events | RecordKind::LeftOut => vec![Missing::Events, Missing::Panes],
         RecordKind::Panes => vec![Missing::Panes],
         RecordKind::Alerts => vec![Missing::Alerts],
-        RecordKind::Late | RecordKind::DropRange | RecordKind::Homes | RecordKind::Twin => Vec::new(),
+        RecordKind::Late | RecordKind::DropRange | RecordKind::Homes | RecordKind::Twin | RecordKind::Corrected => {
+            Vec::new()
+        }
     };
     let text = sentence(site.as_deref(), kind);
     Notice { affects, site, ..Topic::Unreadable.notice(text) }

@@ -139,7 +139,7 @@ impl JournalIndex {
                     self.left_out.extend(readings_of(&left, witness));
                 }
             }
-            RecordKind::Panes | RecordKind::Alerts | RecordKind::Twin => {}
+            RecordKind::Panes | RecordKind::Alerts | RecordKind::Twin | RecordKind::Corrected => {}
         }
     }
 

@@ -72,7 +72,7 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     let deleted_until = site.deleted_until();
     for spec in &first.node.config.windows {
         let plan = Plan::of(spec, &types);
-        // Windows by node are compared with that node's journal. Sessions on several nodes are not joined.
+        // Windows by node are compared with that node's journal. The oracle compares sessions.
         if spec.by == GroupBy::Node || plan.rules.aligned.is_none() || !plan.is_modelled() {
             continue;
         }
@@ -88,6 +88,12 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
         // A pane outlasts its events.
         told.retain(|(_, start, _), _| *start > deleted_until.0);
         modelled.windows.retain(|(_, start), _| *start > deleted_until.0);
+        // The model has the readings as they were sent. The oracle compares the panes with corrections.
+        if has_corrections(site) {
+            for ((key, start, _), _) in told.extract_if(.., |_, pane| pane.is_whole()) {
+                modelled.windows.remove(&(names.enter(&key), start));
+            }
+        }
         // By then each node has published the last panes of its idle devices.
         let is_over = site.evidence.scenario.settle.0 >= spec.idle_after.0.saturating_add(MARGIN.0);
         for ((key, start), window) in &modelled.windows {
@@ -133,6 +139,12 @@ pub fn check(site: &Site<'_>, said: &mut Findings) -> u64 {
     said.tell(&missing, "windows of the site have no pane though their time is past");
     said.tell(&unexplained, "panes of the site have no stored events");
     compared
+}
+
+fn has_corrections(site: &Site<'_>) -> bool {
+    let is_correction = |path: &str| path.contains("/corrections") || path.ends_with("/rename");
+    let mut requests = site.evidence.scenario.requests.iter();
+    !site.evidence.witness.corrections.is_empty() || requests.any(|request| is_correction(&request.send))
 }
 
 fn model(

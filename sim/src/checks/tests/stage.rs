@@ -145,6 +145,7 @@ pub fn pane(device: &str, start: i64, readings: std::ops::RangeInclusive<i64>) -
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }
 

@@ -41,6 +41,7 @@ pub struct Batches {
     aborting: BTreeSet<i64>,
 }
 
+#[derive(Clone)]
 pub struct Batch {
     /// Compaction can remove the last records, but leaves this as it is.
     pub next_offset: i64,
@@ -55,8 +56,8 @@ pub struct Batch {
     packed: Bytes,
 }
 
-pub struct Records<'a> {
-    batch: &'a Batch,
+pub struct Records {
+    batch: Batch,
     rest: Bytes,
     left: u32,
 }
@@ -77,6 +78,11 @@ impl Batches {
     pub fn new(bytes: Bytes, mut aborted: Vec<Aborted>) -> Batches {
         aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Batches { rest: bytes, aborted, aborting: BTreeSet::new() }
+    }
+
+    /// The size of the batches that are left.
+    pub fn bytes(&self) -> usize {
+        self.rest.len()
     }
 
     /// `None` at the end. The broker may have cut the last batch off.
@@ -139,23 +145,28 @@ impl Batch {
         })
     }
 
-    pub fn records(&self) -> Result<Records<'_>> {
+    pub fn records(&self) -> Result<Records> {
         let rest = match self.count {
             0 => Bytes::new(),
             _ => unpack(self.attributes & CODEC, &self.packed, UNPACKED_BYTES_MAX)?,
         };
-        Ok(Records { batch: self, rest, left: self.count })
+        Ok(Records { batch: self.clone(), rest, left: self.count })
     }
 }
 
-impl Records<'_> {
+impl Records {
+    /// The size of the records that are left.
+    pub fn bytes(&self) -> usize {
+        self.rest.len()
+    }
+
     pub fn next_record(&mut self) -> Result<Option<Record>> {
         if self.left == 0 {
             ensure!(self.rest.is_empty(), "it has more records than it declares");
             return Ok(None);
         }
         self.left -= 1;
-        let batch = self.batch;
+        let batch = &self.batch;
         let mut bytes = sized(&mut self.rest)?.context("a record has no length")?;
         let _attributes = bytes.try_get_u8()?;
         let own_ms = batch.first_ms.saturating_add(varint(&mut bytes)?);

@@ -6,8 +6,13 @@
 //!    If it cannot be sure of that, it records [the doubt](super::doubts) as a loss.
 //! 3. An offset passes a record that was not stored only with a recorded loss, which is in the same commit at the latest.
 //! 4. A partition or a broker that fails does not stop the others.
+//! 5. The partitions of a topic are merged by the times of their records, so that rules and windows get a backlog in order.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    sync::Arc,
+};
 
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use kafka_protocol::{ResponseError, messages::fetch_response::PartitionData};
@@ -21,9 +26,10 @@ use millpond_macros::boxed_async;
 
 use super::{
     Settings,
-    batches::{Aborted, Batch, Batches},
+    batches::{Aborted, Batches},
     cluster::{Cluster, Leader, Wanted},
     doubts::{Doubt, Recognition},
+    fetched::{Fetched, Item},
     offsets::{Break, OLDEST, Offset, Offsets, Partition},
     payloads::Payloads,
 };
@@ -46,6 +52,8 @@ const LASTING: Span = Span::from_secs(3);
 const IDLE_WAIT: Span = Span::from_millis(200);
 /// The shortest round without a backlog, so that records share commits.
 const ROUND_MIN: Span = Span::from_millis(40);
+/// Beyond this much, fetched records do not wait for those of other partitions.
+const WAITING_BYTES_MAX: usize = 32 << 20;
 const THROTTLE_MAX: Span = Span::from_secs(30);
 
 pub struct Consumer(pub Arc<Node>, pub Settings);
@@ -92,6 +100,8 @@ struct Progress {
     retry_at: Mono,
     /// Since when it fails, and why.
     failure: Option<(Mono, String)>,
+    /// Its records that wait for earlier ones of other partitions. It is not fetched meanwhile.
+    fetched: Option<Fetched>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -221,6 +231,7 @@ impl<'a> Reading<'a> {
                     first_end: None,
                     retry_at: Mono(0),
                     failure: None,
+                    fetched: None,
                 };
                 let progress = match before.remove(&partition) {
                     Some(known) if known.leader == leader && found.is_none() => known,
@@ -292,7 +303,7 @@ impl<'a> Reading<'a> {
         let began = self.node.env.now();
         let mut wanted = Vec::new();
         for (partition, progress) in &self.partitions {
-            if progress.step == Step::Fetch && began >= progress.retry_at {
+            if progress.step == Step::Fetch && progress.fetched.is_none() && began >= progress.retry_at {
                 let offset = self.offsets.of(partition).next;
                 wanted.push(Wanted { partition: partition.clone(), leader: progress.leader, offset });
             }
@@ -322,6 +333,11 @@ impl<'a> Reading<'a> {
                 }
             }
         }
+        // If the brokers have brought nothing, waiting would not bring more.
+        let waits = self.is_busy;
+        for topic in self.settings.topic_names() {
+            self.merge(topic, waits).await?;
+        }
         Ok(throttle)
     }
 
@@ -339,56 +355,96 @@ impl<'a> Reading<'a> {
         progress.first_end = progress.first_end.or(progress.end);
         let aborted = data.aborted_transactions.iter().flatten();
         let aborted = aborted.map(|of| Aborted { producer: of.producer_id.0, first_offset: of.first_offset }).collect();
-        let mut batches = Batches::new(data.records.unwrap_or_default(), aborted);
-        loop {
-            match batches.next_batch() {
-                Ok(Some(batch)) => self.read_batch(partition, &batch).await?,
-                Ok(None) => break,
-                Err(error) => return Ok(Err(error)),
-            }
-        }
-        if self.partitions.get_mut(partition).and_then(|progress| progress.failure.take()).is_some() {
-            self.payloads.intake.works(&partition.to_string());
-        }
+        let batches = Batches::new(data.records.unwrap_or_default(), aborted);
+        let fetched = Fetched::new(batches, self.offsets.of(partition).next, self.node.env.wall().as_millis());
+        self.is_busy |= fetched.next_ms() > Some(i64::MIN);
+        let until_ms = if self.waiting_bytes() + fetched.bytes() > WAITING_BYTES_MAX { i64::MAX } else { i64::MIN };
+        self.read_until(partition, fetched, until_ms).await?;
         Ok(Ok(()))
     }
 
-    async fn read_batch(&mut self, partition: &Partition, batch: &Batch) -> Result<()> {
-        let from = self.offsets.of(partition).next;
-        if batch.next_offset <= from {
+    fn waiting_bytes(&self) -> usize {
+        self.partitions.values().filter_map(|progress| progress.fetched.as_ref()).map(Fetched::bytes).sum()
+    }
+
+    /// Reads the fetched records of a topic in the order of their times. With `waits`, it stops where the next record
+    /// may be one that is still to be fetched.
+    async fn merge(&mut self, topic: &str, waits: bool) -> Result<()> {
+        let of_topic = || self.partitions.iter().filter(|(partition, _)| partition.topic == topic);
+        if waits && of_topic().any(|(partition, _)| self.is_awaited(partition)) {
             return Ok(());
         }
-        let first_end = self.partitions.get(partition).and_then(|progress| progress.first_end);
-        let is_repeat = first_end.is_some_and(|end| from < end);
-        self.repeats |= is_repeat;
-        let mut read = 0;
-        let outcome = match batch.records() {
-            Err(error) => Err(error),
-            Ok(mut records) => loop {
-                match records.next_record() {
-                    Ok(Some(record)) if record.offset < from => {}
-                    Ok(Some(record)) => {
-                        if let Some(doubt) = self.payloads.decode_record(partition, &record).await? {
-                            self.note_doubt(partition, doubt, is_repeat);
-                        }
-                    }
-                    Ok(None) => break Ok(()),
-                    Err(error) => break Err(error),
-                }
-                read += 1;
-            },
-        };
-        // Its checksum is right, so another fetch would bring the same.
-        if let Err(error) = outcome {
-            let name = &self.settings.name;
-            tracing::error!(name, %partition, offset = from, %error, "a batch of records cannot be read; skipping it");
-            let why = format!("a batch of the topic {} cannot be read: {error}", partition.topic);
-            self.node.env.lose(LossKind::SourceRecords.of(name, &why), u64::from(batch.count - read).max(1));
-            self.save_at = Mono(0);
+        let next_ms = |progress: &Progress| progress.fetched.as_ref()?.next_ms();
+        let heads = of_topic().filter_map(|(partition, progress)| Some((next_ms(progress)?, partition.clone())));
+        let mut heads = BTreeSet::from_iter(heads);
+        while let Some((_, partition)) = heads.pop_first() {
+            let Some(fetched) = self.partitions.get_mut(&partition).and_then(|progress| progress.fetched.take()) else {
+                continue;
+            };
+            self.read_until(&partition, fetched, heads.first().map_or(i64::MAX, |(time, _)| *time)).await?;
+            match self.partitions.get(&partition).and_then(next_ms) {
+                Some(time) => _ = heads.insert((time, partition)),
+                None if self.is_awaited(&partition) => break,
+                None => {}
+            }
         }
-        self.offsets.set(partition, Offset { next: batch.next_offset, epoch: batch.leader_epoch });
-        self.is_busy = true;
         Ok(())
+    }
+
+    /// Whether a partition that works has more records than were fetched.
+    fn is_awaited(&self, partition: &Partition) -> bool {
+        self.partitions.get(partition).is_some_and(|progress| {
+            let has_more = progress.end.is_none_or(|end| self.offsets.of(partition).next < end);
+            progress.fetched.is_none() && progress.failure.is_none() && has_more
+        })
+    }
+
+    /// Reads the records of a partition up to a time, and keeps the others.
+    async fn read_until(&mut self, partition: &Partition, mut fetched: Fetched, last_ms: i64) -> Result<()> {
+        let first_end = self.partitions.get(partition).and_then(|progress| progress.first_end);
+        let mut reached = None;
+        let mut failure = None;
+        while fetched.next_ms().is_some_and(|time| time <= last_ms) {
+            match fetched.pop() {
+                Some(Item::Record(record, after)) => {
+                    let is_repeat = first_end.is_some_and(|end| record.offset < end);
+                    self.repeats |= is_repeat;
+                    if let Some(doubt) = self.payloads.decode_record(partition, &record).await? {
+                        self.note_doubt(partition, doubt, is_repeat);
+                    }
+                    reached = Some(after);
+                }
+                Some(Item::End(end)) => reached = Some(end),
+                Some(Item::Unreadable { error, records, end }) => {
+                    self.skip(partition, &error, records);
+                    reached = Some(end);
+                }
+                Some(Item::Failed(error)) => failure = Some(error),
+                None => {}
+            }
+        }
+        if let Some(offset) = reached {
+            self.offsets.set(partition, offset);
+            self.is_busy = true;
+        }
+        if let Some(error) = failure {
+            self.fail(self.node.env.now(), &error, |of, _| of == partition);
+        } else if let Some(progress) = self.partitions.get_mut(partition) {
+            if fetched.next_ms().is_some() {
+                progress.fetched = Some(fetched);
+            } else if progress.failure.take().is_some() {
+                self.payloads.intake.works(&partition.to_string());
+            }
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, partition: &Partition, error: &Error, records: u64) {
+        let name = &self.settings.name;
+        tracing::error!(name, %partition, %error, "a batch of records cannot be read; skipping it");
+        let why = format!("a batch of the topic {} cannot be read: {error}", partition.topic);
+        self.node.env.lose(LossKind::SourceRecords.of(name, &why), records);
+        self.save_at = Mono(0);
     }
 
     fn note_doubt(&mut self, partition: &Partition, doubt: Doubt, is_repeat: bool) {

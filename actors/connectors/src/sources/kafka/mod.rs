@@ -11,6 +11,8 @@ mod compression;
 pub mod consumer;
 #[cfg(feature = "kafka")]
 mod doubts;
+#[cfg(feature = "kafka")]
+mod fetched;
 mod offsets;
 #[cfg(feature = "kafka")]
 mod payloads;

@@ -7,13 +7,14 @@ use crate::{
     batch::DeviceRef,
     ids::device_hash,
     learned::FleetPart,
+    plant::computed::Inputs,
     record::{self, Blob},
     rule::{
         Phase, Signal, Unfinished,
+        held::Deadline,
         judge::{Estimate, Previous, Test},
         pace::Pace,
         phase::{Slot, Step},
-        state::Deadline,
         watch::{Rule, of_device},
     },
     time::Timestamp,
@@ -25,6 +26,9 @@ pub struct OfDevice {
     pub heard: Option<Timestamp>,
     pace: Option<Pace>,
     rules: Vec<OfRule>,
+    /// The held inputs of its computed metrics. Without them, its former node has not said which these are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<Inputs>,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -43,6 +47,8 @@ struct OfRule {
     held: Option<super::Held>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deadline: Option<Deadline>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    value: Option<Signal>,
 }
 
 impl OfDevice {
@@ -52,8 +58,8 @@ impl OfDevice {
 }
 
 impl RuleBook {
-    /// The state of one device; `None` without rules.
-    pub fn hand_over(&self, index: u32) -> Option<Blob> {
+    /// The state of one device. `None` without rules and without `inputs`.
+    pub fn hand_over(&self, index: u32, inputs: Option<Inputs>) -> Option<Blob> {
         let at = index as usize;
         let of_rule = |rule: &Rule| {
             let slot = rule.slots.get(at).copied().unwrap_or_default();
@@ -70,12 +76,25 @@ impl RuleBook {
                 || model.is_some();
             let (name, condition) = (rule.name.to_string(), device_hash(&rule.condition));
             let deadline = rule.deadlines.get(&index).cloned();
-            has_state.then_some(OfRule { name, condition, slot, previous, estimate, model, newest, held, deadline })
+            let value = rule.last_value(index).cloned();
+            has_state.then_some(OfRule {
+                name,
+                condition,
+                slot,
+                previous,
+                estimate,
+                model,
+                newest,
+                held,
+                deadline,
+                value,
+            })
         };
         let state = OfDevice {
             heard: self.heard.get(at).filter(|heard| !heard.name.is_empty()).map(|heard| heard.received),
             pace: self.paces.get(at).copied(),
             rules: self.rules.iter().filter_map(of_rule).collect(),
+            inputs,
         };
         (state != OfDevice::default()).then(|| Blob(record::encode(&state)))
     }
@@ -83,6 +102,11 @@ impl RuleBook {
     /// The state of a device for which no condition holds. Taking it over keeps what was learned.
     pub fn no_stages() -> Blob {
         Blob(record::encode(&OfDevice::default()))
+    }
+
+    /// The held inputs in a state from [`hand_over`](Self::hand_over).
+    pub fn inputs_in(state: &[u8]) -> Option<Inputs> {
+        record::decode::<OfDevice>(state).ok()?.inputs
     }
 
     /// Replaces the state of a device by the one from [`hand_over`](Self::hand_over). The signals of the conditions that
@@ -106,6 +130,7 @@ impl RuleBook {
                 continue;
             }
             rule.newest[index as usize] = of.newest.or(Some(pace.newest()));
+            rule.unstated.extend(of.value.map(|value| (index, value)));
             rule.deadlines.extend(of.deadline.map(|deadline| (index, deadline)));
             of.held.into_iter().for_each(|held| *of_device(&mut rule.held, index) = held);
             of.previous.into_iter().for_each(|previous| *of_device(&mut rule.previous, index) = previous);

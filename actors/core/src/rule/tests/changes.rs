@@ -18,7 +18,7 @@ fn phases(rule: RuleSpec, events: &[(f64, &str, f64, Quality)]) -> Vec<(Phase, f
         let signals = apply(&mut restarted, &event, 100.0);
         assert_eq!(apply(&mut moved, &event, 100.0), signals);
         all.extend(signals.iter().map(|signal| (signal.phase, signal.at.0 as f64 / 1e9)));
-        let (saved, state) = (restarted.save(), moved.hand_over(0).unwrap());
+        let (saved, state) = (restarted.save(), moved.hand_over(0, None).unwrap());
         (restarted, moved) = (book(vec![rule.clone()]), book(vec![rule.clone()]));
         restarted.load(&saved).unwrap();
         moved.take_over(device("a"), "a", &state.0, &mut Vec::new());

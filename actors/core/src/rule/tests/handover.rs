@@ -18,7 +18,7 @@ fn a_device_that_moves_at_any_event_gives_the_signals_of_one_node() {
     for moved_at in 1..rows.len() {
         let (mut before, mut after) = (book(specs.clone()), book(specs.clone()));
         let mut signals = apply(&mut before, &batch(&rows[..moved_at]), 9.0);
-        after.take_over(device("a"), "a", &before.hand_over(0).expect("a state").0, &mut Vec::new());
+        after.take_over(device("a"), "a", &before.hand_over(0, None).expect("a state").0, &mut Vec::new());
         signals.extend(apply(&mut after, &batch(&rows[moved_at..]), 9.0));
         assert_eq!(told(&signals), expected, "moved at {moved_at}");
     }
@@ -77,7 +77,7 @@ fn a_device_is_silent_only_where_it_is_watched_and_each_time() {
 fn the_devices_of_a_failed_node_become_silent_once() {
     let mut home = book(vec![silence()]);
     apply(&mut home, &batch(&[("a", 95.0, 1.0)]), 95.0);
-    let (state, mut orphans, mut out) = (home.hand_over(0), Orphans::default(), Vec::new());
+    let (state, mut orphans, mut out) = (home.hand_over(0, None), Orphans::default(), Vec::new());
     for second in 100..130 {
         let moved = (second < 105).then_some(("c", None, Remains::Unknown));
         let devices = [
@@ -96,7 +96,7 @@ fn events_that_a_replica_gets_late_delay_the_silence_of_a_failed_nodes_device() 
     let mut home = book(vec![silence()]);
     let states = [85.0, 107.0].map(|heard| {
         apply(&mut home, &batch(&[("a", heard, 1.0)]), heard);
-        home.hand_over(0)
+        home.hand_over(0, None)
     });
     let mut orphans = Orphans::default();
     let mut out = Vec::new();

@@ -80,7 +80,7 @@ fn after_a_restart_or_a_move_the_machine_has_time_to_report() {
     restarted.load(&stopped("a").save()).unwrap();
     let mut moved = in_fault_for(600);
     tick(&mut moved, 0.0);
-    moved.take_over(device("a"), "a", &stopped("a").hand_over(0).unwrap().0, &mut Vec::new());
+    moved.take_over(device("a"), "a", &stopped("a").hand_over(0, None).unwrap().0, &mut Vec::new());
     moved.expect(device("a"), "a", at(5000.0));
     for mut book in [restarted, moved] {
         assert!(tick(&mut book, 5000.0).is_empty());

@@ -16,7 +16,7 @@ use crate::{
     time::Timestamp,
     value::ValueType,
     window::{
-        Aggregate, Complete, Pane, PaneMetric, PartMetric, WindowSpec,
+        Aggregate, Basis, Complete, Pane, PaneMetric, PartMetric, WindowSpec,
         exact::variance,
         slots::Slot,
         squares::Squares,
@@ -37,7 +37,10 @@ const _: () = assert!((ROWS_MAX + WINDOW_METRICS_MAX) * (QUANTILES + WINDOW_QUAN
 /// Collects the panes of a record. Its memory is reused for the next record.
 #[derive(Debug, Default)]
 pub struct Packer {
+    /// The definition of the panes that name none.
+    pub definition: u32,
     window: String,
+    basis: Basis,
     quantiles: Vec<f64>,
     alone: Option<u8>,
     keys: Vec<(Arc<str>, u32)>,
@@ -154,7 +157,8 @@ impl Packer {
     pub fn add_windows(&mut self, spec: &WindowSpec, shares: bool, windows: &Complete, rows: Range<usize>) -> bool {
         if self.is_empty() {
             (self.window, self.quantiles) = (spec.name.clone(), spec.quantiles.clone());
-        } else if self.window != spec.name || !same(&self.quantiles, &spec.quantiles) {
+            self.basis = Basis::default();
+        } else if self.window != spec.name || !self.basis.is_default() || !same(&self.quantiles, &spec.quantiles) {
             return false;
         }
         let first = self.len() as i64;
@@ -205,6 +209,7 @@ impl Packer {
             metrics: blob(&metrics),
             rest,
             versions: std::mem::take(&mut self.versions),
+            basis: self.defined(self.basis),
         };
         self.keys.clear();
         self.rows = 0;
@@ -271,6 +276,11 @@ impl Packer {
         (batch_of(&keys, vec![Timestamp::default(); self.rows], columns), rest)
     }
 
+    /// The basis with which a pane is stored.
+    pub fn defined(&self, basis: Basis) -> Basis {
+        if basis.definition == 0 { Basis { definition: self.definition, ..basis } } else { basis }
+    }
+
     /// Whether columns can represent the pane completely, together with the previous ones.
     fn takes(&mut self, pane: &Pane) -> bool {
         let share = pane.share.as_deref();
@@ -283,6 +293,7 @@ impl Packer {
         }
         if self.is_empty() {
             self.window = pane.window.clone();
+            self.basis = pane.basis;
             self.quantiles.clear();
         }
         let first = pane.metrics.iter().find(|metric| !metric.quantiles.is_empty());
@@ -291,6 +302,7 @@ impl Packer {
             self.quantiles = quantiles;
         }
         self.window == pane.window
+            && self.basis == pane.basis
             && pane.metrics.iter().all(|metric| {
                 let of_record = || metric.quantiles.iter().map(|(q, _)| q.to_bits()).eq(bits(&self.quantiles));
                 let is_plain = metric.integers.is_empty() && (1..=METRIC_NAME_BYTES_MAX).contains(&metric.name.len());

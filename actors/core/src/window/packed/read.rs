@@ -42,6 +42,7 @@ impl Packed {
                     of: None,
                     merged: states[row] & MERGED != 0,
                     version: self.versions.get(&numbers[row]).cloned().unwrap_or_default(),
+                    basis: self.basis,
                 });
             }
         }

@@ -520,5 +520,6 @@ fn pane(
         of: None,
         merged: false,
         version: Vec::new(),
+        basis: Default::default(),
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 fn late_by(ms: i64, spec: WindowSpec) -> WindowSpec {
-    WindowSpec { lateness: Span::from_millis(ms), ..spec }
+    WindowSpec { lateness: Some(Span::from_millis(ms)), ..spec }
 }
 
 fn by(by: GroupBy, spec: WindowSpec) -> WindowSpec {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use super::{Held, Key, Route, Scratch, Slicer};
 use crate::{
     batch::{Batch, Column, ColumnValues, Run},
+    revision::{ALL_KEYS, Reason, Task, Times, Work},
     simd,
     time::Timestamp,
     value::{EXACT_MAX, Value},
     window::{
-        LateEvent,
+        GroupBy, LateEvent,
         grid::{Grid, Shape, event_time},
         plan::{Layouts, Mapping},
         slots::{Block, Slots},
@@ -47,7 +48,9 @@ impl Slicer {
             state.dirty = true;
             let block = Block { at: state.block, len: 0 };
             add_columns(&mut self.slots, &mut self.scratch, block, &route.mapping, batch, run.rows());
-            self.left_out += u64::from(route.mapping.left_out) * run.rows().len() as u64;
+            if route.mapping.left_out > 0 {
+                self.leave_out(route, key, batch, run.rows(), received);
+            }
             return high;
         }
         self.take_rows(route, key, batch, run, rows, received)
@@ -120,7 +123,9 @@ impl Slicer {
                 return;
             }
         };
-        self.left_out += u64::from(route.mapping.left_out) * rows.len() as u64;
+        if route.mapping.left_out > 0 {
+            self.leave_out(route, key, batch, rows.clone(), received);
+        }
         let held_mapping;
         let mapping = if layout == route.layout {
             &route.mapping
@@ -164,6 +169,8 @@ impl Slicer {
             return Place::Current;
         }
         if self.grid.is_closed(end, state.watermark) {
+            // A row that is not late may still miss the first of its sliding windows.
+            self.miss(key, time);
             if self.grid.is_dropped(self.grid.last_end(start, end), state.watermark) {
                 return Place::Late;
             }
@@ -182,6 +189,10 @@ impl Slicer {
     fn place_in_session(&mut self, key: u32, start: i64, end: i64) -> Place {
         self.forget_sessions(key);
         let state = self.keys[key as usize];
+        // A session that was published and forgotten may reach this event.
+        if start.saturating_sub(1) <= state.watermark {
+            self.miss(key, start);
+        }
         let empty = state.start == state.end;
         let joins_current = !empty && start <= state.end && end >= state.start;
         let older = self.sessions.get(&key).map_or(&[][..], Vec::as_slice);
@@ -193,6 +204,7 @@ impl Slicer {
         for session in older.iter().filter(touching(start, end)) {
             (from, to) = (from.min(session.0), to.max(session.1));
         }
+
         if self.grid.is_dropped(to, state.watermark) {
             return Place::Late;
         }
@@ -214,6 +226,29 @@ impl Slicer {
         let state = &mut self.keys[key as usize];
         (state.start, state.end) = (from, to);
         Place::Current
+    }
+
+    /// Marks an event behind the watermark, unless `lateness` says which events count.
+    #[cold]
+    fn miss(&mut self, key: u32, time: i64) {
+        if self.spec.lateness.is_none() {
+            self.mark(Work::Events, key, Times::at(Timestamp(time)));
+        }
+    }
+
+    /// Counts and marks the values of rows for which their key has no slot.
+    #[cold]
+    fn leave_out(&mut self, route: &Route, key: u32, batch: &Batch, rows: std::ops::Range<usize>, received: Timestamp) {
+        self.left_out += u64::from(route.mapping.left_out) * rows.len() as u64;
+        let times = batch.times[rows].iter().map(|time| Times::at(Timestamp(event_time(*time, received))));
+        if let Some(times) = times.reduce(Times::covering) {
+            self.mark(Work::Kept(Reason::TooManyMetrics), key, self.spec.ends_of(times));
+        }
+    }
+
+    fn mark(&mut self, work: Work, key: u32, times: Times) {
+        let key = if self.spec.by == GroupBy::Device { &self.names[key as usize] } else { ALL_KEYS };
+        self.marks.add(Task::of_window(&self.spec.name, work), key, times);
     }
 
     /// Starts a new current slice; the key has none.

@@ -219,7 +219,7 @@ fn definitions_tell_all_their_problems() {
     check(testing::sliding(10, 11), &["slide"]);
     check(WindowSpec { slide: Some(Span::from_secs(1)), ..session(10) }, &["slide"]);
     check(WindowSpec { gap: Some(Span::from_secs(1)), ..tumbling(10) }, &["gap"]);
-    check(WindowSpec { lateness: Span(-1), idle_after: Span(0), ..tumbling(10) }, &["lateness", "idle_after"]);
+    check(WindowSpec { lateness: Some(Span(-1)), idle_after: Span(0), ..tumbling(10) }, &["lateness", "idle_after"]);
     check(WindowSpec { quantiles: vec![0.5, 99.0, f64::NAN], ..tumbling(10) }, &["quantiles[1]", "quantiles[2]"]);
     check(WindowSpec { aggregates: vec![], ..tumbling(10) }, &["aggregates"]);
     check(

@@ -22,6 +22,9 @@ use crate::{
     world::core::Instant,
 };
 
+/// A rule waits this long for a reading that may end its condition.
+const IN_TRANSIT: Span = Span::from_secs(2);
+
 /// The condition holds without a break. All times are those of readings.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Episode {
@@ -50,6 +53,9 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
             said.compared(1);
             match alerts.iter().map(|alert| Episode::of(alert, known_until)).find(|of| of.since == episode.since) {
                 None => missing.add_unless(excuse(episode), describe),
+                // The node's clock has ended `for` while the readings were on their way.
+                Some(alert)
+                    if alert == Episode { fired: Some(episode.since.saturating_add(rule.hold)), ..*episode } => {}
                 Some(alert) if alert != *episode => {
                     mistimed.add_unless(excuse(episode), || format!("{}, not {}", describe(), alert.describe()));
                 }
@@ -61,6 +67,7 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
             let is_it = |episode: &Episode| episode.fired.is_some() && episode.since == own.since;
             if own.fired.is_some() && !episodes.iter().any(is_it) {
                 let excused = episodes.iter().filter(|episode| episode.covers(&own)).find_map(excuse);
+                let excused = excused.or_else(|| held_while_away(site, subject, &own));
                 invented.add_unless(excused, || format!("{} of {} {}", rule.name, device.name, own.describe()));
             }
         }
@@ -68,6 +75,17 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
     said.tell(&missing, "episodes raised no alert");
     said.tell(&invented, "alerts belong to no episode");
     said.tell(&mistimed, "alerts did not fire and end with their episodes");
+}
+
+/// The reading that ended the condition in time has reached no node before the end of `for`.
+fn held_while_away(site: &Site<'_>, subject: &Subject<'_>, alert: &Episode) -> Option<Excused> {
+    let due = alert.since.saturating_add(subject.rule.hold);
+    let mut after = subject.device.readings.iter().filter(|sent| sent.stamp > alert.since);
+    let is_delayed = |sent: &&Sent| {
+        sent.stamp <= alert.ended.unwrap_or(due) && sent.acked > sent.measured.after(IN_TRANSIT.0 as u64)
+    };
+    let delayed = after.find(is_delayed).filter(|_| subject.rule.hold > Span::ZERO && alert.fired == Some(due))?;
+    Some(Excuse::HeldWhileAway.by(faults::last_of_site(site.evidence, site.any_node(), delayed.acked)))
 }
 
 /// `holds` gets a value, and whether the condition held for the previous one.
@@ -78,6 +96,10 @@ fn episodes(
 ) -> Vec<Episode> {
     let (mut all, mut open) = (Vec::new(), None::<Episode>);
     for (time, value) in series {
+        // A value holds until the next reading.
+        if let Some(episode) = open.as_mut().filter(|episode| time.since(episode.since) > hold + IN_TRANSIT) {
+            episode.fired.get_or_insert(episode.since.saturating_add(hold));
+        }
         if holds(value, open.is_some()) {
             let episode = open.get_or_insert(Episode { since: time, fired: None, ended: None });
             episode.fired = episode.fired.or((time.since(episode.since) >= hold).then_some(time));

@@ -1,0 +1,94 @@
+//! The `for` of a condition whose value holds.
+//!
+//! A device that sends only changes sends nothing while its value stays. So the rest of the `for` passes on the node's
+//! clock, from the receipt of the last reading. In a backlog it passes until the time of the next event. Either way the
+//! alert has the same times as if the device had repeated its value.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Phase, Signal,
+    judge::Test,
+    watch::{Events, Rule},
+};
+use crate::time::{Span, Timestamp};
+
+/// A reading that ends the condition may be on its way.
+const IN_TRANSIT: Span = Span::from_secs(2);
+
+/// After a start or a move, a device gets this long to send what has changed meanwhile.
+const RECONNECT: Span = Span::from_secs(30);
+
+/// When a pending condition fires without a further reading, by the node's clock.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Deadline {
+    pub device: Box<str>,
+    pub due: Timestamp,
+    /// The enrichment of the last reading.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    facts: Vec<(String, String)>,
+}
+
+impl Deadline {
+    /// Continues after a start or a move. The clock that has set it may have been far ahead.
+    pub fn resume(&mut self, now: Timestamp, hold: Span) {
+        let latest = now.saturating_add(hold).saturating_add(IN_TRANSIT);
+        self.due = self.due.max(now.saturating_add(RECONNECT)).min(latest);
+    }
+}
+
+impl Rule {
+    /// Whether its `for` runs on without readings.
+    pub(super) fn runs_on(&self) -> bool {
+        self.hold > Span::ZERO && matches!(self.test, Test::Threshold(_) | Test::Expression(_) | Test::State(_))
+    }
+
+    /// Sets the deadline after a reading was judged, unless `gap_max` ends the value before it.
+    pub(super) fn hold_value(&mut self, events: &Events<'_>, row: usize) {
+        let index = events.device.index;
+        self.deadlines.remove(&index);
+        let began = self.slot(index).active().filter(|step| step.phase == Phase::Pending);
+        let Some(began) = began.filter(|_| self.runs_on()) else { return };
+        let left = began.since.saturating_add(self.hold).since(events.batch.times[row]);
+        if self.gap_max(events).is_none_or(|gap_max| left <= gap_max) {
+            let due = events.received.saturating_add(left).saturating_add(IN_TRANSIT);
+            let facts = self.facts(&events.view(row));
+            self.deadlines.insert(index, Deadline { device: events.name().into(), due, facts });
+        }
+    }
+
+    /// Fires if the value has held to the end of `for`, before the event with this time.
+    pub(super) fn fire_before(&mut self, index: u32, at: Timestamp, out: &mut Vec<Signal>) {
+        let began = self.slots.get(index as usize).and_then(|slot| slot.pending.and(slot.active()));
+        if began.is_some_and(|began| at.since(began.since) > self.hold + IN_TRANSIT) {
+            self.fire(index, out);
+        }
+    }
+
+    pub(super) fn fire_due(&mut self, now: Timestamp, is_watched: &dyn Fn(&str) -> bool, out: &mut Vec<Signal>) {
+        let due = self.deadlines.iter().filter(|(_, of)| of.due <= now && is_watched(&of.device));
+        for index in Vec::from_iter(due.map(|(index, _)| *index)) {
+            self.fire(index, out);
+        }
+    }
+
+    fn fire(&mut self, index: u32, out: &mut Vec<Signal>) {
+        let Some(Deadline { device, facts, .. }) = self.deadlines.remove(&index) else { return };
+        let slot = self.slot(index);
+        let Some((value, began)) = slot.pending.zip(slot.active()) else { return };
+        let at = began.since.saturating_add(self.hold);
+        if let Some(step) = self.advance(index, at, true, value) {
+            out.push(Signal { facts, ..self.signal(&device, step, at, value) });
+        }
+    }
+
+    /// The shortest time after which a value that the rule reads has ended.
+    fn gap_max(&self, events: &Events<'_>) -> Option<Span> {
+        let of_metric = |metric: &str| events.plant.meaning(events.name(), metric).gap_max;
+        match &self.test {
+            Test::Expression(expr) => expr.metrics().filter_map(of_metric).min(),
+            Test::State(_) => of_metric(events.plant.machine(events.name())?.state.as_ref()?),
+            _ => of_metric(&self.metric),
+        }
+    }
+}

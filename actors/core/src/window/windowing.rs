@@ -1,0 +1,47 @@
+//! One window's way from events to slices. Shards and runs use the same one.
+
+use std::sync::Arc;
+
+use super::{Change, Slicer, WindowSpec};
+use crate::{
+    batch::{Batch, DeviceRef},
+    expr::Expr,
+    problem::SpecProblem,
+    quality::Qualities,
+    time::Timestamp,
+};
+
+/// Selects the events that count in a window, and gives them to its slicer.
+#[derive(Debug)]
+pub struct Windowing {
+    pub slicer: Slicer,
+    filter: Option<Expr>,
+    qualities: Qualities,
+    types: Arc<[String]>,
+    mask: Vec<bool>,
+}
+
+impl Windowing {
+    /// `types` are the names of the device types.
+    ///
+    /// # Errors
+    /// All problems of the definition.
+    pub fn new(spec: Arc<WindowSpec>, types: Arc<[String]>) -> Result<Windowing, Vec<SpecProblem>> {
+        let problem = |error| vec![SpecProblem::new(format!("windows.{}.filter", spec.name), format!("{error}"))];
+        let filter = spec.filter.as_deref().map(Expr::compile).transpose().map_err(problem)?;
+        let qualities = Qualities::of(spec.quality.as_deref(), filter.as_ref());
+        Ok(Windowing { slicer: Slicer::new(spec, &types)?, filter, qualities, types, mask: Vec::new() })
+    }
+
+    /// See [`Slicer::apply`].
+    pub fn apply(&mut self, batch: &Batch, devices: &[DeviceRef], received: Timestamp, out: &mut Vec<Change>) {
+        self.mask.clear();
+        let mut is_partial = self.qualities.mask(batch, &mut self.mask);
+        if let Some(filter) = &self.filter {
+            filter.mask(batch, devices, &self.types, &mut self.mask);
+            is_partial = true;
+        }
+        self.slicer.set_clock(received, out);
+        self.slicer.apply(batch, devices, is_partial.then_some(&self.mask[..]), received, out);
+    }
+}
