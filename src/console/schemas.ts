@@ -1587,6 +1587,7 @@ export type PreviewedAlert = {
   peak: number;
   resolved: number | null;
   since: number;
+  site?: string;
 }
 export type PreviewedDevice = {
   device_id: string | null;

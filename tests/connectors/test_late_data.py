@@ -46,7 +46,9 @@ class LateData(Site):
         self.assertEqual(until("the correction", lambda: items(lines, "state"))[0]["id"], made["id"])
 
     def test_a_cloud_gets_revisions_of_a_window_with_its_definition(self):
-        cloud = Node(self, TOTAL.format(size="1m").replace("total", "fleet"), "centre", in_site=True, role="cloud")
+        url, lines = self.receiver()
+        config = TOTAL.format(size="1m").replace("total", "fleet") + sink("webhook", url, 'classes = ["state"]')
+        cloud = Node(self, config, "centre", in_site=True, role="cloud")
         node = Node(self, TOTAL.format(size="1m"), in_site=True)
         node.deliver_to(cloud)
         start = minutes_ago(5)
@@ -59,8 +61,10 @@ class LateData(Site):
         until("the first answer", lambda: totals() == [[40]] * 2)
         node.call("/v1/telemetry", {"device": "meter", "ts": start + 1, "kw": 2})
         until("the late event", lambda: totals() == [[42]] * 2)
-        scale(node, "meter", start, 0.5)
+        made = scale(node, "meter", start, 0.5)
         until("the correction", lambda: totals() == [[21]] * 2)
+        told = until("the item of the sink", lambda: items(lines, "state"))
+        self.assertEqual([(item["site"], item["id"]) for item in told], [("mill", made["id"])])
         preview = cloud.call("/v1/rules/preview", {"when": {"type": "threshold", "metric": "kw", "op": ">", "value": 10.0}})
         self.assertEqual([(alert["site"], alert["key"], alert["peak"]) for alert in preview["alerts"]], [("mill", "meter", 20)])
 

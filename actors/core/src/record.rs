@@ -186,10 +186,13 @@ pub struct Homecoming {
     pub rules: Option<(Timestamp, Blob)>,
 }
 
-/// A correction was made or undone at this node. Its content is in the site's rows, where it can be erased.
+/// A correction was made or undone at this node, or has reached this cloud node. Its content is in the site's rows, where it can be erased.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Corrected {
     pub id: String,
+    /// At a cloud, the site that has delivered it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub site: String,
 }
 
 /// Events of a device in a record of this journal that another node's journal also has, and that count there.

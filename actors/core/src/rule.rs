@@ -50,7 +50,7 @@ mod pace;
 mod pane;
 mod phase;
 pub mod spec;
-
+mod strokes;
 pub mod tally;
 mod trial;
 mod watch;

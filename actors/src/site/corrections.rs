@@ -7,7 +7,7 @@ use millpond_core::{
     time::Span,
 };
 use millpond_query::ApiError;
-use millpond_store::Append;
+use millpond_store::{Append, Put};
 
 use super::rows::CORRECTIONS;
 use crate::DataPlaneHandle;
@@ -26,7 +26,33 @@ impl DataPlaneHandle {
         let Some(made) = made.filter(|_| self.site.revises()) else { return self.store_corrections(vec![row]).await };
         let mut puts = self.site.puts_of_marks(marks_of(&made));
         puts.push(CORRECTIONS.put(&row.key(), &row));
-        let record = Append::new(RecordKind::Corrected, record::encode(&[Corrected { id: made.id.clone() }]));
+        self.store_and_tell(puts, &[Corrected { id: made.id.clone(), site: String::new() }]).await
+    }
+
+    /// Stores the rows that a site has delivered. The same commit tells sinks of the corrections that are new or newly undone.
+    ///
+    /// # Errors
+    /// When they are not on disk.
+    pub async fn receive_corrections(&self, rows: Vec<Row>) -> Result<(), ApiError> {
+        let is_news = |Row { site, entry }: &&Row| {
+            let books = self.site.rows.corrections();
+            let known = books.of(site).find(entry.id());
+            match entry {
+                Entry::Made(_) => known.is_none(),
+                Entry::Undone { .. } => known.is_some_and(|(_, undone)| undone.is_none()),
+                Entry::Erased { .. } | Entry::Forgotten(_) => false,
+            }
+        };
+        let told = |row: &Row| Corrected { id: row.entry.id().to_owned(), site: row.site.clone() };
+        let news = Vec::from_iter(rows.iter().filter(is_news).map(told));
+        if news.is_empty() || !self.site.revises() {
+            return self.store_corrections(rows).await;
+        }
+        self.store_and_tell(rows.iter().map(|row| CORRECTIONS.put(&row.key(), row)).collect(), &news).await
+    }
+
+    async fn store_and_tell(&self, puts: Vec<Put>, told: &[Corrected]) -> Result<(), ApiError> {
+        let record = Append::new(RecordKind::Corrected, record::encode(&told));
         self.writer.write(Class::State, vec![record], puts).await.then_some(()).ok_or(ApiError::Unavailable)
     }
 

@@ -70,7 +70,8 @@ pub fn attribute(name: &str, plant: &Plant) -> Option<String> {
 /// Says that a rule on states applies to no machine.
 pub fn without_machines(rule: &RuleSpec, plant: &Plant) -> Option<&'static str> {
     let mut machines = plant.spec.machines.iter().filter(|machine| plant.selects(&machine.name, &rule.places));
-    let is_idle = matches!(rule.when, Condition::State { .. }) && machines.all(|machine| machine.state.is_none());
+    let is_idle =
+        matches!(rule.when, Condition::State { .. }) && machines.all(|machine| machine.course_metric().is_none());
     is_idle.then_some("none of its machines has a state: name the metric of the state under Setup, Machines")
 }
 

@@ -319,6 +319,6 @@ impl Receiving {
             correction::Row { site: site.to_owned(), entry }
         };
         let rows = entries.into_iter().map(row).collect();
-        self.plane().store_corrections(rows).await
+        self.plane().receive_corrections(rows).await
     }
 }

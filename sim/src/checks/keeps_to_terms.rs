@@ -272,7 +272,7 @@ fn parts(row: &RecordRef<'_>, gate: &Gate, mut part: impl FnMut(Option<&str>, u6
         RecordKind::Twin => list(row, |twin: &(String, Reported)| part(Some(&twin.0), digest(&record::encode(twin)))),
         RecordKind::LeftOut => list(row, |left: &LeftOut| part(Some(&left.device), digest(&record::encode(left)))),
         RecordKind::DropRange => part(None, digest(&row.payload)),
-        // It does not leave its site.
+        // It has only an identifier.
         RecordKind::Corrected => {}
     }
 }

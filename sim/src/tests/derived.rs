@@ -84,45 +84,51 @@ const WINDOWS: &str = "windows = [
 
 #[test]
 fn for_any_order_and_lateness_with_corrections_the_panes_are_those_of_one_pass() {
-    for seed in 0..6 {
-        let mut rng = StdRng::seed_from_u64(seed);
-        let mut story = Story::new(if seed % 2 == 0 { 1 } else { 3 }, WINDOWS);
-        let mut readings = BTreeMap::new();
-        for _ in 0..80 {
-            let device = ["scale", "press"][rng.random_range(0..2)];
-            readings.insert((device, rng.random_range(-600..0)), f64::from(rng.random_range(1..9)));
-        }
-        let mut events =
-            Vec::from_iter(readings.iter().map(|((device, second), v)| (*device, *second, json!({ "v": v }))));
-        events.shuffle(&mut rng);
-        for (at, some) in events.chunks(7).enumerate() {
-            story.send(10 + 5 * at, rng.random_range(0..3), some.to_vec());
-        }
-        for (at, action) in ["scale", "void"].into_iter().enumerate() {
-            let first = rng.random_range(-600..-100);
-            let mut correction =
-                json!({ "action": action, "metric": "v", "start": ms(first), "end": ms(first + 90), "reason": "test" });
-            let is_corrected =
-                |(device, second): &(&str, i64)| *device == "scale" && (first..first + 90).contains(second);
-            if action == "scale" {
-                correction["factor"] = 4.into();
-                readings.iter_mut().filter(|(reading, _)| is_corrected(reading)).for_each(|(_, v)| *v *= 4.0);
-            } else {
-                readings.retain(|reading, _| !is_corrected(reading));
-            }
-            story.request(
-                rng.random_range(40..60) + 25 * at,
-                at,
-                "POST /v1/devices/scale/corrections",
-                &correction.to_string(),
-            );
-        }
-        expect_one_pass(&mut story, &readings);
-        if story.nodes > 1 {
-            writeln!(story.text, "[[fault]]\nat = ['72s', '88s']\nkind = 'kill'\nnode = 'west'\ndown = '9s'").unwrap();
-        }
-        story.check(seed);
+    (0..2).for_each(shuffle_and_correct);
+}
+
+#[test]
+#[ignore = "slow: 22 simulations"]
+fn for_many_orders_the_panes_are_those_of_one_pass() {
+    (2..24).for_each(shuffle_and_correct);
+}
+
+fn shuffle_and_correct(seed: u64) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut story = Story::new(if seed.is_multiple_of(2) { 1 } else { 3 }, WINDOWS);
+    let mut readings = BTreeMap::new();
+    for _ in 0..80 {
+        let device = ["scale", "press"][rng.random_range(0..2)];
+        readings.insert((device, rng.random_range(-600..0)), f64::from(rng.random_range(1..9)));
     }
+    let mut events = Vec::from_iter(readings.iter().map(|((device, second), v)| (*device, *second, json!({ "v": v }))));
+    events.shuffle(&mut rng);
+    for (at, some) in events.chunks(7).enumerate() {
+        story.send(10 + 5 * at, rng.random_range(0..3), some.to_vec());
+    }
+    for (at, action) in ["scale", "void"].into_iter().enumerate() {
+        let first = rng.random_range(-600..-100);
+        let mut correction =
+            json!({ "action": action, "metric": "v", "start": ms(first), "end": ms(first + 90), "reason": "test" });
+        let is_corrected = |(device, second): &(&str, i64)| *device == "scale" && (first..first + 90).contains(second);
+        if action == "scale" {
+            correction["factor"] = 4.into();
+            readings.iter_mut().filter(|(reading, _)| is_corrected(reading)).for_each(|(_, v)| *v *= 4.0);
+        } else {
+            readings.retain(|reading, _| !is_corrected(reading));
+        }
+        story.request(
+            rng.random_range(40..60) + 25 * at,
+            at,
+            "POST /v1/devices/scale/corrections",
+            &correction.to_string(),
+        );
+    }
+    expect_one_pass(&mut story, &readings);
+    if story.nodes > 1 {
+        writeln!(story.text, "[[fault]]\nat = ['72s', '88s']\nkind = 'kill'\nnode = 'west'\ndown = '9s'").unwrap();
+    }
+    story.check(seed);
 }
 
 fn expect_one_pass(story: &mut Story, readings: &BTreeMap<(&str, i64), f64>) {

@@ -465,8 +465,8 @@ impl Items {
                 }
             }
             RecordKind::Corrected => {
-                for (n, Corrected { id }) in content::CORRECTED.of(kind, payload)?.iter().enumerate() {
-                    self.add_correction(&format!("{record}/{n}"), site, id);
+                for (n, told) in content::CORRECTED.of(kind, payload)?.iter().enumerate() {
+                    self.add_correction(&format!("{record}/{n}"), site, told);
                 }
             }
             _ => {}
@@ -496,14 +496,16 @@ impl Items {
         }
     }
 
-    /// The correction as it is now, unless its device is forgotten.
-    fn add_correction(&mut self, key: &str, site: &str, id: &str) {
+    /// The correction as it is now, unless its device is forgotten. A cloud finds only those of its own records, because
+    /// the records of a site can arrive before its rows.
+    fn add_correction(&mut self, key: &str, of_journal: &str, told: &Corrected) {
+        let site = if told.site.is_empty() { of_journal } else { &told.site };
         let Some(own) = self.site.upgrade() else { return };
         let shown = {
             let books = own.rows.corrections();
-            let book = books.own();
-            book.find(id)
-                .map(|(made, undone)| (Correction::of(book, "", made, undone), undone.unwrap_or(&made.made).at))
+            let book = books.of(&told.site);
+            book.find(&told.id)
+                .map(|(made, undone)| (Correction::of(book, &told.site, made, undone), undone.unwrap_or(&made.made).at))
         };
         let Some((correction, at_ms)) = shown else { return };
         if let Some((device, document)) = self.selection.correction(site, &correction) {

@@ -223,6 +223,9 @@ impl Selection {
 
     /// The device and the document of a correction. With a mask, it only says which readings have changed.
     pub fn correction(&self, site: &str, correction: &Correction) -> Option<(String, Json)> {
+        if self.cloud.as_ref().is_some_and(|cloud| !self.has_site(&cloud.tenants.site(site))) {
+            return None;
+        }
         let device = self.device(site, &correction.device_id)?.into_owned();
         let Correction { id, action, metric, start, end, .. } = correction;
         let document = if self.mask.is_empty() {

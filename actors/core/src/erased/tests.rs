@@ -62,8 +62,14 @@ fn everything() -> Everything {
 fn outcome<E: fmt::Display>(result: Result<Everything, E>) -> String {
     match result {
         Ok(value) => format!("{value:?}"),
-        Err(error) => error.to_string(),
+        Err(error) => with_plain_numbers(&error.to_string()),
     }
+}
+
+/// A format may quote a number with an exponent where serde writes all its digits.
+fn with_plain_numbers(message: &str) -> String {
+    let plain = |part: &str| part.parse::<f64>().map_or_else(|_| part.to_owned(), |number| number.to_string());
+    Vec::from_iter(message.split('`').map(plain)).join("`")
 }
 
 fn damaged(mut bytes: Vec<u8>, damage: &[(Index, u8)]) -> Vec<u8> {

@@ -101,6 +101,12 @@ impl MachineSpec {
         if self.runs_by_pieces() { self.stopped_after.unwrap_or(by_cycle) } else { Span::ZERO }
     }
 
+    /// The time within which a machine without a state makes so many pieces, unless it stands.
+    pub fn time_for(&self, pieces: f64) -> Span {
+        let work = pieces * self.longest_cycle().0 as f64;
+        Span((work as i64).saturating_add(self.overdue_max().0))
+    }
+
     fn ranges(&self) -> impl Iterator<Item = (&str, ValueRange, &StateSpec)> {
         self.states.iter().filter_map(|(key, state)| Some((key.as_str(), ValueRange::parse(key)?, state)))
     }

@@ -361,7 +361,7 @@ impl RuleBook {
                 rule.deadlines = deadlines;
                 rule.unstated = before.values;
                 for deadline in rule.deadlines.values_mut() {
-                    deadline.due = deadline.due.saturating_sub(hold).saturating_add(rule.hold);
+                    deadline.change_hold(hold, rule.hold);
                 }
             }
         }

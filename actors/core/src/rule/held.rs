@@ -11,7 +11,10 @@ use super::{
     judge::Test,
     watch::{Events, Rule},
 };
-use crate::time::{Span, Timestamp};
+use crate::{
+    plant::StateKind,
+    time::{Span, Timestamp},
+};
 
 /// A reading that ends the condition may be on its way.
 const IN_TRANSIT: Span = Span::from_secs(2);
@@ -27,13 +30,25 @@ pub(super) struct Deadline {
     /// The enrichment of the last reading.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     facts: Vec<(String, String)>,
+    /// For a machine with [only a counter](super::strokes): how long after its last piece it stands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    patience: Option<Span>,
 }
 
 impl Deadline {
     /// Continues after a start or a move. The clock that has set it may have been far ahead.
     pub fn resume(&mut self, now: Timestamp, hold: Span) {
-        let latest = now.saturating_add(hold).saturating_add(IN_TRANSIT);
+        let latest = now.saturating_add(self.wait(hold)).saturating_add(IN_TRANSIT);
         self.due = self.due.max(now.saturating_add(RECONNECT)).min(latest);
+    }
+
+    /// Follows a change of the rule's `for`.
+    pub fn change_hold(&mut self, earlier: Span, hold: Span) {
+        self.due = self.due.saturating_sub(self.wait(earlier)).saturating_add(self.wait(hold));
+    }
+
+    fn wait(&self, hold: Span) -> Span {
+        hold.max(self.patience.unwrap_or_default())
     }
 }
 
@@ -53,14 +68,34 @@ impl Rule {
         if self.gap_max(events).is_none_or(|gap_max| left <= gap_max) {
             let due = events.received.saturating_add(left).saturating_add(IN_TRANSIT);
             let facts = self.facts(&events.view(row));
-            self.deadlines.insert(index, Deadline { device: events.name().into(), due, facts });
+            self.deadlines.insert(index, Deadline { device: events.name().into(), due, facts, patience: None });
+        }
+    }
+
+    /// Sets the deadline for the next piece of a machine with only a counter, if its absence would change the alert.
+    pub(super) fn await_piece(&mut self, events: &Events<'_>, row: usize, last_piece: Timestamp, patience: Span) {
+        let index = events.device.index;
+        self.deadlines.remove(&index);
+        let slot = *self.slot(index);
+        let wait = match self.test {
+            Test::State(StateKind::Idle) if slot.standing().is_none() => self.hold.max(patience),
+            Test::State(StateKind::Running) if slot.is_active() => patience,
+            _ => return,
+        };
+        let left = last_piece.saturating_add(wait).since(events.batch.times[row]);
+        if self.gap_max(events).is_none_or(|gap_max| left <= gap_max) {
+            let due = events.received.saturating_add(left).saturating_add(IN_TRANSIT);
+            let deadline = Deadline { device: events.name().into(), due, facts: Vec::new(), patience: Some(patience) };
+            self.deadlines.insert(index, deadline);
         }
     }
 
     /// Fires if the value has held to the end of `for`, before the event with this time.
     pub(super) fn fire_before(&mut self, index: u32, at: Timestamp, out: &mut Vec<Signal>) {
         let began = self.slots.get(index as usize).and_then(|slot| slot.pending.and(slot.active()));
-        if began.is_some_and(|began| at.since(began.since) > self.hold + IN_TRANSIT) {
+        if began.is_some_and(|began| at.since(began.since) > self.hold + IN_TRANSIT)
+            && self.deadlines.get(&index).is_some_and(|deadline| deadline.patience.is_none())
+        {
             self.fire(index, out);
         }
     }
@@ -73,7 +108,10 @@ impl Rule {
     }
 
     fn fire(&mut self, index: u32, out: &mut Vec<Signal>) {
-        let Some(Deadline { device, facts, .. }) = self.deadlines.remove(&index) else { return };
+        let Some(Deadline { device, facts, patience, .. }) = self.deadlines.remove(&index) else { return };
+        if let Some(patience) = patience {
+            return self.stand(index, &device, patience, Timestamp::MAX, out);
+        }
         let slot = self.slot(index);
         let Some((value, began)) = slot.pending.zip(slot.active()) else { return };
         let at = began.since.saturating_add(self.hold);
@@ -87,7 +125,7 @@ impl Rule {
         let of_metric = |metric: &str| events.plant.meaning(events.name(), metric).gap_max;
         match &self.test {
             Test::Expression(expr) => expr.metrics().filter_map(of_metric).min(),
-            Test::State(_) => of_metric(events.plant.machine(events.name())?.state.as_ref()?),
+            Test::State(_) => of_metric(events.plant.machine(events.name())?.course_metric()?),
             _ => of_metric(&self.metric),
         }
     }

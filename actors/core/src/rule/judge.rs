@@ -59,8 +59,8 @@ impl Test {
 /// The previous event of a device, for its rate.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Previous {
-    at: Timestamp,
-    value: f64,
+    pub at: Timestamp,
+    pub value: f64,
 }
 
 impl Default for Previous {

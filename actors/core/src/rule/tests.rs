@@ -471,8 +471,19 @@ fn all_that_is_wrong_is_told_at_once() {
 fn model(levels: Levels, hold: i64, rows: &[(u8, i64, f64)]) -> Vec<(u8, Phase, i64)> {
     let mut out = Vec::new();
     let mut state: std::collections::BTreeMap<u8, (i64, bool)> = Default::default();
-    for (device, t, value) in rows.iter().filter(|row| !row.2.is_nan()) {
-        let holds = levels.hold(*value, state.contains_key(device));
+    for (device, t, value) in rows {
+        // The value has held to the end of `for`, well before this event.
+        if let Some((since, fired @ false)) = state.get_mut(device)
+            && *t > *since + hold + 2
+        {
+            *fired = true;
+            out.push((*device, Phase::Firing, *since + hold));
+        }
+        let is_pending = state.get(device).is_some_and(|(since, fired)| !fired && t > since);
+        if value.is_nan() && !is_pending {
+            continue;
+        }
+        let holds = value.is_nan() || levels.hold(*value, state.contains_key(device));
         match (state.get(device).copied(), holds) {
             (None, true) => {
                 state.insert(*device, (*t, hold == 0));

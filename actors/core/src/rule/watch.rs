@@ -234,12 +234,17 @@ impl Rule {
         let mut plan = plan;
         let of_machine;
         if let Test::State(_) = self.test {
-            let metric = events.plant.machine(events.name()).and_then(|machine| machine.state.as_ref());
-            let Some(metric) = metric else {
+            let machine = events.plant.machine(events.name());
+            let Some((machine, metric)) = machine.and_then(|machine| Some((machine, machine.course_metric()?))) else {
                 let end = self.abandon(events.device.index);
                 return out.extend(end.map(|step| self.signal(events.name(), step, events.high, 0.0)));
             };
-            let Some(column) = events.batch.shape.position(metric) else { return self.run_on(events, out) };
+            let Some(column) = events.batch.shape.position(metric) else {
+                if !machine.runs_by_pieces() {
+                    self.run_on(events, out);
+                }
+                return;
+            };
             of_machine = Plan { column, binding: None, given: plan.given };
             plan = &of_machine;
         }
@@ -251,11 +256,11 @@ impl Rule {
         }
         self.judge_rows(plan, &Events { since, ..*events }, out);
         let is_stale = |row| !self.qualities.has(events.batch.quality_of(row));
-        if events.high >= since
-            && events.run.rows().next_back().is_some_and(is_stale)
-            && self.is_active(events.device.index)
-        {
-            self.slot(events.device.index).pending = None;
+        if events.high >= since && events.run.rows().next_back().is_some_and(is_stale) {
+            self.deadlines.remove(&events.device.index);
+            if self.is_active(events.device.index) {
+                self.slot(events.device.index).pending = None;
+            }
         }
     }
 
@@ -278,6 +283,9 @@ impl Rule {
 
     fn judge_state(&mut self, kind: StateKind, column: &Column, events: &Events<'_>, out: &mut Vec<Signal>) {
         let Some(machine) = events.plant.machine(events.name()) else { return };
+        if machine.runs_by_pieces() {
+            return self.judge_strokes(machine, column, events, out);
+        }
         for row in events.rows(self.qualities) {
             let Some(datum) = column.value(row).and_then(Datum::of) else {
                 self.run_on_at(events, row, out);
@@ -405,7 +413,7 @@ impl Rule {
         }
     }
 
-    fn step(&mut self, events: &Events<'_>, row: usize, (value, holds): (f64, bool), out: &mut Vec<Signal>) {
+    pub fn step(&mut self, events: &Events<'_>, row: usize, (value, holds): (f64, bool), out: &mut Vec<Signal>) {
         let at = events.batch.times[row];
         let index = events.device.index;
         self.fire_before(index, at, out);

@@ -429,14 +429,14 @@ fn a_window_of_each_node_comes_out_only_for_a_rule_and_by_its_node() {
 fn a_pane_with_a_late_contribution_is_merged_again_and_no_other() {
     let mut merged = Merged::new(&windows(), &[], Span::from_secs(100));
     take(&mut merged, DEFAULT_TENANT, 0, 1, closed("d", 10));
-    take(&mut merged, DEFAULT_TENANT, 0, 2, closed("d", 111));
+    take(&mut merged, DEFAULT_TENANT, 0, 2, closed("d", 120));
     take(&mut merged, DEFAULT_TENANT, 2, 1, closed("d", 10));
     let [late] = merged.take_late().try_into().expect("one window is late");
     assert_eq!(merged.take_late(), []);
 
     let mut again = merged.again(&late);
     assert_eq!(take(&mut again, DEFAULT_TENANT, 0, 1, closed("d", 10)), ["d r0"]);
-    assert_eq!(take(&mut again, DEFAULT_TENANT, 0, 2, closed("d", 111)), [""; 0]);
+    assert_eq!(take(&mut again, DEFAULT_TENANT, 0, 2, closed("d", 120)), [""; 0]);
     assert_eq!(take(&mut again, "acme", 1, 1, closed("d", 10)), [""; 0]);
     assert_eq!(take(&mut again, DEFAULT_TENANT, 2, 1, closed("d", 10)), ["d r1"]);
 }
@@ -445,10 +445,10 @@ fn a_pane_with_a_late_contribution_is_merged_again_and_no_other() {
 fn what_is_folded_away_takes_nothing_more_and_that_is_counted() {
     let mut merged = Merged::new(&windows(), &[], Span::from_secs(100));
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 0, 1, closed("d", 10)).len(), 1);
-    assert_eq!(take(&mut merged, DEFAULT_TENANT, 0, 2, closed("d", 111)).len(), 1);
-    assert_eq!(merged.horizon("each", DEFAULT_TENANT), Some(Timestamp(11 * S)));
+    assert_eq!(take(&mut merged, DEFAULT_TENANT, 0, 2, closed("d", 120)).len(), 1);
+    assert_eq!(merged.horizon("each", DEFAULT_TENANT), Some(Timestamp(20 * S)));
     assert_eq!(take(&mut merged, DEFAULT_TENANT, 1, 1, closed("d", 10)), [""; 0]);
-    assert_eq!(take(&mut merged, DEFAULT_TENANT, 1, 2, closed("e", 11)).len(), 1);
+    assert_eq!(take(&mut merged, DEFAULT_TENANT, 1, 2, closed("e", 20)).len(), 1);
     assert_eq!(merged.counters().late, 1);
     assert_eq!(merged.groups.values().map(|group| group.panes.len()).sum::<usize>(), 2);
 }

@@ -324,8 +324,13 @@ impl Filter {
 
     /// The permitted part of a record, if any.
     pub fn record(&mut self, record: Record) -> Option<Record> {
-        if !self.classes.contains(&class_of(record.kind)) || record.kind == RecordKind::Corrected {
+        if !self.classes.contains(&class_of(record.kind)) {
             return None;
+        }
+        // An earlier version does not know the kind, and its ledger would miss the number.
+        if record.kind == RecordKind::Corrected && self.level < Level::REVISIONS {
+            let payload = record::encode(&Vec::<Home>::new()).into();
+            return Some(Record { kind: RecordKind::Homes, payload, ..record });
         }
         let gets_all_values = self.classes.contains(&Class::Raw) && self.masking.is_none() && self.devices.is_none();
         let record = self.of_devices(if gets_all_values { record } else { without_rules(record)? })?;

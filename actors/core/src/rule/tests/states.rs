@@ -106,3 +106,42 @@ fn a_jump_of_the_clock_or_a_longer_time_moves_the_deadline() {
         assert_eq!(tick(&mut book, 2202.0).len(), 1);
     }
 }
+
+/// The machine `a` counts a piece every 10 s in `temp`, so it stands 70 s after its last one.
+fn counting(is: StateKind, seconds: i64) -> RuleBook {
+    let mut book = book(vec![RuleSpec { hold: Span::from_secs(seconds), ..spec("r", Condition::State { is }) }]);
+    let plant = serde_json::json!({"machines": [{"name": "a", "pieces": "temp", "cycle": "10s"}]});
+    book.plant = Arc::new(Plant::new(serde_json::from_value(plant).unwrap(), None));
+    tick(&mut book, 0.0);
+    book
+}
+
+#[test]
+fn a_machine_with_only_a_counter_is_idle_from_its_last_piece_on() {
+    for (seconds, fires_at) in [(0, 180.0), (300, 410.0)] {
+        let fires = [format!("r a Firing {fires_at} 110 1")];
+        let mut silent = counting(StateKind::Idle, seconds);
+        assert!(apply(&mut silent, &batch(&[("a", 100.0, 5.0), ("a", 110.0, 6.0)]), 110.0).is_empty());
+        assert!(tick(&mut silent, fires_at).is_empty());
+        assert_eq!(tick(&mut silent, fires_at + 2.0), fires);
+        assert_eq!(told(&apply(&mut silent, &batch(&[("a", 500.0, 7.0)]), 500.0)), ["r a Cleared 500 110 0"]);
+
+        let backlog = batch(&[("a", 100.0, 5.0), ("a", 110.0, 6.0), ("a", 450.0, 6.0)]);
+        assert_eq!(told(&apply(&mut counting(StateKind::Idle, seconds), &backlog, 900.0)), fires);
+    }
+}
+
+#[test]
+fn a_counter_that_is_read_rarely_has_run_while_its_pieces_fill_the_time() {
+    let backlog = batch(&[("a", 100.0, 5.0), ("a", 400.0, 35.0), ("a", 700.0, 64.0)]);
+    assert!(apply(&mut counting(StateKind::Idle, 0), &backlog, 900.0).is_empty());
+}
+
+#[test]
+fn a_machine_with_only_a_counter_has_run_until_its_last_piece() {
+    let mut book = counting(StateKind::Running, 20);
+    let pieces = batch(&[("a", 100.0, 5.0), ("a", 110.0, 6.0), ("a", 140.0, 7.0)]);
+    assert_eq!(told(&apply(&mut book, &pieces, 140.0)), ["r a Pending 110 110 1", "r a Firing 140 110 1"]);
+    assert!(tick(&mut book, 210.0).is_empty());
+    assert_eq!(tick(&mut book, 212.0), ["r a Cleared 140 110 0"]);
+}
