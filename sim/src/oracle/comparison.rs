@@ -55,7 +55,11 @@ impl Comparison {
                     |(key, right)| self.at(&format!("{field}/{key}"), given.get(key).unwrap_or(&Value::Null), right);
                 let rule = right.get("rule").and_then(Value::as_str).unwrap_or_default();
                 let is_dated_by_node = rule.starts_with("raised-") || rule == "silent";
-                let is_volatile = |key: &String| is_dated_by_node && TABLE.volatile_if_dated_by_node.contains(key);
+                // The value of a silence is its length at the moment when a node has noticed it.
+                let is_volatile = |key: &String| {
+                    is_dated_by_node && TABLE.volatile_if_dated_by_node.contains(key)
+                        || rule == "silent" && (key == "value" || key == "peak")
+                };
                 right.iter().filter(|(key, _)| !is_volatile(key)).flat_map(of).collect()
             }
             // A point is a time and a value.

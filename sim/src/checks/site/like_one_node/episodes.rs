@@ -62,7 +62,7 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
                 Some(_) => {}
             }
         }
-        for alert in alerts {
+        for alert in alerts.iter().filter(|alert| !subject.is_from_correction(site, alert)) {
             let own = Episode::of(alert, known_until);
             let is_it = |episode: &Episode| episode.fired.is_some() && episode.since == own.since;
             if own.fired.is_some() && !episodes.iter().any(is_it) {

@@ -79,7 +79,9 @@ fn compare(
         if resolved.is_some_and(|resolved| firing.is_none_or(|firing| resolved < firing)) {
             found.reversed.add(|| name(alert));
         }
-        let is_owed = (number == 0 || subject.rule.quiet == Span::ZERO) && !alert.digested;
+        let is_owed = (number == 0 || subject.rule.quiet == Span::ZERO)
+            && !alert.digested
+            && !subject.is_from_correction(site, alert);
         let is_excused = || waits(site, alert) && !was_reachable(node, receiver, evidence);
         for (kind, happened, told) in [("firing", alert.fired, firing), ("resolved", alert.resolved, resolved)] {
             if is_owed && told.is_none() && happened.is_some_and(|time| time < due) && !is_excused() {
