@@ -8,7 +8,6 @@ pub mod comparison;
 #[cfg(test)]
 mod coverage;
 pub mod input;
-
 pub mod questions;
 
 use bytes::Bytes;

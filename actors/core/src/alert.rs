@@ -172,8 +172,8 @@ pub struct Alerts {
     pending_at: BTreeMap<Origin, Vec<Alert>>,
     /// Firing alerts whose values have changed since the last [`Glimpse`].
     revalued: BTreeSet<Subject>,
-    /// Open alerts whose last values are from this node's rules.
-    valued: BTreeSet<Subject>,
+    /// The times of the readings whose values the open alerts show. Only for a node with peers.
+    valued_at: BTreeMap<Subject, Timestamp>,
     glimpses: u64,
 }
 
@@ -265,7 +265,7 @@ impl Alerts {
             proven: Timestamp::MAX,
             pending_at: BTreeMap::new(),
             revalued: BTreeSet::new(),
-            valued: BTreeSet::new(),
+            valued_at: BTreeMap::new(),
             glimpses: 0,
         }
     }
@@ -554,10 +554,8 @@ impl Alerts {
 
     /// Takes the last value of an alert that still fires.
     fn restate(&mut self, subject: Subject, signal: &Signal) {
-        if let Some(alert) = self.open.get_mut(&subject).filter(|alert| alert.since == signal.since) {
-            alert.value = signal.value;
-            alert.peak = signal.peak;
-            self.note_value(subject);
+        if self.open.get(&subject).is_some_and(|alert| alert.since == signal.since) {
+            self.revalue(subject, signal.at, signal.value, signal.peak);
         }
     }
 
@@ -574,7 +572,7 @@ impl Alerts {
         } else if self.site.has_peers && signal.at >= alert.since {
             alert.value = signal.value;
         }
-        self.note_value(subject);
+        self.note_value(subject, signal.at);
     }
 
     /// Processes a signal that the condition no longer holds, after the alert fired.

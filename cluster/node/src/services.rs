@@ -22,7 +22,6 @@ use millpond_api::{
 };
 use millpond_cloud::Cloud;
 use millpond_cluster::mesh::MeshApi;
-
 use millpond_query::DEFAULT_TENANT;
 
 use crate::configuration::Configuration;

@@ -146,7 +146,7 @@ impl Outlook {
         context.env.spawn(async move {
             let Some(glimpse) = node.glimpse().await else { return };
             let had_pending = has_pending.swap(!glimpse.pending.is_empty(), Ordering::AcqRel);
-            if had_pending || !glimpse.pending.is_empty() || !glimpse.values.is_empty() {
+            if had_pending || glimpse != Glimpse::default() {
                 tell(&node.env, links, GLIMPSE, &glimpse);
             }
         });

@@ -64,7 +64,6 @@ pub fn summary(report: &Report, cpu: Option<Span>) -> String {
         let _ = writeln!(text, "{}", format!("  {mark} {:<22}{note}", promise.name()).trim_end());
     }
     text.push_str(&excuses(&report.trials));
-
     text.push_str(&omissions(&report.omissions));
     text.push_str(&broken(report));
     text

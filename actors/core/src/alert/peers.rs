@@ -19,14 +19,19 @@ const PENDING_MAX: usize = 1000;
 const JUDGED_AGAIN_WITHIN: Span = Span::from_secs(600);
 
 /// Each so many glimpses have all values, for the peers that have started or missed one.
-const ALL_VALUES_EVERY: u64 = 5;
+const ALL_VALUES_EVERY: u64 = 10;
 
 /// What changes too often to be stored.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Glimpse {
     pub pending: Vec<Alert>,
-    /// Id, value and peak of firing alerts.
+    /// Id, value and peak of the firing alerts for which the sender has just judged a reading. They count whatever their time,
+    /// because the clock of a device can be set back.
     pub values: Vec<(String, f64, f64)>,
+    /// The same after the time of the reading, also those that the sender has from a peer. The later reading counts, so all
+    /// nodes agree when the one that has judged it is gone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dated: Vec<(Timestamp, (String, f64, f64))>,
 }
 
 impl Alerts {
@@ -94,19 +99,23 @@ impl Alerts {
     /// The pending alerts of this node, and the values that have changed since the last call.
     pub fn glimpse(&mut self) -> Glimpse {
         self.glimpses += 1;
-        if self.glimpses.is_multiple_of(ALL_VALUES_EVERY) {
-            self.valued.retain(|subject| self.open.contains_key(subject));
-            self.revalued.extend(self.valued.iter().cloned());
+        let has_all = self.glimpses.is_multiple_of(ALL_VALUES_EVERY);
+        if has_all {
+            self.valued_at.retain(|subject, _| self.open.contains_key(subject));
         }
+        let revalued = std::mem::take(&mut self.revalued);
+        let values =
+            |subject: &Subject| self.open.get(subject).map(|alert| (alert.id.clone(), alert.value, alert.peak));
+        let dated = self.valued_at.iter().filter(|(subject, _)| has_all || revalued.contains(subject));
         let pending = self.open.values().filter(|alert| alert.state == AlertState::Pending);
-        let revalued = std::mem::take(&mut self.revalued).into_iter().filter_map(|subject| self.open.get(&subject));
         Glimpse {
             pending: pending.take(PENDING_MAX).cloned().collect(),
-            values: revalued.map(|alert| (alert.id.clone(), alert.value, alert.peak)).collect(),
+            values: revalued.iter().filter_map(values).collect(),
+            dated: dated.filter_map(|(subject, at)| Some((*at, values(subject)?))).collect(),
         }
     }
 
-    pub fn show(&mut self, peer: Origin, Glimpse { mut pending, values }: Glimpse) {
+    pub fn show(&mut self, peer: Origin, Glimpse { mut pending, values, dated }: Glimpse) {
         pending.retain(|alert| alert.state == AlertState::Pending);
         pending.truncate(PENDING_MAX);
         self.pending_at.insert(peer, pending);
@@ -114,14 +123,28 @@ impl Alerts {
             if let Ok(alert) = self.firing(&id) {
                 (alert.value, alert.peak) = (value, peak);
                 let subject = subject(alert);
-                self.valued.remove(&subject);
+                self.valued_at.remove(&subject);
             }
+        }
+        for (at, (id, value, peak)) in dated {
+            if let Ok(subject) = self.firing(&id).map(|alert| subject(alert)) {
+                self.revalue(subject, at, value, peak);
+            }
+        }
+    }
+
+    /// Takes the value of an open alert, unless it has that of a later reading.
+    pub(super) fn revalue(&mut self, subject: Subject, at: Timestamp, value: f64, peak: f64) {
+        let is_later = self.valued_at.get(&subject).is_none_or(|known| *known < at);
+        let Some(alert) = self.open.get_mut(&subject).filter(|_| is_later) else { return };
+        (alert.value, alert.peak) = (value, peak);
+        if self.site.has_peers {
+            self.valued_at.insert(subject, at);
         }
     }
 
     /// Ends the pending alerts of devices that another node judges now.
     pub fn leave(&mut self, now: Timestamp, is_away: impl Fn(&str) -> bool, out: &mut Vec<AlertEffect>) {
-        self.valued.retain(|(_, key)| !is_away(key));
         let left = self.open.values().filter(|alert| alert.state == AlertState::Pending && is_away(&alert.key));
         for subject in left.map(subject).collect::<Vec<_>>() {
             self.withdraw(now, &subject, now, out);
@@ -137,9 +160,9 @@ impl Alerts {
     }
 
     /// Has the next glimpse tell the value of an alert.
-    pub(super) fn note_value(&mut self, subject: Subject) {
+    pub(super) fn note_value(&mut self, subject: Subject, at: Timestamp) {
         if self.site.has_peers {
-            self.valued.insert(subject.clone());
+            self.valued_at.insert(subject.clone(), at);
             self.revalued.insert(subject);
         }
     }

@@ -28,7 +28,6 @@ pub struct ShardCore {
     has_rules: bool,
     plant: crate::settings::CurrentPlant,
     computer: Computer,
-
     types: Arc<[String]>,
     trips: Trips,
 }
@@ -65,7 +64,6 @@ impl ShardCore {
             rules: RuleBook::new(settings.rules.clone(), &types)?,
             slicers,
             has_rules: !settings.rules.is_empty(),
-
             plant: settings.plant.clone(),
             computer: Computer::default(),
             types,

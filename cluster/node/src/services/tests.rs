@@ -283,7 +283,6 @@ async fn an_unknown_name_is_reported_with_the_one_that_was_meant() {
 fn every_call_has_its_released_bytes() {
     let mut golden =
         millpond_api::calls::golden::Golden::new(include_str!("../../../../tests/golden/calls/services.tsv"));
-
     golden.check(super::RELEASE);
     golden.check(crate::corrections::erasing::POSITION);
     golden.check(crate::corrections::erasing::ERASE);

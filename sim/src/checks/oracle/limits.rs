@@ -60,7 +60,7 @@ pub(super) fn of_alerts(evidence: &Evidence, first: &str) -> Vec<Limit> {
         });
     }
     let has_peers = evidence.nodes.iter().filter(|node| evidence.are_mates(&node.name, first)).count() > 1;
-    if let Some(fault) = faults().find(|fault| SPLITTING.contains(fault)).filter(|_| has_peers) {
+    if let Some(fault) = faults().find(|fault| SPLITTING.contains(fault) && (has_peers || *fault == "wipe")) {
         let devices = evidence.witness.devices.iter().map(|device| device.name.clone());
         let names = devices.filter(|name| fault == "wipe" || evidence.witness.moves.contains_key(name)).collect();
         limits.push(Limit { excused: Excuse::SplitEpisode.by(fault), names });

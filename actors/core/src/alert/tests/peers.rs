@@ -146,6 +146,23 @@ fn peers_show_pending_alerts_and_values() {
     assert_eq!(shown(&nodes[1]).len(), 1);
 }
 
+#[test]
+fn the_last_value_of_a_node_that_is_gone_reaches_all_others() {
+    let mut nodes = site();
+    handle(&mut nodes[0], 10, signal("a", Firing, 5, 5));
+    meet(&mut nodes, 10);
+    for (second, value, reached) in [(11, 90.0, 1..3), (12, 99.0, 1..2)] {
+        handle(&mut nodes[0], second, Signal { value, ..signal("a", Phase::Standing, second, 5) });
+        let glimpse = nodes[0].glimpse();
+        nodes[reached].iter_mut().for_each(|node| node.show(Origin([0; 16]), glimpse.clone()));
+    }
+    for (from, to) in [(2, 1), (1, 2)].repeat(10) {
+        let glimpse = nodes[from].glimpse();
+        nodes[to].show(Origin([from as u8; 16]), glimpse);
+    }
+    assert_eq!(Vec::from_iter(nodes.iter().flat_map(Alerts::open).map(|alert| alert.value)), [99.0; 3]);
+}
+
 proptest! {
     #[test]
     fn tables_agree_after_any_changes(steps in proptest::collection::vec((0..3usize, 0..7usize, 0..4i64), 0..40)) {

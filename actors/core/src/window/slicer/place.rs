@@ -204,7 +204,6 @@ impl Slicer {
         for session in older.iter().filter(touching(start, end)) {
             (from, to) = (from.min(session.0), to.max(session.1));
         }
-
         if self.grid.is_dropped(to, state.watermark) {
             return Place::Late;
         }
