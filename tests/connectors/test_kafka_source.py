@@ -119,10 +119,10 @@ class KafkaSource(Site):
     def test_a_backlog_in_several_partitions_reaches_windows_in_order(self) -> None:
         self.create("plant", 3)
         producer = self.producer()
-        padding = "x" * 400
+        padding, first = "x" * 400, START - 12_000_000
         for n in range(12_000):
-            value = json.dumps({"ts": START + n * 1000, "n": n, "padding": padding})
-            producer.produce("plant", value, "press", partition=n // 100 % 3, timestamp=START + n * 1000)
+            value = json.dumps({"ts": first + n * 1000, "n": n, "padding": padding})
+            producer.produce("plant", value, "press", partition=n // 100 % 3, timestamp=first + n * 1000)
         assert producer.flush(60) == 0
         node = Node(self, source(self.kafka) + '[[windows]]\nname = "minute"\nsize = "1m"\nlateness = "0s"\nidle_after = "1s"\n')
 

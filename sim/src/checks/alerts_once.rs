@@ -289,6 +289,16 @@ pub fn type_of<'a>(device: &str, node: &'a NodeEvidence) -> Option<&'a String> {
     node.config.device_types.iter().find(|spec| is(&spec.devices)).map(|spec| &spec.name)
 }
 
+/// Whether a run may have found an alert in corrected values. The models know only those that were sent.
+pub fn is_from_correction(evidence: &Evidence, alert: &Alert) -> bool {
+    let Some(ended) = alert.resolved.filter(|_| alert.notified.is_none()) else { return false };
+    let mut corrections = evidence.witness.correction_looks.iter().flat_map(|look| &look.corrections);
+    corrections.any(|made| {
+        let overlaps = made.start.is_some_and(|start| start <= ended.as_millis()) && alert.since.as_millis() < made.end;
+        overlaps && made.metric.as_deref() == Some(&*alert.metric)
+    })
+}
+
 /// `vibration > x`, as a threshold or as an expression.
 fn vibration_above(condition: &Condition) -> Option<f64> {
     match condition {
@@ -327,6 +337,8 @@ fn breaks(node: &NodeEvidence, journal: &Journal, peers: Option<&Peers>, evidenc
         let is_raised_by_peer = peers.into_iter().flat_map(Peers::alerts).filter(is_own).any(|alert| overlaps(&alert));
         let latest: BTreeMap<&str, &Alert> = all.filter(is_own).map(|alert| (&*alert.id, alert)).collect();
         let fired = latest.values().copied().filter(overlaps).count();
+        let corrected =
+            latest.values().copied().filter(overlaps).filter(|alert| is_from_correction(evidence, alert)).count();
         let (stretches, longest) = stretches(&within, watched.above);
         let where_ = || {
             let (from, to) = (stamp(watched.begin), stamp(watched.end));
@@ -334,7 +346,7 @@ fn breaks(node: &NodeEvidence, journal: &Journal, peers: Option<&Peers>, evidenc
         };
         if fired == 0 && !is_raised_by_peer && longest > watched.rule.hold.0 + 2 * watched.every.0 {
             missing.add(|| format!("{}, though it held for {}", where_(), Span(longest)));
-        } else if fired > stretches.max(1) && !(has_peers && watched.moves) {
+        } else if fired - corrected > stretches.max(1) && !(has_peers && watched.moves) {
             many.add(|| format!("{}, and it began to hold {stretches} times", where_()));
         }
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use millpond_actors::{
-    panes::{cross_site_windows::Merged, cross_site_windows::source_of},
+    panes::cross_site_windows::{Merged, source_of},
     site::lacks::Lacking,
 };
 use millpond_api::windows::Lack;

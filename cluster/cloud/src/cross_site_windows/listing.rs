@@ -4,7 +4,7 @@ use std::{cmp::Reverse, sync::Arc};
 
 use millpond_actors::{
     journal::read::unreadable,
-    panes::{cross_site_windows::Late, cross_site_windows::source_of},
+    panes::cross_site_windows::{Late, source_of},
 };
 use millpond_api::windows::PaneQuery;
 use millpond_core::{

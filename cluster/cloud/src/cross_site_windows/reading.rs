@@ -4,10 +4,7 @@ use std::{ops::ControlFlow, sync::Arc};
 
 use millpond_actors::{
     journal::read::unreadable,
-    panes::{
-        cross_site_windows::source_of,
-        cross_site_windows::{Late, Merged, Sender},
-    },
+    panes::cross_site_windows::{Late, Merged, Sender, source_of},
 };
 use millpond_api::windows::PaneQuery;
 use millpond_core::{

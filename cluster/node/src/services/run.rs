@@ -32,6 +32,12 @@ use super::{Combined, queries::of_one_tenant};
 /// The memory for the events of one page from each journal.
 const PAGE_BYTES: usize = 2 << 20;
 
+/// The devices of one page.
+const GROUP_MAX: usize = 4096;
+
+/// A larger group of devices is divided if its events need several pages.
+const PAGED_GROUP_MAX: usize = 4;
+
 /// The number of panes in one page.
 const PANES_MAX: usize = 5000;
 
@@ -94,14 +100,19 @@ impl<'a> Run<'a> {
         if first.next.is_none() || devices.len() == 1 || evaluator.compares_devices() {
             return self.feed_from(evaluator, devices, first, range.end).await;
         }
-        // Segments are sorted by device. Pages over all devices would read each segment many times.
+        // Segments are sorted by device. Pages over all devices would read each segment many times. So it reads
+        // groups of devices, which grow as long as their events fit into one page.
         drop(first);
         let all = if devices.is_empty() { self.devices().await? } else { devices.to_vec() };
-        for device in all.chunks(1) {
-            let first = self.page(device, range.clone()).await?;
-            evaluator = self.feed_from(evaluator, device, first, range.end).await?;
-            if evaluator.has_enough(range.start) {
-                break;
+        let (mut rest, mut size) = (&all[..], 1);
+        while !rest.is_empty() && !evaluator.has_enough(range.start) {
+            let (group, others) = rest.split_at(size.min(rest.len()));
+            let first = self.page(group, range.clone()).await?;
+            let fits = first.next.is_none();
+            size = if fits { (2 * size).min(GROUP_MAX) } else { (size / 4).max(1) };
+            if fits || group.len() <= PAGED_GROUP_MAX {
+                evaluator = self.feed_from(evaluator, group, first, range.end).await?;
+                rest = others;
             }
         }
         Ok(evaluator)
@@ -206,7 +217,9 @@ impl<'a> Run<'a> {
             return Err(ApiError::Unavailable);
         }
         // A name with a star also selects other devices.
-        page.blocks.retain(|block| devices.is_empty() || devices.contains(&block.readings.device_id));
+        if devices.iter().any(|name| name.contains('*')) {
+            page.blocks.retain(|block| devices.contains(&block.readings.device_id));
+        }
         self.warnings.add(std::mem::take(&mut page.warnings));
         Summarized::join(&mut self.summarized, std::mem::take(&mut page.summarized));
         Ok(page)

@@ -42,12 +42,18 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
             lasting.add_unless(excused.or_else(|| names_last_copy(evidence, warning)), || warning.clone());
         }
         for (round, totals) in rounds.iter().filter(|(_, totals)| totals.warnings.is_empty()) {
-            let earlier =
-                |node: &&str| all.get(&((*node).to_owned(), window.clone()))?.get(&round.checked_sub(ROUNDS_BEHIND)?);
-            let sites = Vec::from_iter(below.values().map(|nodes| Vec::from_iter(nodes.iter().map(earlier))));
+            // A correction can take values out of a pane, so the least count since then is owed.
+            let first = round.checked_sub(ROUNDS_BEHIND);
+            let had = |node: &&str, pane| {
+                let of_node = all.get(&((*node).to_owned(), window.clone()))?;
+                let earlier = of_node.get(&first?)?.counts.get(pane).copied()?;
+                let since =
+                    of_node.range(first?..=round + 1).map(|(_, of)| of.counts.get(pane).copied().unwrap_or_default());
+                Some(since.fold(earlier, u64::min))
+            };
             for (pane, final_count) in &last.counts {
                 // A site has what all its nodes return. Some of that may be excluded or lost later.
-                let of_sites = sites.iter().filter_map(|nodes| nodes.iter().map(|of| (*of)?.counts.get(pane)).min()?);
+                let of_sites = below.values().filter_map(|nodes| nodes.iter().map(|node| had(node, pane)).min()?);
                 let least = of_sites.sum::<u64>().min(*final_count);
                 let found = totals.counts.get(pane).copied().unwrap_or_default();
                 said.compared(u64::from(least > 0));

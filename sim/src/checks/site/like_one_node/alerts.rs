@@ -36,20 +36,6 @@ pub struct Subject<'a> {
     pub alerts: Vec<&'a Alert>,
 }
 
-impl Subject<'_> {
-    /// Whether a run may have found the alert in corrected values. The models know only those that were sent.
-    pub fn is_from_correction(&self, site: &Site<'_>, alert: &Alert) -> bool {
-        let Condition::Threshold { metric, .. } = &self.rule.when else { return false };
-        let Some(ended) = alert.resolved.filter(|_| alert.notified.is_none()) else { return false };
-        let mut corrections = site.evidence.witness.correction_looks.iter().flat_map(|look| &look.corrections);
-        corrections.any(|made| {
-            let overlaps =
-                made.start.is_some_and(|start| start <= ended.as_millis()) && alert.since.as_millis() < made.end;
-            overlaps && made.metric.as_ref() == Some(metric)
-        })
-    }
-}
-
 pub fn check(site: &Site<'_>, said: &mut Findings) {
     let settled: Vec<&Member<'_>> = site.members.iter().filter(|member| is_settled(site, member)).collect();
     let tables: Vec<BTreeMap<String, Alert>> = settled.iter().map(|member| fired(member)).collect();

@@ -13,6 +13,7 @@ use millpond_core::{
 use super::{alerts::Subject, moves_to_minority};
 use crate::{
     checks::{
+        alerts_once::is_from_correction,
         faults,
         site::{Site, unanswered::unanswered},
         tally::{Findings, Tally, stamp, true_time},
@@ -62,7 +63,7 @@ pub fn check(site: &Site<'_>, subjects: &[Subject<'_>], said: &mut Findings) {
                 Some(_) => {}
             }
         }
-        for alert in alerts.iter().filter(|alert| !subject.is_from_correction(site, alert)) {
+        for alert in alerts.iter().filter(|alert| !is_from_correction(site.evidence, alert)) {
             let own = Episode::of(alert, known_until);
             let is_it = |episode: &Episode| episode.fired.is_some() && episode.since == own.since;
             if own.fired.is_some() && !episodes.iter().any(is_it) {

@@ -15,7 +15,7 @@ use millpond_store::Table;
 use super::{alerts::Subject, moves_to_minority};
 use crate::{
     checks::{
-        alerts_once::{host, name, was_reachable, were_apart},
+        alerts_once::{host, is_from_correction, name, was_reachable, were_apart},
         faults, modelled,
         site::Site,
         tally::{Findings, Tally, at, true_time},
@@ -81,7 +81,7 @@ fn compare(
         }
         let is_owed = (number == 0 || subject.rule.quiet == Span::ZERO)
             && !alert.digested
-            && !subject.is_from_correction(site, alert);
+            && !is_from_correction(site.evidence, alert);
         let is_excused = || waits(site, alert) && !was_reachable(node, receiver, evidence);
         for (kind, happened, told) in [("firing", alert.fired, firing), ("resolved", alert.resolved, resolved)] {
             if is_owed && told.is_none() && happened.is_some_and(|time| time < due) && !is_excused() {
