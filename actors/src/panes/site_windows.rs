@@ -1,7 +1,11 @@
 //! The panes of a site from this node's view: merged from its own journal and its replicas of the other nodes'
 //! journals.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use millpond_api::windows::PaneQuery;
 use millpond_core::{
@@ -18,14 +22,14 @@ use millpond_query::{
     budget::Meter,
     warnings::{Missing, Warning},
 };
-use millpond_store::Reader;
+use millpond_store::{Extent, Order, Reader};
 
 use super::{
     cross_site_windows::tenant_of,
     partial_panes::{Exclusions, PaneShares, Said},
 };
 use crate::journal::{
-    read::{newest, read},
+    read::{newest, read, unreadable},
     replica::Replica,
 };
 
@@ -168,36 +172,41 @@ impl Shares {
         }
         let mut failure = None;
         let ahead = self.spec.length() + AHEAD_MAX;
-        let mut first = self.times.first.max(self.keep_newest(limit));
-        newest(reader, Class::Pane, |row| {
-            if row.max_time < first {
-                return row.hlc.wall_ms() >= first.saturating_sub(ahead).as_millis();
+        let first = Cell::new(self.times.first.max(self.keep_newest(limit)));
+        let last = self.times.last;
+        // No pane is journaled earlier than this.
+        let oldest_ms = || first.get().saturating_sub(ahead).as_millis();
+        let is_needed = |of: Extent| of.min_time <= last && (of.max_time >= first.get() || of.written_ms < oldest_ms());
+        let scanned = reader.scan_panes(Order::NewestFirst, is_needed, |row| {
+            if row.max_time < first.get() && row.hlc.wall_ms() < oldest_ms() {
+                return ControlFlow::Break(());
             }
-            if row.kind != RecordKind::Panes || row.min_time > self.times.last {
-                return true;
+            if row.kind != RecordKind::Panes || row.min_time > last || row.max_time < first.get() {
+                return ControlFlow::Continue(());
             }
             let panes = match reader.decode(&content::PANES, &row) {
                 Ok(panes) => panes,
                 Err(error) => {
                     failure = Some(ApiError::Failed(error.to_string()));
-                    return false;
+                    return ControlFlow::Break(());
                 }
             };
             for pane in panes.into_iter().rev().filter(|pane| wanted(pane)) {
                 let shares = pane.share.as_deref().map_or(0, size_of_val);
                 let bytes = 2 * size_of::<Pane>() + size_of_val(&*pane.metrics) + shares;
                 let is_full = self.panes.len() >= limit;
-                if pane.end < first || !self.take((origin, incarnation), row.seq, pane) {
+                if pane.end < first.get() || !self.take((origin, incarnation), row.seq, pane) {
                     continue;
                 }
-                first = first.max(self.keep_newest(limit));
+                first.set(first.get().max(self.keep_newest(limit)));
                 if !is_full && let Err(exceeded) = self.meter.add(bytes) {
                     failure = Some(exceeded.into());
-                    return false;
+                    return ControlFlow::Break(());
                 }
             }
-            true
-        })?;
+            ControlFlow::Continue(())
+        });
+        scanned.map_err(unreadable)?;
         failure.map_or(Ok(()), Err)
     }
 

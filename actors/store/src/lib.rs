@@ -75,7 +75,7 @@ pub use level::LEVEL;
 pub use log::{NodeLog, Wear, merge_log, with_log};
 pub use options::{DeadLetterLimits, Options};
 pub use overlay::read_only;
-pub use reader::{ReadError, Reader};
+pub use reader::{Extent, Order, ReadError, Reader};
 pub use repair::{RepairError, Repaired, Rescued, Spare, repair, rescue};
 pub use replica::{ReplicaCommit, ReplicaCommitted, ReplicaRun, ReplicaStore};
 pub use salvage::is_blank;

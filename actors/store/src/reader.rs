@@ -32,6 +32,22 @@ pub struct Reader {
     pinned: Option<Arc<ReadTransaction>>,
 }
 
+/// The order of records by their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    OldestFirst,
+    NewestFirst,
+}
+
+/// What the index knows about some records that were written together.
+#[derive(Clone, Copy, Debug)]
+pub struct Extent {
+    pub min_time: Timestamp,
+    pub max_time: Timestamp,
+    /// As [`RecordRef::written_ms`].
+    pub written_ms: i64,
+}
+
 /// The call failed, possibly after some results. The reader can still be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
@@ -116,6 +132,42 @@ impl Reader {
                 if each(record).is_break() {
                     return Ok(());
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// The records of panes and late events, until `each` breaks. It reads only the values for whose row in the index
+    /// `is_needed` returns true.
+    pub fn scan_panes(
+        &self,
+        order: Order,
+        is_needed: impl Fn(Extent) -> bool,
+        mut each: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
+    ) -> Result<(), ReadError> {
+        let txn = self.begin()?;
+        let journal = txn.open_table(tables::journal(Class::Pane)).map_err(Fault::from)?;
+        let index = txn.open_table(tables::INDEX).map_err(Fault::from)?;
+        let class = Class::Pane as u8;
+        let mut rows = index.range((class, 0)..=(class, u64::MAX)).map_err(Fault::from)?;
+        while let Some(entry) = if order == Order::NewestFirst { rows.next_back() } else { rows.next() } {
+            let (key, row) = entry.map_err(Fault::from)?;
+            let IndexRow { min_time, max_time, written_ms, .. } = IndexRow::decode(row.value())?;
+            if !is_needed(Extent { min_time, max_time, written_ms }) {
+                continue;
+            }
+            let first = key.value().1;
+            let value = journal.get(first).map_err(Fault::from)?.ok_or_else(|| missing(Class::Pane, first))?;
+            let mut records = Vec::new();
+            let _ = self.each_record(Class::Pane, first, value.value(), |record| {
+                records.push(record);
+                ControlFlow::Continue(())
+            })?;
+            if order == Order::NewestFirst {
+                records.reverse();
+            }
+            if records.into_iter().try_for_each(&mut each).is_break() {
+                break;
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Reads what the journals of the site have of a window.
 
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
+use std::{cell::Cell, collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
 use millpond_actors::{
     journal::{read::unreadable, replica::Replica},
@@ -8,13 +8,13 @@ use millpond_actors::{
 };
 use millpond_core::{
     content,
-    ids::Seq,
     record::{Class, RecordKind},
     revision::Times,
     time::Timestamp,
     window::{self, Pane, Published, WindowSpec},
 };
 use millpond_query::ApiError;
+use millpond_store::{Extent, Order};
 
 use crate::services::Combined;
 
@@ -67,7 +67,8 @@ impl<'a> Journals<'a> {
         let read = self.node.plane.read(move |_| {
             let mut late = BTreeSet::new();
             for Replica { reader, .. } in all.iter() {
-                let scanned = reader.scan_newest(Class::Pane, Seq(u64::MAX), |row| {
+                let is_needed = |of: Extent| times.overlaps(Times::new(of.min_time, of.max_time));
+                let scanned = reader.scan_panes(Order::NewestFirst, is_needed, |row| {
                     if row.hlc.wall_ms() < times.first.saturating_sub(AHEAD_MAX).as_millis() {
                         return ControlFlow::Break(());
                     }
@@ -90,19 +91,25 @@ impl<'a> Journals<'a> {
     pub async fn first_start(&self) -> Result<Option<Timestamp>, ApiError> {
         let (spec, all) = (self.spec.clone(), self.all.clone());
         let read = self.node.plane.read(move |_| {
-            let mut first: Option<Timestamp> = None;
+            let first: Cell<Option<Timestamp>> = Cell::new(None);
+            let is_earlier = |time: Timestamp| first.get().is_none_or(|first| time < first);
             for Replica { reader, .. } in all.iter() {
-                let scanned = reader.scan(Class::Pane, Seq(0), |row| {
-                    let may_be_first = row.kind == RecordKind::Panes && first.is_none_or(|first| row.min_time < first);
-                    if may_be_first && window::window_of(row.payload).is_none_or(|name| name == spec.name) {
-                        let panes = reader.decode_or_report(&content::PANES, &row).into_iter();
-                        first = panes.filter(|pane| pane.window == spec.name).map(|pane| pane.start).chain(first).min();
-                    }
-                    ControlFlow::Continue(())
-                });
+                let scanned = reader.scan_panes(
+                    Order::OldestFirst,
+                    |of| is_earlier(of.min_time),
+                    |row| {
+                        let may_be_first = row.kind == RecordKind::Panes && is_earlier(row.min_time);
+                        if may_be_first && window::window_of(row.payload).is_none_or(|name| name == spec.name) {
+                            let panes = reader.decode_or_report(&content::PANES, &row).into_iter();
+                            let starts = panes.filter(|pane| pane.window == spec.name).map(|pane| pane.start);
+                            first.set(starts.chain(first.get()).min());
+                        }
+                        ControlFlow::Continue(())
+                    },
+                );
                 scanned.map_err(unreadable)?;
             }
-            Ok(first)
+            Ok(first.get())
         });
         read.await
     }
