@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millpond_core::{
     alert::{self, Alert, Audience, LocalTime, Notification, NotificationKind},
     language::Language,
+    losses::LossKind,
     time::Span,
     trace::TraceContext,
 };
@@ -15,7 +16,7 @@ use super::{
     facts::{About, Facts, sign_of},
     formats::Format,
     mail,
-    outcome::Outcome,
+    outcome::{Outcome, Sent},
     settings::{MailSettings, WebhookSettings},
     webhook,
 };
@@ -159,6 +160,32 @@ pub struct Sender {
 
 impl Sender {
     pub async fn send(&self, receiver: &Receiver, notification: &Notification, trace: Option<TraceContext>) -> Outcome {
+        let is_for_each = matches!(&receiver.channel, Channel::Webhook(settings) if settings.has_address_of_alert());
+        if notification.kind != NotificationKind::Digest || !is_for_each {
+            return self.send_one(receiver, notification, trace).await;
+        }
+        let mut refusal = None;
+        for alert in &notification.alerts {
+            let single = Notification::of(NotificationKind::Firing, notification.at, alert);
+            match self.send_one(receiver, &single, trace).await {
+                Outcome::Delivered(_) => {}
+                Outcome::Refused(failure) => refusal = Some(failure),
+                failed @ Outcome::Failed(_) => return failed,
+            }
+        }
+        if let Some(failure) = refusal {
+            return Outcome::Refused(failure);
+        }
+        let unnamed = notification.total.saturating_sub(notification.alerts.len() as u64);
+        if unnamed > 0 {
+            let why =
+                "its address is that of each alert, and a digest has only counted them: raise `alerts.storm_count`";
+            self.env.lose(LossKind::Notifications.of(&receiver.name, why), unnamed);
+        }
+        Outcome::Delivered(Sent::new("each alert of the digest was accepted"))
+    }
+
+    async fn send_one(&self, receiver: &Receiver, notification: &Notification, trace: Option<TraceContext>) -> Outcome {
         let facts = Facts::new(notification, self.about(receiver, notification).await);
         match &receiver.channel {
             Channel::Webhook(settings) => webhook::deliver(&self.env, settings, notification, &facts, trace).await,

@@ -19,7 +19,8 @@ use super::{formats::Format, selection::Selection, template, webhook};
 pub struct WebhookSettings {
     /// Name of the webhook: letters, digits, `-` and `_`.
     pub name: String,
-    /// `http://` or `https://` address that accepts notifications. Default: the address of the service for the formats
+    /// `http://` or `https://` address that accepts notifications. Its path and query can have the placeholders of `body`.
+    /// Default: the address of the service for the formats
     /// `telegram`, `pagerduty`, `opsgenie` and `twilio`; otherwise required.
     #[serde(default)]
     pub url: String,
@@ -242,10 +243,16 @@ impl WebhookSettings {
         }
         let body = self.body.iter().flat_map(template::unknown_in).map(|unknown| ("body".to_owned(), unknown));
         // Earlier versions sent these values as they were, so only misspelt placeholders are mistakes.
-        let headers = self.headers.iter().flat_map(|(name, value)| {
+        let headers = self.headers.iter().map(|(name, value)| (format!("headers.{name}"), value));
+        let headers = headers.chain([("url".to_owned(), &self.url)]).flat_map(|(key, value)| {
             let misspelt = template::unknown(value).into_iter().filter(|(_, hint)| hint.starts_with("did you mean"));
-            misspelt.map(move |unknown| (format!("headers.{name}"), unknown))
+            misspelt.map(move |unknown| (key.clone(), unknown))
         });
+        let server = self.url.split(['/', '?']).nth(2).unwrap_or_default();
+        if template::known(server).next().is_some() {
+            let message = "a placeholder in the host would let a device choose who gets the notification";
+            found.push(SpecProblem::new(at("url"), message).hint("use placeholders only in the path and the query"));
+        }
         found.extend(body.chain(headers).map(|(key, (name, hint))| {
             SpecProblem::new(at(&key), format!("there is no placeholder `{{{name}}}`")).hint(hint)
         }));

@@ -1,4 +1,4 @@
-//! Texts with placeholders: the bodies and headers of webhooks.
+//! Texts with placeholders: the addresses, bodies and headers of webhooks.
 //!
 //! A name in braces, such as `{message}`, is a placeholder. All other braces belong to the text, so that JSON can be
 //! written as usual.
@@ -16,6 +16,8 @@ pub enum Encoding {
     Json,
     /// `application/x-www-form-urlencoded`.
     Form,
+    /// A part of a path or a query.
+    Address,
     Plain,
 }
 
@@ -69,7 +71,9 @@ pub fn fill(template: &str, encoding: Encoding, facts: &Facts) -> String {
                 None => filled.extend(["{", name, "}"]),
                 Some(text) => filled.push_str(&match encoding {
                     Encoding::Plain => text,
-                    Encoding::Form => escape(&text),
+                    // Servers read `..` as the folder above, also when it is escaped once.
+                    Encoding::Address if matches!(&*text, "." | "..") => text.replace('.', "%252E"),
+                    Encoding::Form | Encoding::Address => escape(&text),
                     Encoding::Json if in_string => {
                         let quoted = Value::from(text).to_string();
                         quoted[1..quoted.len() - 1].to_owned()
@@ -99,6 +103,14 @@ pub fn fill_value(value: &Value, facts: &Facts) -> Value {
 /// A value for a header, in which line breaks are not allowed.
 pub fn fill_header(template: &str, facts: &Facts) -> String {
     fill(template, Encoding::Plain, facts).chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+/// The known placeholders of a template.
+pub fn known(template: &str) -> impl Iterator<Item = &str> {
+    pieces(template).into_iter().filter_map(|piece| match piece {
+        Piece::Placeholder(name) if Facts::NAMES.contains(&name) || name.starts_with(Facts::ATTRIBUTES) => Some(name),
+        _ => None,
+    })
 }
 
 /// The unknown placeholders of a template, each with a hint.

@@ -360,6 +360,17 @@ async fn a_template_keeps_every_name_text() {
 }
 
 #[tokio::test]
+async fn a_name_in_an_address_stays_one_part_of_it() {
+    let [begin, end] = requests("url = 'http://own/machines/{device}/stop?on={kind}&own={north}'").await;
+    let parts = Vec::from_iter(begin.path.split('/').map(decoded));
+    assert_eq!(parts, ["", "machines", DEVICE, "stop?on=firing&own={north}"]);
+    assert!(end.path.ends_with("/stop?on=resolved&own={north}"), "{}", end.path);
+    let mut above = facts(&notification(NotificationKind::Firing));
+    above.device = "..".into();
+    assert_eq!(super::template::fill("/a/{device}/b", super::template::Encoding::Address, &above), "/a/%252E%252E/b");
+}
+
+#[tokio::test]
 async fn a_plain_webhook_gets_the_document_of_earlier_versions() {
     let [begin, _] = requests("url = \"http://own/hook\"\nheaders = { X-Site = \"{north}\" }").await;
     assert_eq!((begin.headers["idempotency-key"].as_str(), begin.headers["x-site"].as_str()), ("a1-firing", "{north}"));
@@ -403,6 +414,8 @@ fn mistakes_in_a_webhook_are_found() {
         assert!(found[0].contains(problem), "{text}: {found:?}");
     };
     check("", "url", "a webhook needs `url`");
+    check("url = 'http://{device}.plant/stop'", "url", "a placeholder in the host");
+    check("url = 'http://x/{devise}'", "url", "did you mean `device`?");
     check("format = \"slack\"", "url", "`format = \"slack\"` needs `url`");
     check("format = \"telegram\"\ntoken = \"1\"", "to", "needs `to`");
     check("format = \"slack\"\nurl = \"http://x/\"\nbody = \"x\"", "body", "remove `format` or `body`");

@@ -34,14 +34,20 @@ impl WebhookSettings {
         !self.selection.enrich.is_empty()
             || self.format.is_some()
             || self.body.is_some()
-            || self.headers.values().any(|value| value.contains('{'))
+            || self.headers.values().chain([&self.url]).any(|value| value.contains('{'))
+    }
+
+    /// Whether the address differs between the alerts of one rule, so that a digest has none.
+    pub fn has_address_of_alert(&self) -> bool {
+        template::known(&self.url).any(|name| !["rule", "severity", "node", "site"].contains(&name))
     }
 
     /// The request about a notification. `token` is the secret, or empty.
     pub fn call(&self, notification: &Notification, facts: &Facts, token: &str) -> Call {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         let (user, to, from) = (text(&self.user), text(&self.to), text(&self.from));
-        let account = Account { url: &self.url, user: &user, token, to: &to, from: &from };
+        let url = template::fill(&self.url, Encoding::Address, facts);
+        let account = Account { url: &url, user: &user, token, to: &to, from: &from };
         let Formatted { url, headers, body } = match self.format {
             Some(format) => format.request(facts, account),
             None => self.plain(notification, facts, &account),
@@ -67,7 +73,11 @@ impl WebhookSettings {
             Some(value) => (template::fill_value(value, facts).to_string(), JSON),
         };
         let headers = formats::login(account.user, account.token).into_iter();
-        Formatted { url: self.url.clone(), headers: headers.chain([("content-type", kind.to_owned())]).collect(), body }
+        Formatted {
+            url: account.url.to_owned(),
+            headers: headers.chain([("content-type", kind.to_owned())]).collect(),
+            body,
+        }
     }
 
     fn document(&self, notification: &Notification, facts: &Facts) -> String {
