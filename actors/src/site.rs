@@ -3,6 +3,7 @@
 mod corrections;
 pub mod descriptions;
 pub mod devices;
+pub mod fired;
 pub mod firmware;
 pub mod kinds;
 pub mod lacks;
@@ -71,6 +72,7 @@ pub struct Site {
     pub rows: SharedRows,
     pub tenants: Arc<Tenants>,
     pub lacks: Lacks,
+    pub fired: fired::Fired,
     pub trials: descriptions::Trials,
 }
 
@@ -90,6 +92,7 @@ impl Site {
             rows: SharedRows::open(env, reader)?,
             tenants: Arc::default(),
             lacks: Lacks::default(),
+            fired: fired::Fired::default(),
             trials: descriptions::Trials::default(),
         })
     }

@@ -4,6 +4,7 @@
 //! machine's own entry wins over its places, and these win over its type. Other sites and clouds get it as [`rows`], which
 //! also have what a node has guessed about payloads.
 
+pub mod placeholders;
 pub mod rows;
 mod select;
 mod values;

@@ -111,6 +111,10 @@ pub fn of_condition(condition: &Condition) -> String {
             &[("metric", metric.written()), ("limit", limit.written()), ("samples", samples.to_string())],
         ),
         Condition::State { is } => with_fields("State", &[("is", (*is as u8).to_string())]),
+        Condition::Sequence { first, then, then_no, within: _ } => with_fields(
+            "Sequence",
+            &[("first", first.written()), ("then", then.written()), ("then_no", then_no.written())],
+        ),
         Condition::Expression { expr } => with_fields("Expression", &[("expr", expr.written())]),
         // What the rule has learned stays valid when the other keys change.
         Condition::Learned(LearnedSpec {

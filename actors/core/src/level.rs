@@ -87,6 +87,9 @@ impl Level {
         let key = match kind {
             "users" if value["tenant"] == "*" => "tenant = \"*\"",
             "sources" if value.get("plain_tokens").is_some() => "`plain_tokens`",
+            "rules" if value.get("command").is_some() => "`command`",
+            "rules" if value["when"]["type"] == "sequence" => "a sequence",
+            "device_types" => return value["rules"].as_array()?.iter().find_map(|rule| self.refusal_of("rules", rule)),
             _ => return None,
         };
         let why = "waits until the upgrade is confirmed, because the earlier release cannot read it";

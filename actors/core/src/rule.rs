@@ -42,6 +42,7 @@ use crate::time::{Span, Timestamp};
 mod book;
 mod check;
 
+mod command;
 mod foresight;
 mod held;
 mod judge;
@@ -49,6 +50,7 @@ mod orphans;
 mod pace;
 mod pane;
 mod phase;
+mod sequence;
 pub mod spec;
 mod strokes;
 pub mod tally;
@@ -57,6 +59,7 @@ mod watch;
 
 pub use book::{LoadError, RuleBook};
 pub use check::problems;
+pub use command::{CommandSpec, Order, Unsent};
 pub use orphans::{Orphans, Remains};
 pub use pane::PaneRules;
 pub use spec::{Condition, Operator, RuleSpec, Severity};

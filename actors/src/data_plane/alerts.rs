@@ -13,7 +13,10 @@ use millpond_core::{
 use millpond_macros::boxed_async;
 use millpond_query::{ApiError, DEFAULT_TENANT};
 
-use crate::{DataPlaneHandle, panes::cross_site_windows::tenant_of, settings::Settings, site::shelves::Shelves};
+use crate::{
+    DataPlaneHandle, panes::cross_site_windows::tenant_of, pipeline::alert::calls_for_command, settings::Settings,
+    site::shelves::Shelves,
+};
 
 #[boxed_async]
 impl AlertApi for DataPlaneHandle {
@@ -77,6 +80,18 @@ impl AlertApi for DataPlaneHandle {
 }
 
 impl DataPlaneHandle {
+    /// The site's firing alerts of rules with commands.
+    ///
+    /// # Errors
+    /// While the data plane is being rebuilt.
+    pub async fn alerts_with_commands(&self) -> Result<Vec<millpond_core::alert::Alert>, ApiError> {
+        let settings = self.settings.now();
+        let found = self.ask_alerts(move |alerts, _, _| {
+            alerts.open().filter(|alert| calls_for_command(&settings.rules, alerts, alert)).cloned().collect()
+        });
+        found.await
+    }
+
     /// Adds the episodes that a run has found, as far as they have ended and are new.
     ///
     /// # Errors

@@ -12,7 +12,7 @@ use millpond_api::{self as api, Publisher};
 use millpond_core::{
     alert::{Alert, AlertEffect, AlertState, Alerts},
     record::{self, Class, RecordKind},
-    rule::{Signal, Tally},
+    rule::{RuleSpec, Signal, Tally},
     time::{Mono, Span, Timestamp},
 };
 use millpond_env::Env;
@@ -351,6 +351,11 @@ impl State {
                 continue;
             }
             changes.alerts.iter().for_each(|alert| self.show(alert));
+            for alert in &changes.alerts {
+                if calls_for_command(&self.args.settings.rules, &self.args.alerts, alert) {
+                    self.args.site.fired.add(alert);
+                }
+            }
             if changes.has_notifications {
                 let _ = self.args.notifier.cast(NotifierMsg::Wake);
             }
@@ -363,6 +368,13 @@ impl State {
             self.args.publisher.publish(millpond_api::Reach::Site, &topic, Bytes::from(json), 1, false);
         }
     }
+}
+
+/// An alert that a run has found has ended, so it never does.
+pub(crate) fn calls_for_command(rules: &[RuleSpec], alerts: &Alerts, alert: &Alert) -> bool {
+    alert.state == AlertState::Firing
+        && rules.iter().any(|rule| rule.command.is_some() && *rule.name == *alert.rule)
+        && !alerts.is_successor(alert)
 }
 
 fn alert_put(alert: &Alert) -> Put {

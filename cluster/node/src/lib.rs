@@ -21,6 +21,7 @@ mod machines;
 mod opcua;
 mod own;
 mod revisions;
+mod rule_commands;
 mod services;
 mod setup;
 mod standing;
@@ -492,8 +493,17 @@ impl Parts {
             Arc::new(revisions::Reviser { node: combined.clone(), sinks: sinks.clone(), problems: Default::default() });
         let revising = tasks.clone().run_until_cancelled_owned(reviser.clone().follow());
         env.spawn(async { _ = revising.await });
+        let rule_commands = Arc::new(rule_commands::RuleCommands {
+            plane: plane.clone(),
+            mesh: site.clone(),
+            audit: audit.clone(),
+            done: Default::default(),
+        });
+        let commanding = tasks.clone().run_until_cancelled_owned(rule_commands.clone().follow());
+        env.spawn(async { _ = commanding.await });
         let registered = status::Parts {
             reviser,
+            rule_commands,
             plane: plane.clone(),
             cloud: self.cloud.clone(),
             intake: intake.clone(),

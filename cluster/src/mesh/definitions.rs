@@ -96,6 +96,12 @@ impl Mesh {
             Ok(kind) => kind,
             Err(error) => return drop(reply.send(Err(ApiError::NotFound(error.to_string())))),
         };
+        let value = text.and_then(|text| millpond_core::definitions::parse(text).ok());
+        if let Some(refusal) =
+            value.and_then(|value| self.context.api.node.site.level().refusal_of(kind.name(), &value))
+        {
+            return drop(reply.send(Err(ApiError::Invalid(refusal))));
+        }
         let edited = self.edit(|core, time, effects| match text {
             Some(text) => core.put_definition(time, (kind, name), text, effects),
             None => core.remove_definition(time, (kind, name), effects),

@@ -12,6 +12,7 @@ use millpond_api::{
 };
 use millpond_core::{
     definitions::{self, DefinitionKind},
+    description::placeholders,
     ids::device_hash,
     schema::Pattern,
 };
@@ -108,6 +109,7 @@ pub(super) async fn apply(
     define: impl Future<Output = Result<Vec<String>, ApiError>>,
 ) -> Result<Vec<String>, ApiError> {
     let site = entries(sites).await?;
+    check_commands(cloud, order)?;
     let has_descriptions = has_descriptions(cloud, order)?;
     if are_in_place(&site, &cloud.site, order) && !has_descriptions {
         return define.await;
@@ -166,6 +168,38 @@ pub(super) async fn apply(
         given.entries.iter().filter(|(_, own)| own.is_some()).map(|((kind, name), _)| format!("{kind} {name}")),
     );
     Ok(replaced)
+}
+
+/// A cloud may roll out a rule with a command only if it may send that command itself.
+fn check_commands(cloud: &Trusted, order: &Order) -> Result<(), ApiError> {
+    for text in &order.texts {
+        let Ok(value) = definitions::parse(&text.text) else { continue };
+        let name = &text.name;
+        for pattern in commanded_devices(&text.kind, &value) {
+            if !cloud.may("commands") {
+                return Err(ApiError::Invalid(format!("it, because it does not permit `commands` for {name}")));
+            }
+            if !cloud.terms.has_device(&pattern) {
+                return Err(ApiError::Invalid(format!(
+                    "it, because {name} can command devices that it does not share (`millpond site trust --devices`)"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Patterns of the devices to which the rules of a definition can send commands.
+fn commanded_devices(kind: &str, value: &Value) -> Vec<String> {
+    let rules = match kind {
+        "rules" => std::slice::from_ref(value),
+        "device_types" => value["rules"].as_array().map_or(&[][..], Vec::as_slice),
+        _ => &[],
+    };
+    let commands = rules.iter().filter_map(|rule| rule.get("command"));
+    commands
+        .map(|command| command["device"].as_str().map_or(ALL_DEVICES.to_owned(), placeholders::pattern_of))
+        .collect()
 }
 
 /// Whether the order's definitions have keys of descriptions. Then they must fit the site's machines.
@@ -240,6 +274,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_commands_of_rules_are_found_also_in_types() {
+        let rule = json!({ "command": { "name": "stop", "device": "robot-{line}" } });
+        assert_eq!(commanded_devices("rules", &rule), ["robot-*"]);
+        let of_type = json!({ "rules": [{}, { "command": { "name": "stop" } }] });
+        assert_eq!(commanded_devices("device_types", &of_type), ["*"]);
+    }
 
     #[test]
     fn the_user_of_a_file_has_its_login_again_when_the_cloud_removes_its_own() {

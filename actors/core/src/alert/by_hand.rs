@@ -68,6 +68,12 @@ impl Alerts {
         needs_reading && signal.since > closed.since
     }
 
+    /// Whether an alert continues one that was resolved by hand, and so is of the same episode.
+    pub fn is_successor(&self, alert: &Alert) -> bool {
+        let before = self.episodes.get(&(subject(alert), alert.since.saturating_sub(STEP)));
+        before.is_some_and(|id| self.succeeds(alert, id))
+    }
+
     /// Whether an alert continues the one with this id.
     pub(super) fn succeeds(&self, alert: &Alert, id: &str) -> bool {
         let has_successor = |first: &&Alert| first.cleared == Some(first.since.saturating_add(STEP));

@@ -30,6 +30,12 @@ pub(super) fn default_text(spec: &RuleSpec) -> String {
         }
         Condition::Learned(_) => "{metric} of {device} is {reason}".to_owned(),
         Condition::Expression { expr } => format!("{{device}}: {expr}"),
+        Condition::Sequence { first, then: Some(then), within, .. } => {
+            format!("{{device}}: `{then}` followed `{first}` within {within}")
+        }
+        Condition::Sequence { first, then_no, within, .. } => {
+            format!("{{device}}: `{}` did not follow `{first}` within {within}", then_no.as_deref().unwrap_or_default())
+        }
         Condition::State { is } => format!("{{device}} has been {}", in_words(*is)),
     };
     if spec.hold > Span::ZERO {
@@ -81,6 +87,7 @@ pub fn limit(condition: &Condition) -> Option<(Operator, f64)> {
         | Condition::Silence { .. }
         | Condition::Zscore { .. }
         | Condition::Learned(_)
+        | Condition::Sequence { .. }
         | Condition::Expression { .. } => None,
     }
 }

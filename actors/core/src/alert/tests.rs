@@ -20,6 +20,7 @@ fn rule(name: &str) -> RuleSpec {
         quality: None,
         message: None,
         enrich: BTreeMap::new(),
+        command: None,
         shadow: false,
     }
 }

@@ -35,6 +35,10 @@ pub(super) fn own_problems(specs: &[RuleSpec], types: &[String]) -> Vec<SpecProb
         check_condition(&format!("{place}.when"), &spec.when, &mut found);
         check_types(&place, spec, types, &mut found);
         check_text(&place, spec, &mut found);
+        found.extend(spec.command.iter().flat_map(|command| command.problems(&format!("{place}.command"))));
+        if matches!(spec.when, Condition::Sequence { .. }) && spec.hold != Span::ZERO {
+            found.push(SpecProblem::new(format!("{place}.for"), "a sequence has no delay").hint("set `when.within`"));
+        }
         for (key, span) in [("for", spec.hold), ("quiet", spec.quiet)] {
             if span < Span::ZERO {
                 found.push(SpecProblem::new(format!("{place}.{key}"), "must not be negative"));
@@ -99,6 +103,20 @@ fn check_condition(place: &str, when: &Condition, found: &mut Vec<SpecProblem>) 
             found.extend(learned.problems(place));
         }
         Condition::Expression { expr } => check_expr(key("expr"), expr, found),
+        Condition::Sequence { first, then, then_no, within } => {
+            check_expr(key("first"), first, found);
+            match (then, then_no) {
+                (Some(then), None) => check_expr(key("then"), then, found),
+                (None, Some(then_no)) => check_expr(key("then_no"), then_no, found),
+                _ => found.push(SpecProblem::new(key("then"), "a sequence needs either `then` or `then_no`")),
+            }
+            if when.metrics().is_empty() && found.is_empty() {
+                found.push(SpecProblem::new(key("first"), "a sequence must read a metric"));
+            }
+            if *within < Span::from_millis(1) {
+                found.push(SpecProblem::new(key("within"), "must be at least 1ms").hint("for example 30s"));
+            }
+        }
         Condition::State { is } => {
             if *is == StateKind::NoData {
                 found.push(SpecProblem::new(key("is"), "must not be `no_data`").hint("use the condition `silence`"));

@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Rule {
-    /// A rule with `for` does not fire by a single event. Learned conditions are not foreseen.
+    /// A rule with `for` does not fire by a single event. Learned conditions and sequences are not foreseen.
     pub(super) fn will_fire(&self, plan: &Plan, events: &Events<'_>) -> bool {
         let index = events.device.index as usize;
         if self.hold > Span::ZERO || self.is_active(events.device.index) {
@@ -46,7 +46,7 @@ impl Rule {
                 let mut states = rows.filter_map(|row| Datum::of(batch.columns[column?].value(row)?));
                 states.any(|state| machine.meaning(&state.word()).1 == *kind)
             }
-            Test::Learned(_) | Test::Silence { .. } => false,
+            Test::Learned(_) | Test::Silence { .. } | Test::Sequence(_) => false,
         }
     }
 }

@@ -55,7 +55,8 @@ impl Deadline {
 impl Rule {
     /// Whether its `for` runs on without readings.
     pub(super) fn runs_on(&self) -> bool {
-        self.hold > Span::ZERO && matches!(self.test, Test::Threshold(_) | Test::Expression(_) | Test::State(_))
+        self.hold > Span::ZERO
+            && matches!(self.test, Test::Threshold(_) | Test::Expression(_) | Test::State(_) | Test::Sequence(_))
     }
 
     /// Sets the deadline after a reading was judged, unless `gap_max` ends the value before it.
@@ -93,7 +94,9 @@ impl Rule {
     /// Fires if the value has held to the end of `for`, before the event with this time.
     pub(super) fn fire_before(&mut self, index: u32, at: Timestamp, out: &mut Vec<Signal>) {
         let began = self.slots.get(index as usize).and_then(|slot| slot.pending.and(slot.active()));
-        if began.is_some_and(|began| at.since(began.since) > self.hold + IN_TRANSIT)
+        // What follows in a sequence has a time of its own, and is no reading that was merely a little late.
+        let grace = if matches!(self.test, Test::Sequence(_)) { Span::ZERO } else { IN_TRANSIT };
+        if began.is_some_and(|began| at.since(began.since) > self.hold + grace)
             && self.deadlines.get(&index).is_some_and(|deadline| deadline.patience.is_none())
         {
             self.fire(index, out);
@@ -125,6 +128,7 @@ impl Rule {
         let of_metric = |metric: &str| events.plant.meaning(events.name(), metric).gap_max;
         match &self.test {
             Test::Expression(expr) => expr.metrics().filter_map(of_metric).min(),
+            Test::Sequence(_) => None,
             Test::State(_) => of_metric(events.plant.machine(events.name())?.course_metric()?),
             _ => of_metric(&self.metric),
         }

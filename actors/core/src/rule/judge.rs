@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     RATE_DISORDER, RuleSpec,
     phase::{Levels, Worse},
+    sequence::Sequence,
     spec::Condition,
 };
 use crate::{
@@ -26,6 +27,7 @@ pub(super) enum Test {
     Expression(Expr),
     Silence { after: Span },
     State(StateKind),
+    Sequence(Sequence),
 }
 
 impl Test {
@@ -43,6 +45,12 @@ impl Test {
             Condition::Expression { expr } => Test::Expression(Expr::compile(expr).ok()?),
             Condition::Silence { after } => Test::Silence { after: *after },
             Condition::State { is } => Test::State(*is),
+            Condition::Sequence { first, then, then_no, within } => Test::Sequence(Sequence {
+                first: Expr::compile(first).ok()?,
+                second: Expr::compile(then_no.as_ref().or(then.as_ref())?).ok()?,
+                is_on_absence: then_no.is_some(),
+                within: *within,
+            }),
             Condition::Window { .. } => return None,
         })
     }
@@ -51,7 +59,7 @@ impl Test {
         match self {
             Test::Threshold(levels) | Test::Rate(levels) => levels.worse(),
             Test::Zscore(_) | Test::Learned(_) => Worse::Away,
-            Test::Expression(_) | Test::Silence { .. } | Test::State(_) => Worse::Greater,
+            Test::Expression(_) | Test::Silence { .. } | Test::State(_) | Test::Sequence(_) => Worse::Greater,
         }
     }
 }

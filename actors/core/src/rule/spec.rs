@@ -19,8 +19,8 @@ pub struct RuleSpec {
     /// Name of the rule: letters, digits, `-` and `_`. Alerts are at `alerts/{name}/{device}` (MQTT) and `/v1/alerts`
     /// (HTTP).
     pub name: String,
-    /// The condition, as a table with `type`: `threshold`, `rate`, `state`, `silence`, `window`, `zscore`, `learned` or
-    /// `expression`.
+    /// The condition, as a table with `type`: `threshold`, `rate`, `state`, `silence`, `window`, `zscore`, `learned`,
+    /// `expression` or `sequence`.
     pub when: Condition,
     /// How long the condition must hold, in event time, before the alert fires. For a threshold, an expression or a state, that time
     /// also passes while the device sends nothing, because its value holds. Default: 0s.
@@ -57,6 +57,9 @@ pub struct RuleSpec {
     /// rated" }`. Default: empty.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub enrich: std::collections::BTreeMap<String, String>,
+    /// A command that the node sends once for each alert. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<super::CommandSpec>,
     /// Evaluates the rule without raising alerts. The node counts how often it would have fired, next to the rule of
     /// the same name without the suffix `--shadow`. `millpond apply` adds that suffix to a shadow rule and retains the
     /// rule that it may replace. Default: false.
@@ -149,6 +152,20 @@ pub enum Condition {
         /// `fault`, `idle`, `setup`, `planned_stop` or `running`, as the machine's `states` say.
         is: StateKind,
     },
+    /// The expression `first` becomes true for a device, and another one follows within a time, or does not. Both see the last
+    /// value of each metric, as in `expression`.
+    Sequence {
+        /// The expression that begins the sequence each time that it becomes true.
+        first: String,
+        /// The alert fires when this is true within the time, and ends when it is false. Default: unset.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        then: Option<String>,
+        /// Instead of `then`: the alert fires unless this is true within the time, and ends when it is. Default: unset.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        then_no: Option<String>,
+        /// The time, by the events. At least 1ms.
+        within: Span,
+    },
 }
 
 impl Condition {
@@ -162,6 +179,11 @@ impl Condition {
             Condition::Learned(learned) => learned.given.iter().chain([&learned.metric]).cloned().collect(),
             Condition::Expression { expr } => {
                 Expr::compile(expr).iter().flat_map(Expr::metrics).map(str::to_owned).collect()
+            }
+            Condition::Sequence { first, then, then_no, .. } => {
+                let all = [first].into_iter().chain(then).chain(then_no).filter_map(|expr| Expr::compile(expr).ok());
+                let names = all.flat_map(|expr| Vec::from_iter(expr.metrics().map(str::to_owned)));
+                std::collections::BTreeSet::from_iter(names).into_iter().collect()
             }
             Condition::Silence { .. } | Condition::State { .. } => Vec::new(),
         }
@@ -214,6 +236,11 @@ fn default_samples() -> u32 {
 }
 
 impl RuleSpec {
+    /// How long before it fires an episode can have begun.
+    pub fn lead(&self) -> Span {
+        if let Condition::Sequence { within, .. } = self.when { within } else { self.hold }
+    }
+
     /// Whether history is enough to tell its episodes. The others depend on times of receipt, or on what they have learned.
     pub fn finds_late_episodes(&self) -> bool {
         let has_memory =

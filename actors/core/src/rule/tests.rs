@@ -29,6 +29,7 @@ fn spec(name: &str, when: Condition) -> RuleSpec {
         quality: None,
         message: None,
         enrich: Default::default(),
+        command: None,
         shadow: false,
     }
 }
@@ -594,6 +595,7 @@ fn a_firing_alert_says_how_it_stands() {
 
 mod changes;
 mod handover;
+mod sequences;
 mod states;
 
 #[test]

@@ -129,8 +129,11 @@ impl Rule {
             name: spec.name.as_str().into(),
             metric: condition.and_then(|expr| expr.metrics().next()).unwrap_or(metric).into(),
             qualities: Qualities::of(spec.quality.as_deref(), condition),
+            hold: match &test {
+                Test::Sequence(sequence) if sequence.is_on_absence => sequence.within,
+                _ => spec.hold,
+            },
             test,
-            hold: spec.hold,
             types: (!spec.device_types.is_empty()).then(|| spec.device_types.iter().filter_map(position).collect()),
             places: spec.places.clone(),
             traits: Traits::new(&spec.attributes, spec.near),
@@ -205,6 +208,10 @@ impl Rule {
                 let concerned = metrics.peek().is_none() || metrics.any(|metric| shape.position(metric).is_some());
                 concerned.then(|| Plan { column: usize::MAX, binding: Some(expr.bind(shape)), given })
             }
+            Test::Sequence(sequence) => {
+                let concerned = sequence.metrics().any(|metric| shape.position(metric).is_some());
+                concerned.then_some(Plan { column: usize::MAX, binding: None, given })
+            }
             Test::Learned(learned) => {
                 let column = shape.position(&self.metric);
                 let given = std::array::from_fn(|at| shape.position(learned.given.get(at)?));
@@ -256,7 +263,9 @@ impl Rule {
         }
         self.judge_rows(plan, &Events { since, ..*events }, out);
         let is_stale = |row| !self.qualities.has(events.batch.quality_of(row));
-        if events.high >= since && events.run.rows().next_back().is_some_and(is_stale) {
+        // What a sequence waits for stays absent when its device is lost.
+        let can_be_stale = !matches!(self.test, Test::Sequence(_));
+        if can_be_stale && events.high >= since && events.run.rows().next_back().is_some_and(is_stale) {
             self.deadlines.remove(&events.device.index);
             if self.is_active(events.device.index) {
                 self.slot(events.device.index).pending = None;
@@ -272,7 +281,7 @@ impl Rule {
                 let value = events.batch.columns[plan.column].value(*row).and_then(|value| value.as_f64());
                 value.is_some_and(|value| levels.hold(value, false))
             }
-            Test::Rate(_) | Test::Expression(_) | Test::State(_) => true,
+            Test::Rate(_) | Test::Expression(_) | Test::State(_) | Test::Sequence(_) => true,
             Test::Zscore(_) | Test::Learned(_) | Test::Silence { .. } => false,
         };
         let skipped = events.run.rows().filter(|row| events.batch.times[*row] < since).filter(may_raise);
@@ -303,6 +312,9 @@ impl Rule {
         if let Some(binding) = &plan.binding {
             return self.judge_expression(binding, events, out);
         }
+        if let Test::Sequence(_) = self.test {
+            return self.judge_sequence(events, out);
+        }
         if let Test::Learned(learned) = &self.test {
             return self.judge_learned(&learned.clone(), plan, events, out);
         }
@@ -332,7 +344,9 @@ impl Rule {
                 Test::Zscore(zscore) => zscore
                     .score(of_device(&mut self.estimates, index), value)
                     .map(|score| (score, score.abs() > zscore.limit)),
-                Test::Learned(_) | Test::Expression(_) | Test::Silence { .. } | Test::State(_) => None,
+                Test::Learned(_) | Test::Expression(_) | Test::Silence { .. } | Test::State(_) | Test::Sequence(_) => {
+                    None
+                }
             };
             if let Some((value, holds)) = judged
                 && (holds || active)
@@ -470,7 +484,7 @@ impl Rule {
 }
 
 impl RuleCounters {
-    fn error(&mut self, message: String) {
+    pub(super) fn error(&mut self, message: String) {
         self.errors += 1;
         self.last_error = Some(message);
     }

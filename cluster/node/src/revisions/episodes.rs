@@ -56,7 +56,7 @@ impl Step<'_> {
         run.view = view;
         run.metrics = trials.metrics();
         let devices = [device.to_owned()];
-        let start = times.first.saturating_sub(rule.hold);
+        let start = times.first.saturating_sub(rule.lead());
         let after = times.last.saturating_add(Span(1));
         let site = self.node.site.site_name();
         run.before(device, start, 1).await?.iter().for_each(|batch| trials.events(&site, batch));
@@ -64,7 +64,12 @@ impl Step<'_> {
         if !trials.has_enough(after) {
             trials = run.feed(trials, &devices, after..Timestamp::MAX).await?;
         }
-        Ok(trials.all.values_mut().flat_map(|trial| trial.finish(Timestamp::MIN)).collect())
+        let mut episodes = Vec::from_iter(trials.all.values_mut().flat_map(|trial| trial.finish(Timestamp::MIN)));
+        // The readings before the range show what was true, and not when it became so.
+        if matches!(rule.when, Condition::Sequence { .. }) {
+            episodes.retain(|episode| episode.fired.since >= start);
+        }
+        Ok(episodes)
     }
 
     async fn episodes_in_panes(

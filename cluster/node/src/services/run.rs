@@ -276,6 +276,7 @@ impl Trials {
                 Some(vec![metric.clone()])
             }
             Condition::Expression { expr } => Some(Expr::compile(expr).ok()?.metrics().map(str::to_owned).collect()),
+            Condition::Sequence { .. } => Some(self.rule.when.metrics()),
             Condition::Silence { .. } => Some(Vec::new()),
             _ => None,
         }

@@ -10,7 +10,7 @@ use millpond_core::notice::Topic;
 use super::{losses, undecodable};
 use crate::{
     backup::Backups, configuration::Configuration, corrections::Erasing, inventory::Inventory, listeners::Renewal,
-    revisions::Reviser, unheard::Unheard, upgrade::Upgrades,
+    revisions::Reviser, rule_commands::RuleCommands, unheard::Unheard, upgrade::Upgrades,
 };
 
 pub struct Parts {
@@ -23,6 +23,7 @@ pub struct Parts {
     pub floor: Arc<millpond_floor::Floor>,
     pub unheard: Arc<Unheard>,
     pub reviser: Arc<Reviser>,
+    pub rule_commands: Arc<RuleCommands>,
     pub erasing: Arc<Erasing>,
     pub inventory: Option<Arc<Inventory>>,
     pub upgrades: Arc<Upgrades>,
@@ -35,7 +36,7 @@ pub struct Parts {
 type Problems = fn(&Parts) -> Vec<String>;
 
 /// The parts whose problems affect no answer.
-const PROBLEMS: [(Topic, Problems); 20] = [
+const PROBLEMS: [(Topic, Problems); 21] = [
     (Topic::Archive, |node| node.cloud.iter().flat_map(Cloud::problems).collect()),
     (Topic::Site, |node| if node.cloud.is_some() { Vec::new() } else { node.intake.problems() }),
     (Topic::Configuration, |node| Vec::from_iter(node.configuration.formats.outages())),
@@ -52,6 +53,7 @@ const PROBLEMS: [(Topic, Problems); 20] = [
     (Topic::Plant, |node| Vec::from_iter(node.floor.problems())),
     (Topic::Uplink, |node| Vec::from_iter(node.plane.site.rows.refusals())),
     (Topic::Configuration, |node| Vec::from_iter(node.unheard.problems.lock().clone())),
+    (Topic::Configuration, |node| node.rule_commands.problems()),
     (Topic::Unreadable, |node| Vec::from_iter(node.plane.sealing.problem())),
     (Topic::Unreadable, |node| Vec::from_iter(node.erasing.problems())),
     (Topic::Unreadable, |node| node.reviser.problems.lock().values().cloned().collect()),
