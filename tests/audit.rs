@@ -20,7 +20,7 @@ const RULE: &str = r#"when = { type = "threshold", metric = "t", op = ">", value
 const HOT: &str = "/v1/site/definitions/rules/hot";
 
 /// Routes that only read, or carry what devices and applications report.
-const UNRECORDED: [&str; 16] = [
+const UNRECORDED: [&str; 17] = [
     "/v1/state/",
     "/v1/telemetry",
     "/write",
@@ -30,6 +30,7 @@ const UNRECORDED: [&str; 16] = [
     "/v1/sql",
     "/v1/scan",
     "/v1/rules/preview",
+    "/v1/streams/preview",
     "/v1/setup/",
     "/v1/devices/{device}/computed/preview",
     "/v1/devices/{device}/corrections/preview",

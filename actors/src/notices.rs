@@ -67,6 +67,7 @@ impl DataPlaneHandle {
             notices.extend(skipped::notices(&self.reader, name));
             notices.extend(self.site.notices_of_marks());
         }
+        notices.extend(self.site.notices_of_streams(&self.settings.now().plant.now()));
         notices
     }
 }

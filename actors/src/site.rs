@@ -19,6 +19,7 @@ pub mod revisions;
 pub mod rows;
 pub mod shelves;
 pub mod state;
+pub mod streams;
 pub mod tenants;
 mod wishes;
 
@@ -73,6 +74,7 @@ pub struct Site {
     pub tenants: Arc<Tenants>,
     pub lacks: Lacks,
     pub fired: fired::Fired,
+    pub arrivals: streams::Arrivals,
     pub trials: descriptions::Trials,
 }
 
@@ -93,6 +95,7 @@ impl Site {
             tenants: Arc::default(),
             lacks: Lacks::default(),
             fired: fired::Fired::default(),
+            arrivals: streams::Arrivals::default(),
             trials: descriptions::Trials::default(),
         })
     }

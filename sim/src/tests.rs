@@ -15,6 +15,8 @@ mod regressions;
 mod shelving;
 mod shifts;
 mod site;
+mod story;
+mod streams;
 mod supervision;
 mod survivors;
 mod swarm;

@@ -1605,6 +1605,13 @@ export type PreviewedMessage = {
   problem: string | null;
   topic: string | null;
 }
+export type PreviewedResult = {
+  device_id: string;
+  metrics: {
+    [k: string]: Json;
+  };
+  time: number;
+}
 export type Problem = {
   accepted?: number;
   code: string;
@@ -2274,6 +2281,13 @@ export type Straggler = {
   site: string;
   step: FirmwareStep;
   version: string;
+}
+export type StreamPreview = {
+  end: number;
+  results: PreviewedResult[];
+  start: number;
+  truncated: boolean;
+  warnings?: Warnings;
 }
 export type Summarized = {
   end: number;

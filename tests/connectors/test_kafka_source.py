@@ -5,17 +5,46 @@ Needs Python with tests/requirements.txt.
 
 import json
 import os
+import subprocess
 import time
 from typing import Any
 
 import confluent_kafka
 from servers import Kafka
-from support import START, Node, until
+from support import MILLPOND, START, Node, until
 from test_survivors import Site, health
 
 # MILLPOND_KAFKA_RECORDS=1000000 is the full size.
 RECORDS = int(os.environ.get("MILLPOND_KAFKA_RECORDS", 120_000))
 BY_KEY = '{ pattern = "plant/{device}" }'
+
+
+CONFIG_MAP = """
+apiVersion: v1
+kind: ConfigMap
+metadata: { name: vector, annotations: null }
+data:
+  vector.yaml: |
+    sources:
+      plant: { type: kafka, bootstrap_servers: "BROKERS", group_id: vector, topics: [plant], auto_offset_reset: earliest }
+    transforms:
+      clean:
+        type: remap
+        inputs: [plant]
+        source: |
+          . = parse_json!(.message)
+          .timestamp = parse_timestamp!(.when, "%d.%m.%Y %H:%M:%S", timezone: "Europe/Berlin")
+          del(.when)
+          .device = del(.machine)
+          .heat = round((.heat - 32) * 5 / 9, precision: 1)
+          .pieces = del(.count)
+          del(.badge)
+          .id = uuid_v4()
+  sinks.toml: |
+    sinks.out = { type = "http", inputs = ["clean"], uri = "RECEIVER" }
+---
+kind: Service
+"""
 
 
 def source(kafka: Kafka, topics: str = BY_KEY, more: str = "") -> str:
@@ -195,6 +224,23 @@ class KafkaSource(Site):
         self.send(range(40, 50), "later")
         self.arrive(node, range(10, 50))
         assert losses(node) == []
+
+    def test_a_config_map_of_vector_with_a_remap_runs(self):
+        self.create("plant")
+        url, lines = self.receiver()
+        text = CONFIG_MAP.replace("BROKERS", self.kafka.brokers).replace("RECEIVER", url)
+        done = subprocess.run([MILLPOND, "import", "vector", "-"], input=text, capture_output=True, text=True, check=True)
+        untranslated = [line for line in done.stderr.splitlines() if "line" in line]
+        self.assertEqual(untranslated, ["note: transforms.clean, line 8, is not translated: .id = uuid_v4()"])
+        sent = {"when": "04.03.2026 10:00:00", "machine": "oven", "heat": 212, "count": 3, "badge": "17", "door": True}
+        producer = self.producer()
+        producer.produce("plant", json.dumps(sent))
+        assert producer.flush(60) == 0
+        node = Node(self, done.stdout)
+        item = json.loads(until("the event", lambda: lines)[0])["item"]
+        self.assertEqual((item["device"], item["metrics"]), ("clean.oven", {"heat": 100, "pieces": 3, "door": True}))
+        points = node.call("/v1/query?device_id=clean.oven&metric=heat&start=2026-03-04T00:00:00Z")["points"]
+        self.assertEqual(points, [[1772614800000, 100]])
 
     def test_the_markers_of_transactions_are_no_records(self) -> None:
         """The mock does not tell which transactions are aborted."""

@@ -223,6 +223,7 @@ class OpenApi(Case):
         api.change("post", f"{device}/stops", {"start": START + 210_000, "end": START + 400_000, "reason": "jam"})
         rule = {"when": {"type": "threshold", "metric": "temperature", "op": ">", "value": 80}}
         api.change("post", "/v1/rules/preview", rule)
+        api.change("post", "/v1/streams/preview", {"name": "kelvin", "set": {"kelvin": "temperature + 273.15"}})
         api.change("put", "/v1/site/config/{kind}/{name}", rule | {"name": "warm"}, name="warm")
         api.names["name"] = "warm"
         api.change("post", "/v1/state/{path}", {"add": 3, "id": "first"})

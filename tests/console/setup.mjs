@@ -129,6 +129,13 @@ try {
   await sees('would be 1.495 W');
   await save();
 
+  await begin('Streams', { Name: 'busy', Condition: 'ENERGY.Voltage > 1.0', 'Results go to': 'busy.{device}' });
+  await press('Preview');
+  await page.getByRole('table', { name: 'Preview' }).getByText(`busy.${ODD}`).first().waitFor();
+  await fill({ Condition: 'ENERGY.Voltag > 1.0' });
+  await press('Preview');
+  await sees('did you mean `ENERGY.Voltage`');
+
   await begin('Receivers', {
     Name: 'office',
     Server: '127.0.0.1',

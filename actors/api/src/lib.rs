@@ -38,6 +38,7 @@ pub mod setup;
 pub mod sinks;
 pub mod sources;
 pub mod state;
+pub mod streams;
 pub mod tenants;
 pub mod twins;
 pub mod updates;

@@ -13,7 +13,7 @@ use millpond_query::{
     warnings::{Listed, Warnings},
 };
 
-use crate::rules::Preview;
+use crate::{rules::Preview, streams::StreamPreview};
 
 /// Queries over the events of the node, its site and, on a cloud node, the sites.
 #[boxed_async]
@@ -39,4 +39,7 @@ pub trait QueryApi: Source {
 
     /// The alerts that a rule would have raised.
     async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError>;
+
+    /// The results that a stream would have had.
+    async fn preview_stream(&self, stream: &str, start: Timestamp, end: Timestamp) -> Result<StreamPreview, ApiError>;
 }

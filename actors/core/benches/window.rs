@@ -215,6 +215,8 @@ fn spec(change: impl FnOnce(&mut WindowSpec)) -> Arc<WindowSpec> {
         quality: None,
         calendar: None,
         time_zone: None,
+        streams: Vec::new(),
+        since: None,
     };
     change(&mut spec);
     Arc::new(spec)

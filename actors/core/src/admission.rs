@@ -252,6 +252,11 @@ impl Gate {
         dedup::admit(self, from, received, batch, out);
     }
 
+    /// Sets how the names of the devices begin that have the results of streams. They need no type, and get none.
+    pub fn set_results(&mut self, prefixes: Vec<Box<str>>) {
+        self.type_index = std::mem::take(&mut self.type_index).without(prefixes);
+    }
+
     /// Sets the dates that it may be, by which the times of the next events are checked.
     pub fn set_dates(&mut self, dates: Dates) {
         self.dates = Some(dates);
@@ -448,7 +453,8 @@ impl Gate {
         if let Some(what) = bad_name(name) {
             return Err((Reason::BadDevice, what));
         }
-        if self.policy.unknown_devices == UnknownDevices::DeadLetter && self.type_of(name) == NO_TYPE {
+        let is_unknown = || self.type_of(name) == NO_TYPE && !self.type_index.is_result(name);
+        if self.policy.unknown_devices == UnknownDevices::DeadLetter && is_unknown() {
             let detail = format!("device {name} is unknown and has no device type");
             return Err((Reason::UnknownDevice, detail));
         }

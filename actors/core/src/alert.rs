@@ -507,6 +507,11 @@ impl Alerts {
             let known = open.state == AlertState::Firing || open.id == id && open.state == state;
             if known {
                 self.counters.repeated += 1;
+                // A node that has taken over a device can have the last reading of a peer's alert.
+                if self.site.has_peers && state == AlertState::Firing && signal.since > open.since {
+                    let peak = open.peak;
+                    self.revalue(subject, signal.at, signal.value, peak);
+                }
                 return;
             }
             if open.id != id {

@@ -6,6 +6,7 @@
 //! | [`Book`] | the entries of one site, and which of them a query needs |
 //! | [`Overlay`] | what these do to the readings that a search finds, at any node |
 //! | [`Selected`] | the overlay, and the values that only the corrections have |
+//! | [`revised`] | the results of streams that replace earlier ones |
 //! | [`Adjustments`] | what a reader of a counter needs besides the corrected readings |
 //!
 //! Invariants
@@ -19,6 +20,7 @@ mod adjustments;
 mod book;
 mod overlay;
 mod periods;
+pub mod revised;
 mod selected;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -120,6 +122,8 @@ pub enum Entry {
         id: String,
     },
     Forgotten(Tombstone),
+    /// Unlike the others, it has versions.
+    Revised(Arc<revised::Revised>),
 }
 
 /// An entry as a node stores it.
@@ -217,6 +221,7 @@ impl Entry {
             Entry::Made(correction) => &correction.id,
             Entry::Undone { id, .. } | Entry::Erased { id } => id,
             Entry::Forgotten(stone) => &stone.device,
+            Entry::Revised(row) => &row.id,
         }
     }
 
@@ -229,6 +234,7 @@ impl Entry {
             }
             Entry::Undone { id, .. } | Entry::Erased { id } => id_problem(id),
             Entry::Forgotten(stone) => stone.problem(),
+            Entry::Revised(row) => id_problem(&row.id).or_else(|| row.problem()),
         }
     }
 
@@ -238,17 +244,18 @@ impl Entry {
     }
 
     /// A wider sharing policy gives a correction more targets, and a higher format level gives a tombstone its positions.
-    fn extent(&self) -> usize {
+    fn extent(&self) -> u64 {
         match self {
-            Entry::Made(correction) => correction.targets.len(),
-            Entry::Forgotten(stone) => stone.positions.len(),
+            Entry::Made(correction) => correction.targets.len() as u64,
+            Entry::Forgotten(stone) => stone.positions.len() as u64,
+            Entry::Revised(row) => row.version.0.unsigned_abs(),
             Entry::Undone { .. } | Entry::Erased { .. } => 0,
         }
     }
 
     fn key(&self) -> String {
         match self {
-            Entry::Made(_) | Entry::Erased { .. } => format!("{}/made", self.id()),
+            Entry::Made(_) | Entry::Revised(_) | Entry::Erased { .. } => format!("{}/made", self.id()),
             Entry::Undone { id, .. } => format!("{id}/undone"),
             Entry::Forgotten(Tombstone { device, until, .. }) => format!("{device}/forgotten {}", until.0),
         }
@@ -261,7 +268,7 @@ impl Row {
     }
 
     /// Of two rows with one key, the one with the higher rank counts.
-    pub fn rank(&self) -> (bool, usize, usize, Vec<u8>) {
+    pub fn rank(&self) -> (bool, u64, usize, Vec<u8>) {
         let values = if let Entry::Made(correction) = &self.entry { correction.values().len() } else { 0 };
         (matches!(self.entry, Entry::Erased { .. }), self.entry.extent(), values, record::encode(self))
     }

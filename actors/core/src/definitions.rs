@@ -257,8 +257,18 @@ pub fn concerns_machines(kind: &str, value: &Json) -> bool {
     let has_any = |keys: &[&str]| keys.iter().any(|key| value.get(key).is_some());
     match DefinitionKind::named(kind) {
         Some(DefinitionKind::DeviceTypes) => {
-            has_any(&["trial", "format", "source", "topic", "parameters", "machine", "computed", "rules", "dashboard"])
-                || value["devices"].as_array().is_none_or(Vec::is_empty)
+            has_any(&[
+                "trial",
+                "format",
+                "source",
+                "topic",
+                "parameters",
+                "machine",
+                "computed",
+                "streams",
+                "rules",
+                "dashboard",
+            ]) || value["devices"].as_array().is_none_or(Vec::is_empty)
         }
         Some(DefinitionKind::Windows) => {
             has_any(&["attribute", "places", "attributes", "near"])

@@ -47,6 +47,8 @@ pub struct Expr {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Variable {
     Metric(Box<str>),
+    /// A value that the caller looks up, unless the event has a metric of this name.
+    Foreign(Box<str>),
     Device,
     DeviceType,
     /// The event's quality, unless it has a metric of this name.
@@ -122,6 +124,24 @@ impl Expr {
         })
     }
 
+    /// The same expression, in which some names are no metrics of the event, such as those of a joined device.
+    #[must_use]
+    pub(crate) fn with_foreign(self, is_foreign: impl Fn(&str) -> bool) -> Expr {
+        let changed = |variable: &Variable| match variable {
+            Variable::Metric(name) if is_foreign(name) => Variable::Foreign(name.clone()),
+            other => other.clone(),
+        };
+        Expr { variables: self.variables.iter().map(changed).collect(), ..self }
+    }
+
+    /// Those names, in order.
+    pub(crate) fn foreign(&self) -> impl Iterator<Item = &str> {
+        self.variables.iter().filter_map(|variable| match variable {
+            Variable::Foreign(name) => Some(&**name),
+            _ => None,
+        })
+    }
+
     /// Whether the expression uses the event's quality.
     pub fn reads_quality(&self) -> bool {
         self.variables.contains(&Variable::Quality)
@@ -130,7 +150,7 @@ impl Expr {
     /// Finds the expression's metrics in a shape. Call it once per batch, or once per shape if bindings are cached.
     pub fn bind(&self, shape: &Shape) -> Binding {
         let column = |variable: &Variable| match variable {
-            Variable::Metric(name) => shape.position(name).map(|at| at as u16),
+            Variable::Metric(name) | Variable::Foreign(name) => shape.position(name).map(|at| at as u16),
             Variable::Quality => shape.position("quality").map(|at| at as u16),
             _ => None,
         };

@@ -117,6 +117,11 @@ impl Coverage<'_> {
         })
     }
 
+    /// The row of a revision has the name of its device.
+    pub fn covers_revision(&self, row: &crate::correction::revised::Revised) -> bool {
+        self.covers(&row.device, row.version)
+    }
+
     /// The batch with blanks for the covered events. `None` if it has no such event.
     pub fn blanked(&self, batch: &Batch) -> Option<Batch> {
         let mut runs = batch.runs().iter();

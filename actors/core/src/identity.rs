@@ -34,6 +34,8 @@ pub fn of_window(spec: &WindowSpec) -> String {
         quality,
         calendar,
         time_zone,
+        streams,
+        since: _,
         attribute: _,
         places: _,
         attributes: _,
@@ -62,6 +64,9 @@ pub fn of_window(spec: &WindowSpec) -> String {
         fields.push(("quality", quality.written()));
         fields.push(("calendar", calendar.written()));
         fields.push(("time_zone", time_zone.written()));
+    }
+    if !streams.is_empty() {
+        fields.push(("streams", streams.written()));
     }
     fields.extend(of_selection(spec).map(|selection| ("described", selection)));
     with_fields("WindowSpec", &fields)

@@ -39,6 +39,7 @@ pub const LEVELS: [Described; 2] = [
             "marks for repeated values and replaced times, and stored guesses about clocks",
             "shared state for applications, copies of dead letters, and the entries and mutes of other sites",
             "revising panes, journaling alarms that are found late, and totals and corrections for sinks",
+            "streams, sequences, commands of rules, and revising computed metrics",
         ],
     },
 ];
@@ -88,7 +89,11 @@ impl Level {
             "users" if value["tenant"] == "*" => "tenant = \"*\"",
             "sources" if value.get("plain_tokens").is_some() => "`plain_tokens`",
             "rules" if value.get("command").is_some() => "`command`",
+            "rules" if value.get("streams").is_some() => "`streams` of a rule",
             "rules" if value["when"]["type"] == "sequence" => "a sequence",
+            "streams" => "a stream",
+            "windows" if value.get("streams").or(value.get("since")).is_some() => "`streams` or `since` of a window",
+            "device_types" if value.get("streams").is_some() => "a stream",
             "device_types" => return value["rules"].as_array()?.iter().find_map(|rule| self.refusal_of("rules", rule)),
             _ => return None,
         };

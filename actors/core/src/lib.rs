@@ -54,6 +54,7 @@ pub mod secrets;
 pub mod signal;
 mod simd;
 pub mod site;
+pub mod stream;
 pub mod summary;
 pub mod time;
 pub mod toml_text;

@@ -14,6 +14,7 @@ pub use self::topic::Topic;
 use crate::{
     clock::datings::{Datings, Period},
     losses::{LossKind, Losses},
+    schema::Pattern,
     time::{Span, Timestamp},
 };
 
@@ -36,7 +37,7 @@ pub struct Notice {
     pub node: String,
     /// The site of the records, unless that is the node's own.
     pub site: Option<String>,
-    /// The only device that it is about.
+    /// The only device that it is about, or a pattern of them.
     pub device: Option<String>,
     /// The only window that it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,6 +59,8 @@ pub enum Code {
     Misdated,
     /// A clone of the node has accepted events that its site has refused.
     Cloned,
+    /// The results of a stream are not up to date. No events are missing.
+    Revising,
     #[serde(other)]
     Other,
 }
@@ -118,7 +121,11 @@ impl Notice {
     }
 
     pub fn concerns(&self, subject: &Subject) -> bool {
-        let is_of_another_device = self.device.is_some() && subject.device.is_some() && self.device != subject.device;
+        let is_of_another_device = self
+            .device
+            .as_ref()
+            .zip(subject.device.as_ref())
+            .is_some_and(|(own, asked)| !Pattern::new(own).matches(asked));
         let overlaps = self.times[0] <= subject.times[1] && subject.times[0] <= self.times[1];
         let is_of_another_window = self.window.is_some() && self.window != subject.window;
         self.affects.contains(&subject.missing) && overlaps && !is_of_another_device && !is_of_another_window

@@ -4,7 +4,7 @@
 
 mod check;
 pub mod clock;
-pub mod computed;
+
 pub mod screen;
 pub mod shifts;
 mod spec;
@@ -20,12 +20,13 @@ use std::{
 
 pub use spec::*;
 
-use self::{clock::Clock, computed::Formula};
+use self::clock::Clock;
 use crate::{
     description::{Description, Inputs},
     problem::did_you_mean,
     schema::{DeviceTypeSpec, SchemaSpec, TypeIndex},
     signal::Meaning,
+    stream::Streams,
 };
 
 /// Also ends a walk through places that are within each other.
@@ -50,8 +51,8 @@ pub struct Plant {
     of_machines: Vec<OnceLock<Arc<Description>>>,
     of_types: Vec<OnceLock<Arc<Description>>>,
     undescribed: Arc<Description>,
-    /// Each after those that it reads.
-    formulas: Vec<Formula>,
+    /// With the computed metrics.
+    pub streams: Streams,
 }
 
 impl Plant {
@@ -66,7 +67,8 @@ impl Plant {
         schemas: &[SchemaSpec],
     ) -> Plant {
         let types = spec.with_members(types);
-        let type_index = TypeIndex::new(&types);
+        let streams = Streams::new(&spec, &types);
+        let type_index = TypeIndex::new(&types).without(streams.prefixes());
         let mut written = BTreeMap::new();
         for (at, machine) in spec.machines.iter_mut().enumerate() {
             let of_type = type_index.position(&machine.name).map(|of| &types[of]).filter(|of| of.machine.is_some());
@@ -79,7 +81,7 @@ impl Plant {
             written,
             machines: spec.machines.iter().map(|machine| machine.name.clone()).zip(0..).collect(),
             places: spec.places.iter().map(|place| place.name.clone()).zip(0..).collect(),
-            formulas: computed::in_order(&spec.computed, &types),
+            streams,
             of_machines: vec![OnceLock::new(); spec.machines.len()],
             of_types: vec![OnceLock::new(); types.len()],
             undescribed: Arc::default(),
@@ -96,11 +98,24 @@ impl Plant {
         if self.schemas == schemas && self.types == self.spec.with_members(types) {
             return self.clone();
         }
+        Arc::new(Plant::with_types(self.as_written(), self.time_zone.clone(), types, schemas))
+    }
+
+    /// The same plant with one more stream, which is the last one, and replaces one with its name.
+    pub fn with_stream(&self, stream: crate::stream::StreamSpec) -> Plant {
+        let mut spec = self.as_written();
+        spec.streams.retain(|known| known.name != stream.name);
+        spec.streams.push(stream);
+        Plant::with_types(spec, self.time_zone.clone(), &self.types, &self.schemas)
+    }
+
+    /// Its machines lack the keys of their types.
+    fn as_written(&self) -> PlantSpec {
         let mut spec = self.spec.clone();
         for (at, machine) in &self.written {
             spec.machines[*at] = machine.clone();
         }
-        Arc::new(Plant::with_types(spec, self.time_zone.clone(), types, schemas))
+        spec
     }
 
     pub fn machine(&self, device: &str) -> Option<&MachineSpec> {
@@ -132,8 +147,9 @@ impl Plant {
         Some(&self.types[self.type_index.position(device)?])
     }
 
-    /// Any name has one, which may be empty.
+    /// Any name has one, which may be empty. The results of a stream have that of their machine.
     pub fn description(&self, device: &str) -> &Arc<Description> {
+        let device = self.streams.origin_of(device);
         let Some(at) = self.machines.get(device) else {
             return self.type_index.position(device).map_or(&self.undescribed, |at| self.description_of_type(at));
         };
@@ -162,6 +178,7 @@ impl Plant {
 
     /// The places around a machine or a place, the nearest first.
     pub fn around<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a PlaceSpec> + use<'a> {
+        let name = self.streams.origin_of(name);
         let nearest = self.machine(name).map(|of| &of.place).or(self.place(name).map(|of| &of.place));
         let first = nearest.and_then(|name| self.place(name.as_ref()?));
         std::iter::successors(first, |place| self.place(place.place.as_ref()?)).take(DEPTH_MAX)
@@ -169,7 +186,9 @@ impl Plant {
 
     /// Whether a device or a place is one of `places`, or in one.
     pub fn is_in(&self, name: &str, places: &[String]) -> bool {
-        places.iter().any(|place| place == name) || self.around(name).any(|place| places.contains(&place.name))
+        let origin = self.streams.origin_of(name);
+        places.iter().any(|place| place == name || place == origin)
+            || self.around(name).any(|place| places.contains(&place.name))
     }
 
     /// The same, but no places select all devices.
@@ -209,7 +228,8 @@ impl Plant {
     /// What a login sees that is limited to `places`.
     pub fn part(&self, places: &[String]) -> PlantSpec {
         let has = |name: &String| self.is_in(name, places);
-        let mut part = PlantSpec { reports: Vec::new(), computed: Vec::new(), ..self.spec.clone() };
+        let mut part =
+            PlantSpec { reports: Vec::new(), computed: Vec::new(), streams: Vec::new(), ..self.spec.clone() };
         part.machines.retain(|machine| has(&machine.name));
         part.places.retain(|place| has(&place.name));
         let is_visible = |tile: &TileSpec| {

@@ -83,6 +83,8 @@ impl Replay {
             places: Vec::new(),
             attributes: Default::default(),
             near: None,
+            streams: Vec::new(),
+            since: None,
             roster: None,
             aggregates: vec![Aggregate::Count, Aggregate::Sum, Aggregate::Min, Aggregate::Max],
             quantiles: Vec::new(),

@@ -7,7 +7,10 @@
 //! ```text
 //! Events ─► Panes ─► whole panes ─► Events of the rules on that window
 //!                └─► Kept, where the run cannot tell better than the first answer
-//! Parts ─► totals for sinks
+//! Parts ─► totals for sinks, and the results of streams over that window
+//!
+//! Events, Values, Joined ─► Results ─► revised readings ─► Results of all that reads them
+//! Suspected ─► Check ─────────────────┘
 //! ```
 //!
 //! Invariants
@@ -33,6 +36,7 @@ pub use self::{
 };
 use crate::{
     ids::Origin,
+    stream::{Lineage, LookupChanges},
     time::Timestamp,
     window::{Assignments, GroupBy, WindowSpec},
 };
@@ -60,10 +64,12 @@ pub struct Task {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Target {
-    /// All windows and rules. The keys are devices.
+    /// All windows, rules and streams. The keys are devices.
     All,
     Window(String),
     Rule(String),
+    /// The keys are the devices or the keys of panes that it reads.
+    Stream(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -82,22 +88,34 @@ pub enum Work {
     Panes,
     /// The panes with these ends stay as they are, and answers say why.
     Kept(Reason),
+    /// A stream joins these devices, whose readings with these times were late or have changed.
+    Joined,
+    /// The results of a stream at these times must be computed again. For [`Target::All`], they were.
+    Results,
+    /// The same for the past that `since` asks for, which raises no alerts.
+    Past,
+    /// Like `Events`, but the results are probably right, so answers do not mention it.
+    Suspected,
+    /// The same for `Results`.
+    Check,
 }
 
-/// Why panes cannot be made right.
+/// Why results cannot be made right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Reason {
     EventsDeleted,
     Redefined,
     TooManyMetrics,
     TooManySlices,
+    /// The device sends the metric itself, so its values stay. That is no fault.
+    OwnValues,
 }
 
 /// A shared row of revisions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Row {
     Mark(Mark),
-    /// The ends of the panes of a window that runs have claimed.
+    /// The ends of the panes of a window that runs have claimed. For the key of a stream, the times of its first answers.
     Claim {
         window: String,
         ends: Times,
@@ -114,6 +132,28 @@ pub enum Row {
         journal: String,
         events: u64,
     },
+    /// A stream or a window has got a definition.
+    Defined(Defined),
+    /// From a time on, a stream reads this of some descriptions.
+    LookedUp {
+        stream: String,
+        definition: u32,
+        since: Timestamp,
+        changes: LookupChanges,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Defined {
+    pub target: Target,
+    /// It orders the rows of one target.
+    pub at: Timestamp,
+    pub definition: u32,
+    /// The results from this time on are those of this definition.
+    pub valid_from: Timestamp,
+    /// Its `since`, for which there is a mark.
+    pub past: Option<Timestamp>,
+    pub lineage: Option<Lineage>,
 }
 
 /// Marks that are in no row yet.
@@ -129,6 +169,10 @@ impl Task {
         Task::new(Target::Window(window.to_owned()), work)
     }
 
+    pub fn of_stream(stream: &str, work: Work) -> Task {
+        Task::new(Target::Stream(stream.to_owned()), work)
+    }
+
     pub fn is_of_window(&self, window: &str) -> bool {
         matches!(&self.target, Target::Window(name) if name == window)
     }
@@ -142,6 +186,18 @@ impl Task {
     #[must_use]
     pub fn waiting_for(self, end: Timestamp) -> Task {
         Task { waits_for: Some(end), ..self }
+    }
+}
+
+impl Target {
+    /// Such as `window minute`. It names duties and rows.
+    pub fn key(&self) -> String {
+        match self {
+            Target::All => "all".to_owned(),
+            Target::Window(name) => format!("window {name}"),
+            Target::Rule(name) => format!("rule {name}"),
+            Target::Stream(name) => format!("stream {name}"),
+        }
     }
 }
 
@@ -163,6 +219,11 @@ impl Row {
                 Some(format!("assigned/{window}/{definition}/{}/{first}", since.0))
             }
             Row::Recalled { journal, .. } => Some(format!("recalled/{journal}")),
+            Row::Defined(Defined { target, at, .. }) => Some(format!("defined/{}/{}", target.key(), at.0)),
+            Row::LookedUp { stream, definition, since, changes } => {
+                let first = changes.keys().next().copied().unwrap_or_default();
+                Some(format!("looked up/{stream}/{definition}/{}/{first}", since.0))
+            }
         }
     }
 

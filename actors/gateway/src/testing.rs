@@ -39,6 +39,7 @@ use millpond_api::{
     sinks::{RefusedItem, Sink, SinkAction, SinkApi},
     sources,
     state::{State, StateApi, StateChange, StateQuery, States},
+    streams::StreamPreview,
     twins::{Reported, Twin, TwinApi},
     updates::{NewUpdate, UpdateAction, UpdateApi, UpdateRollout, Updates},
     upgrade::{Upgrade, UpgradeApi},
@@ -364,6 +365,10 @@ impl Source for Unavailable {
 #[boxed_async]
 impl QueryApi for Unavailable {
     async fn metric_units(&self, _: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn preview_stream(&self, _: &str, _: Timestamp, _: Timestamp) -> Result<StreamPreview, ApiError> {
         Err(ApiError::Unavailable)
     }
 

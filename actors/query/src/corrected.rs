@@ -23,7 +23,7 @@ pub const LISTED_MAX: usize = 100;
 /// Which corrections a query sees. By default, those in force.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// None of them: the readings are those that the devices have sent.
+    /// None of them: the readings are those that the devices have sent. The results of streams are still the latest ones.
     pub is_as_sent: bool,
     /// Also this one, which is not stored.
     pub trial: Option<Arc<Correction>>,
@@ -97,7 +97,9 @@ impl View {
 /// The corrections of a site that a query needs. A trial belongs to the node's own site, whose name is empty.
 pub fn select(book: &Book, site: &str, query: &Query) -> Selected {
     let trial = query.view.trial.as_ref().filter(|_| site.is_empty());
-    if query.view.is_as_sent && book.forgotten().is_empty() || !book.has_any() && trial.is_none() {
+    if query.view.is_as_sent && book.forgotten().is_empty() && book.revisions().is_empty()
+        || !book.has_any() && trial.is_none()
+    {
         return Selected::default();
     }
     let devices = query.device_names();

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{
+    correction::revised,
     map::FixedSet,
     readings::NameRange,
     schema::{Pattern, TypeIndex},
@@ -123,6 +124,7 @@ impl Classes {
         let needs_type = self.device_type.is_some() || self.by == By::Type;
         let device_type = if is_named && needs_type { self.types.of(device) } else { None };
         if !is_named
+            || revised::is_reserved(device)
             || !self.among.contains(device)
             || self.device_type.as_deref().is_some_and(|wanted| device_type != Some(wanted))
         {

@@ -3,6 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use millpond_core::{
+    correction::revised,
     ids::device_hash,
     map::FixedMap,
     readings::{Aggregate, Run, Values},
@@ -263,7 +264,7 @@ impl Steps {
     #[inline]
     fn row(&mut self, device: &str) -> Result<Option<usize>, ApiError> {
         if self.classes.is_all && !self.rows.is_empty() {
-            return Ok(Some(0));
+            return Ok((!revised::is_reserved(device)).then_some(0));
         }
         let next = Some(self.last_device + 1).filter(|next| self.devices.get(*next).is_some_and(|of| *of.0 == *device));
         self.last_device = match next.or_else(|| self.device_numbers.get(device).copied()) {

@@ -31,6 +31,9 @@ pub struct Warning {
     /// For a lost journal whose end is unknown: when its node accepted the last events that are known. No waiting ends it.
     #[serde(skip)]
     pub known_until: Option<Timestamp>,
+    /// The results of a stream are not up to date. No run waits for that.
+    #[serde(skip)]
+    pub is_revising: bool,
     /// It names doubts of figures that the response has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub doubt: Option<Reason>,
@@ -53,7 +56,16 @@ pub struct Listed<T> {
 impl Warning {
     /// A warning that is not limited to a time.
     pub fn new(node: String, missing: Missing, message: String) -> Warning {
-        Warning { node, missing, after: None, before: None, known_until: None, doubt: None, message }
+        Warning {
+            node,
+            missing,
+            after: None,
+            before: None,
+            known_until: None,
+            is_revising: false,
+            doubt: None,
+            message,
+        }
     }
 
     /// A notice in a response of this kind.
@@ -64,9 +76,15 @@ impl Warning {
             after: notice.after,
             before: notice.before,
             known_until: notice.known_until,
+            is_revising: notice.code == Code::Revising,
             doubt: (notice.code == Code::Misdated).then_some(Reason::Clock),
             message: notice.text.clone(),
         }
+    }
+
+    /// Whether events may be missing that can still turn up.
+    pub fn may_end(&self) -> bool {
+        self.missing == Missing::Events && self.doubt.is_none() && self.known_until.is_none() && !self.is_revising
     }
 
     pub fn is_of_clock(&self) -> bool {

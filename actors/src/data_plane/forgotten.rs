@@ -52,6 +52,11 @@ impl DataPlaneHandle {
                 rows.push(correction::Row { site: site.to_owned(), entry: Entry::Erased { id: made.id.clone() } });
             }
         }
+        for row in self.site.rows.corrections().of(site).revisions().all() {
+            if forgotten.by_time().covers_revision(row) {
+                rows.push(correction::Row { site: site.to_owned(), entry: Entry::Erased { id: row.id.clone() } });
+            }
+        }
         if rows.is_empty() { Ok(()) } else { self.store_corrections(rows).await }
     }
 

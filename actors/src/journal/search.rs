@@ -72,8 +72,9 @@ pub fn devices_in(journal: &Journal) -> Result<BTreeSet<String>, ApiError> {
         }
 
         fn run(&mut self, run: &Run<'_>) {
-            if !self.0.contains(run.device) {
-                self.0.insert(run.device.to_owned());
+            let device = millpond_core::correction::revised::device_of(run.device);
+            if !self.0.contains(device) {
+                self.0.insert(device.to_owned());
             }
         }
     }

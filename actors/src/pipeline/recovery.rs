@@ -15,6 +15,7 @@ use millpond_core::{
     alert::Alerts,
     batch::Batch,
     block, content,
+    correction::revised,
     exclusions::Exclusions,
     ids::Seq,
     planted::{self, Bug},
@@ -365,6 +366,7 @@ fn replay(
         take_over(recovered, &mut arrivals, row.seq);
         let received = row.committed_at();
         let batch = match decoder.decode(row.payload) {
+            Ok(batch) if revised::is_revised(&batch) => return ControlFlow::Continue(()),
             Ok(batch) => millpond_core::forgotten::without_blanks(batch),
             Err(error) => {
                 tracing::error!(seq = row.seq.0, %error, "cannot read a journaled block; excluding it (MP0402)");
@@ -465,6 +467,7 @@ fn apply_in(recovered: &mut Recovered, shard: usize, batch: &Batch, received: Ti
     core.observe(received, batch, &mut devices);
     let mut out: Outputs = core.outputs();
     core.apply(batch, &devices, received, &mut out);
+    core.doubt_results(batch, &mut out);
     pass_on(recovered, shard, out);
 }
 

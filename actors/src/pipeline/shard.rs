@@ -293,6 +293,7 @@ impl Actor for Shard {
                 let is_here = |device: &str| !site.is_away(device);
                 state.args.core.tick(state.applied_until, site.view().trusts_absence().then_some(&is_here), &mut out);
                 state.send(out);
+                state.report_errors();
                 state.crowd.tick();
                 state.noisy.tick(clocks.0, &state.args.core.gate);
             }
@@ -313,6 +314,14 @@ impl State {
             self.applied_until = self.applied_until.saturating_add(by);
         }
         clocks
+    }
+
+    fn report_errors(&mut self) {
+        for (name, error) in self.args.core.take_errors() {
+            if let Some(stream) = self.args.settings.plant.now().streams.named(&name) {
+                self.args.site.arrivals.note_error(stream, error, self.args.env.now());
+            }
+        }
     }
 
     fn is_critical(&self, part: &Part) -> bool {
@@ -639,10 +648,14 @@ impl State {
         }
         let mut out = self.args.core.outputs();
         let mut waits = true;
+        let plant = self.args.settings.plant.now();
         // Events count against the limit as long as they are in memory.
         for (pieces, _credits) in units {
             for piece in pieces {
                 self.args.core.apply(&piece.batch, &piece.devices, verdict.at, &mut out);
+                if plant.streams.has_result_devices() {
+                    self.args.site.arrivals.add(&plant, &piece.batch, self.args.env.now(), &mut out.marks);
+                }
                 if self.args.tap.wanted() {
                     self.args.tap.publish(piece.batch);
                 }
@@ -697,7 +710,9 @@ impl State {
     /// Saves the state as of the last verdict, without pending and collected units.
     fn barrier(&mut self, id: u64) {
         // After this checkpoint, no recovery finds these marks again.
-        let puts = self.args.site.save_marks();
+        let Arguments { site, settings, .. } = &self.args;
+        site.mark(site.arrivals.marks(&settings.plant.now()), &settings.windows);
+        let puts = site.save_marks();
         if !puts.is_empty() {
             let _ =
                 self.args.journal.cast(JournalMsg::Append(Unit::other(Class::State, Work { puts, ..Work::default() })));

@@ -315,7 +315,7 @@ impl State {
         &mut self,
         firing: Firing,
         late: &[LateEvent],
-        marks: Marks,
+        mut marks: Marks,
         stored: Option<oneshot::Sender<bool>>,
         mut credit: Option<Credit>,
     ) {
@@ -326,6 +326,13 @@ impl State {
         }
         self.args.metrics.fired.inc_by(records.iter().map(|record| u64::from(record.rows)).sum());
         self.args.metrics.late.inc_by(late.len() as u64);
+        let plant = self.args.settings.plant.now();
+        for record in &records {
+            // No pane ends at its start.
+            let ends =
+                Times::new(record.min_time.saturating_add(Span::from_millis(2)).min(record.max_time), record.max_time);
+            plant.streams.mark_panes(&self.args.core.panes.spec().name, ends, &mut marks);
+        }
         let panes = records.iter().map(|record| record.payload.clone()).collect();
         records.extend(Append::split(late, late_record));
         if let Some(credit) = &mut credit {

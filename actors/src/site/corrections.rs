@@ -40,6 +40,9 @@ impl DataPlaneHandle {
             match entry {
                 Entry::Made(_) => known.is_none(),
                 Entry::Undone { .. } => known.is_some_and(|(_, undone)| undone.is_none()),
+                Entry::Revised(row) => {
+                    books.of(site).revisions().find(&row.id).is_none_or(|known| known.version < row.version)
+                }
                 Entry::Erased { .. } | Entry::Forgotten(_) => false,
             }
         };

@@ -125,7 +125,7 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::LOWEST,
             joined: Joined::InCommit(join::<correction::Row>),
             leaves: Leaves::OnShelves,
-            shelves: &[ShelfKind::Corrections, ShelfKind::Tombstones],
+            shelves: &[ShelfKind::Corrections, ShelfKind::Tombstones, ShelfKind::Revisions],
             erased: Erased::ByOwner,
             limited: Limited::ByOwner,
         },

@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 use millpond_core::{
     level::Level,
     notice::Notice,
-    revision::{Book, Mark, Marks, Ranges, Row, Task, Withholding},
+    plant::Plant,
+    revision::{Book, Mark, Marks, Ranges, Row, Task, Times, Withholding},
     time::{Mono, Span},
     window::{Pane, WindowSpec},
 };
 use millpond_store::{Put, RowKind, Rows};
 
 use super::Site;
+use crate::settings::Settings;
 
 const REVISIONS: Rows<Row> = Rows::new(RowKind::Revision);
 
@@ -108,8 +110,13 @@ impl Site {
     }
 
     /// Prepares the panes that this node publishes for another journal. Returns them with the rows of their marks.
-    pub fn withhold_adopted(&self, mut panes: Vec<Pane>, windows: &[WindowSpec]) -> (Vec<Pane>, Vec<Put>) {
+    pub fn withhold_adopted(&self, mut panes: Vec<Pane>, settings: &Settings) -> (Vec<Pane>, Vec<Put>) {
         let mut marks = Marks::default();
+        let plant = settings.plant.now();
+        for pane in &panes {
+            plant.streams.mark_panes(&pane.window, Times::at(pane.end), &mut marks);
+        }
+        let windows = &settings.windows;
         for spec in windows.iter().filter(|spec| millpond_core::window::of_site(spec)) {
             let Some(withholding) = self.withholding(spec) else { break };
             let judge =
@@ -125,6 +132,14 @@ impl Site {
         }
         let revisions = self.rows.revisions.read();
         revisions.book.notices(revisions.not_in_rows(), self.env.wall())
+    }
+
+    pub(crate) fn notices_of_streams(&self, plant: &Plant) -> Vec<Notice> {
+        if plant.streams.all().is_empty() || !self.revises() {
+            return Vec::new();
+        }
+        let revisions = self.rows.revisions.read();
+        revisions.book.notices_of_streams(revisions.not_in_rows(), plant)
     }
 }
 

@@ -67,6 +67,13 @@ pub(crate) async fn stored_names(cloud: &Arc<Context>, forget: &Forget) -> Resul
         }
     }
     names.insert(device.to_owned());
+    let mut revised = BTreeSet::new();
+    cloud.each_book(Some(tenant), |site, book| {
+        if forget.holds_at(site) {
+            revised.extend(names.iter().flat_map(|name| book.revisions().stored_names(name)));
+        }
+    });
+    names.append(&mut revised);
     Ok(names)
 }
 
@@ -79,6 +86,8 @@ pub(crate) async fn erase(cloud: &Context, forget: &Forget, names: &BTreeSet<Str
         }
         let own = book.all().filter(|(made, _)| made.targets.iter().any(|target| names.contains(&target.device)));
         rows.extend(own.map(|(made, _)| Row { site: site.to_owned(), entry: Entry::Erased { id: made.id.clone() } }));
+        let revised = book.revisions().all().filter(|row| names.contains(&row.device));
+        rows.extend(revised.map(|row| Row { site: site.to_owned(), entry: Entry::Erased { id: row.id.clone() } }));
     });
     cloud.plane.store_corrections(rows).await
 }

@@ -169,6 +169,7 @@ async fn sites_by_device(cloud: &Arc<Context>, tenant: &str, only: Option<&[Stri
     let of_tenant = tenant.to_owned();
     let wanted = names.clone();
     let (mut devices, warnings) = cloud.finder.run(|finder| Box::pin(finder.find(of_tenant, wanted))).await??;
+    devices.retain(|name, _| !millpond_core::correction::revised::is_reserved(name));
     let commit = cloud.archive(Class::Raw).map(|archive| archive.lake().newest()).unwrap_or_default();
     for stone in commit.forgotten.iter().filter(|stone| *stone.tenant == *tenant) {
         let Some(sites) = devices.get_mut(&*stone.device) else { continue };
@@ -181,7 +182,8 @@ async fn sites_by_device(cloud: &Arc<Context>, tenant: &str, only: Option<&[Stri
         }
     }
     cloud.each_book(Some(tenant), |site, book| {
-        for name in book.new_names().filter(|name| is_wanted(name)) {
+        let revised = book.revisions().devices().map(String::as_str);
+        for name in book.new_names().chain(revised).filter(|name| is_wanted(name)) {
             devices.entry(name.to_owned()).or_default().insert(site.to_owned());
         }
     });

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use millpond_api::plant::ComputedPreview;
 use millpond_core::{
     expr::Expr,
-    plant::{ComputedSpec, Plant, PlantSpec, computed::Computer},
+    plant::{ComputedSpec, Plant, PlantSpec},
     problem::did_you_mean,
+    stream::Computer,
     time::Timestamp,
 };
 use millpond_query::{ApiError, Query, budget::Meter, epoch_ms, events, json_of, series::DeviceTypes};
@@ -48,7 +49,7 @@ pub async fn of(
             batch.times.iter().zip(results).filter_map(|(time, result)| Some((epoch_ms(*time), json_of(result?))));
         preview.points.extend(points);
     }
-    preview.problems.extend(computer.take_errors().map(|(_, error)| error));
+    preview.problems.extend(computer.take_errors().into_values());
     let sent = events.iter().filter_map(|(_, event)| event["metrics"].as_object()).flatten();
     let sent = BTreeSet::from_iter(sent.map(|(name, _)| name.as_str()));
     for input in expr.metrics().filter(|input| !sent.contains(input)) {

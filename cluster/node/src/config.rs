@@ -40,6 +40,7 @@ use millpond_core::{
     rule::RuleSpec,
     schema::Pattern,
     schema::{DeviceTypeSpec, SchemaSpec},
+    stream::StreamSpec,
     time::Span,
     window::WindowSpec,
 };
@@ -89,6 +90,9 @@ pub struct Config {
     pub device_types: Vec<DeviceTypeSpec>,
     /// Metrics that devices of a type may send.
     pub schemas: Vec<SchemaSpec>,
+    /// Metrics that the node computes from other readings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<StreamSpec>,
     /// Aggregates computed over time.
     pub windows: Vec<WindowSpec>,
     /// Conditions that raise alerts.
@@ -147,6 +151,15 @@ impl Config {
         }
     }
 
+    /// The model of the plant, with the streams.
+    pub fn whole_plant(&self) -> PlantSpec {
+        PlantSpec { streams: self.streams.clone(), ..self.plant.clone() }
+    }
+
+    pub(crate) fn has_plant_of(&self, other: &Config) -> bool {
+        self.plant == other.plant && self.streams == other.streams
+    }
+
     pub fn definitions(&self) -> DefinitionSet {
         DefinitionSet {
             ingest: self.ingest.clone(),
@@ -172,9 +185,11 @@ impl Config {
             plant,
             trusted_servers,
             formats,
+            streams,
             ..
         } = other;
         self.plant = plant;
+        self.streams = streams;
         self.formats = formats;
         self.auth.blocked = auth.blocked;
         self.site.address = site.address;

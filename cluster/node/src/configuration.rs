@@ -195,8 +195,8 @@ impl Configuration {
         if !Arc::ptr_eq(&merged, &state.merged) && before != config {
             self.broker.set_topics(&config.mqtt.topics);
             self.models.lock().clone_from(&config.models);
-            self.plane.settings.configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());
-            if before.plant != config.plant {
+            self.plane.settings.configure(config.receivers(), config.ingest.time_zone.clone(), config.whole_plant());
+            if !before.has_plant_of(config) {
                 self.plane.follow_plant().await;
             }
             if merged.connectors() != state.merged.connectors() {

@@ -26,6 +26,7 @@ mod services;
 mod setup;
 mod standing;
 mod status;
+mod streams;
 pub mod testing;
 
 mod unheard;
@@ -274,9 +275,9 @@ impl Node {
         .await;
         if let Ok(Standing { merged: Merged { config, .. }, definitions, carried, .. }) = &standing {
             // The recovery needs the computed metrics, and its alerts must reach the site's receivers.
-            journal.settings().configure(config.receivers(), config.ingest.time_zone.clone(), config.plant.clone());
+            journal.settings().configure(config.receivers(), config.ingest.time_zone.clone(), config.whole_plant());
             let (all, _) = carried.on_top_of(file.definitions()).with_fitting(&definitions::named(definitions));
-            if let Err(error) = journal.define(all, config.plant != file.plant).await {
+            if let Err(error) = journal.define(all, !config.has_plant_of(&file)).await {
                 standing = Err(error.into());
             }
         }
@@ -493,6 +494,9 @@ impl Parts {
             Arc::new(revisions::Reviser { node: combined.clone(), sinks: sinks.clone(), problems: Default::default() });
         let revising = tasks.clone().run_until_cancelled_owned(reviser.clone().follow());
         env.spawn(async { _ = revising.await });
+        let streaming =
+            tasks.clone().run_until_cancelled_owned(Arc::new(streams::Streamer { node: combined.clone() }).follow());
+        env.spawn(async { _ = streaming.await });
         let rule_commands = Arc::new(rule_commands::RuleCommands {
             plane: plane.clone(),
             mesh: site.clone(),

@@ -1,12 +1,15 @@
 //! Does the work of [marks](millpond_core::revision): one run at a time, in steps that a restart or another node can continue.
 //!
-//! Each window and rule with marks has a duty, which the nodes offer that have its definition. A step takes the rows of one
+//! Each window, rule and stream with marks has a duty, which the nodes offer that have its definition. A step takes the rows of one
 //! task, works for a short time, and replaces them by the marks for what is left. Then the node rests as long as it has worked.
 
+mod dating;
 mod episodes;
 mod panes;
 mod published;
 mod reach;
+mod results;
+mod streams;
 mod totals;
 
 use std::{
@@ -19,10 +22,11 @@ use millpond_connectors::sinks::Board;
 use millpond_core::{
     duty::Duty,
     revision::{Marks, Ranges, Settling, Target, Task, Work},
+    stream::Stream,
     time::{Mono, Span, Timestamp},
     window::WindowSpec,
 };
-use millpond_query::{ApiError, scope::Scope};
+use millpond_query::ApiError;
 use parking_lot::Mutex;
 
 use crate::services::{Combined, run::Run};
@@ -75,6 +79,8 @@ struct Schedule {
     save_at: Mono,
     /// The settings whose keys of devices have their date.
     dated: Option<Arc<Settings>>,
+    /// The same for their definitions, and whether this node was the first of its site then.
+    defined: Option<(Arc<Settings>, bool)>,
 }
 
 /// When the rows of one task are due.
@@ -134,6 +140,9 @@ impl Reviser {
         {
             tracing::debug!(%error, "the keys of devices could not be dated; retrying");
         }
+        if let Err(error) = dating::date_definitions(plane, view.is_first(), &mut schedule.defined).await {
+            tracing::debug!(%error, "the definitions could not be dated; retrying");
+        }
         let by_task = self.rows_by_task();
         schedule.agendas.retain(|task, _| by_task.contains_key(task));
         schedule.continued.retain(|key| by_task.values().any(|rows| rows.contains(key)));
@@ -152,7 +161,12 @@ impl Reviser {
         self.node.plane.site.revisions(|book| {
             for (key, mark) in book.marks() {
                 let mut task = mark.task.clone();
-                let ended = window_of(&self.node, &task.target).map(|spec| ended_until(&self.node, &spec));
+                let ended = match &task.target {
+                    Target::Stream(name) => {
+                        stream_of(&self.node, name).map(|stream| streams::ended_until(&self.node, &stream))
+                    }
+                    target => window_of(&self.node, target).map(|spec| ended_until(&self.node, &spec)),
+                };
                 task.waits_for.take_if(|end| Some(*end) <= ended);
                 by_task.entry(task).or_default().insert(key.to_vec());
             }
@@ -166,6 +180,7 @@ impl Reviser {
             Target::All => true,
             Target::Window(name) => settings.windows.iter().any(|spec| spec.name == *name),
             Target::Rule(name) => settings.rules.iter().any(|spec| spec.name == *name),
+            Target::Stream(name) => stream_of(&self.node, name).is_some(),
         }
     }
 
@@ -175,11 +190,7 @@ impl Reviser {
         if let Some(node) = task.node {
             return node == plane.site.view().me;
         }
-        let name = match &task.target {
-            Target::All => "all".to_owned(),
-            Target::Window(name) => format!("window {name}"),
-            Target::Rule(name) => format!("rule {name}"),
-        };
+        let name = task.target.key();
         let offer =
             offers.entry(task.target.clone()).or_insert_with(|| plane.duties.offer(Duty::new(Duty::REVISIONS, &name)));
         // A sink forwards the journal of its own node, so the results should be in that one.
@@ -234,9 +245,9 @@ impl Reviser {
             until: now.after(STEP),
         };
         let outcome = step.work().await;
-        if task.work == Work::Events {
+        if matches!(task.work, Work::Events | Work::Joined | Work::Suspected) {
             *worked = Span::ZERO;
-        } else if task.work == Work::Panes {
+        } else if matches!(task.work, Work::Panes | Work::Results) {
             *worked = *worked + plane.env.now().since(now);
         }
         self.note(&task, agenda, &outcome);
@@ -270,6 +281,7 @@ impl Reviser {
                 Target::All => "results".to_owned(),
                 Target::Window(name) => format!("the panes of the window {name}"),
                 Target::Rule(name) => format!("the late alarms of the rule {name}"),
+                Target::Stream(name) => format!("the results of the stream {name}"),
             };
             self.problems.lock().insert(task.target.clone(), format!("{what} cannot be computed again: {error}"));
         }
@@ -337,12 +349,17 @@ impl<'a> Step<'a> {
             let rule = settings.rules.iter().find(|rule| rule.name == *name).ok_or(ApiError::Unavailable)?;
             return self.find_episodes(rule).await;
         }
+        if let Target::Stream(name) = &self.task.target {
+            return self.follow_stream(&stream_of(self.node, name).ok_or(ApiError::Unavailable)?).await;
+        }
         if self.task.target == Target::All {
             return self.fan_out().await;
         }
         let spec = window_of(self.node, &self.task.target).ok_or(ApiError::Unavailable)?;
         match self.task.work {
-            Work::Events | Work::Values => self.find_panes(&spec).await,
+            Work::Events | Work::Values | Work::Joined | Work::Results | Work::Past | Work::Suspected | Work::Check => {
+                self.find_panes(&spec).await
+            }
             Work::Panes => self.revise_panes(&spec).await,
             Work::Parts | Work::OverdueParts | Work::PartsOfAbsent => self.publish_totals(&spec).await,
             Work::Kept(_) => self.review_kept(&spec).await,
@@ -355,7 +372,7 @@ impl<'a> Step<'a> {
 
     /// A run over the history of the node's own site.
     fn run(&self) -> Run<'a> {
-        let mut run = Run::new(self.node, Scope { tenant: None, site: Some(self.node.site.site_name()) });
+        let mut run = Run::of_own_site(self.node);
         run.is_strict = self.is_strict;
         run
     }
@@ -364,6 +381,10 @@ impl<'a> Step<'a> {
 fn window_of(node: &Combined, target: &Target) -> Option<Arc<WindowSpec>> {
     let Target::Window(name) = target else { return None };
     node.plane.settings.now().windows.iter().find(|spec| spec.name == *name).cloned().map(Arc::new)
+}
+
+fn stream_of(node: &Combined, name: &str) -> Option<Arc<Stream>> {
+    node.plane.settings.now().plant.now().streams.named(name).cloned()
 }
 
 /// The panes that end up to this time get no more events from punctual devices.

@@ -12,16 +12,18 @@ use std::{
 use millpond_actors::DataPlaneHandle;
 use millpond_api::queries::QueryApi;
 use millpond_core::{
+    description::placeholders,
     expr::Expr,
     plant::Plant,
     problem::did_you_mean,
     rule::{Condition, RuleSpec},
+    stream::{self, Stream},
     time::{Mono, Span},
 };
-use millpond_query::{ApiError, Query, scope::Scope};
+use millpond_query::{ApiError, Query, read::Pages, scope::Scope};
 use parking_lot::Mutex;
 
-use crate::configuration::Configuration;
+use crate::{configuration::Configuration, services::Combined};
 
 const EVERY: Span = Span::from_secs(10);
 /// Names that stay missing are looked for so often.
@@ -34,7 +36,7 @@ const REPORTED_MAX: usize = 10;
 
 pub struct Unheard {
     pub plane: DataPlaneHandle,
-    pub queries: Arc<dyn QueryApi>,
+    pub queries: Arc<Combined>,
     pub configuration: Arc<Configuration>,
     pub problems: Mutex<Vec<String>>,
 }
@@ -47,6 +49,8 @@ struct Need {
     /// `None`: of any device.
     device: Option<String>,
     metric: String,
+    /// The reader could name streams, and names none.
+    is_of_devices: bool,
 }
 
 /// Says that a metric is not among those that have arrived, and which one may be meant.
@@ -63,8 +67,11 @@ pub fn attribute(name: &str, plant: &Plant) -> Option<String> {
     let of_machines = plant.spec.machines.iter().map(|machine| plant.description(&machine.name));
     let mut descriptions = of_machines.chain((0..plant.device_types().len()).map(|at| plant.description_of_type(at)));
     let is_attribute = name.starts_with("attributes.") || descriptions.any(|of| of.attributes.contains_key(name));
-    is_attribute
-        .then(|| format!("`{name}` is an attribute, and expressions read only metrics: select devices by `attributes`"))
+    is_attribute.then(|| {
+        format!(
+            "`{name}` is an attribute: a stream reads it as `attributes.NAME`, and rules select devices by `attributes`"
+        )
+    })
 }
 
 /// Says that a rule on states applies to no machine.
@@ -73,6 +80,20 @@ pub fn without_machines(rule: &RuleSpec, plant: &Plant) -> Option<&'static str> 
     let is_idle =
         matches!(rule.when, Condition::State { .. }) && machines.all(|machine| machine.course_metric().is_none());
     is_idle.then_some("none of its machines has a state: name the metric of the state under Setup, Machines")
+}
+
+/// Says that a stream needs an attribute or a place that no machine has.
+pub fn without_description(stream: &Stream, plant: &Plant) -> Option<String> {
+    let of_machines = plant.spec.machines.iter().map(|machine| plant.description(&machine.name));
+    let of_types = (0..plant.device_types().len()).map(|at| plant.description_of_type(at));
+    let all = of_machines.chain(of_types).chain([plant.description("")]);
+    let is_unknown = |name: &&str| all.clone().all(|of| !of.attributes.contains_key(*name));
+    if let Some(name) = stream.attributes().find(is_unknown) {
+        return Some(format!("{}: no machine has the attribute `{name}`", stream.title()));
+    }
+    let is_unfilled = |name: &&String| all.clone().all(|of| placeholders::fill(name, "", of).is_err());
+    let name = stream.spec.join.values().find(is_unfilled)?;
+    Some(format!("{}: no machine has what `{name}` needs: describe them under Setup, Machines", stream.title()))
 }
 
 impl Unheard {
@@ -89,7 +110,8 @@ impl Unheard {
             needs.retain(|need| !heard.contains(need));
             let is_old = |need: &Need| missing_since.get(need).is_some_and(|since| env.now().since(*since) > RARELY);
             let is_unchanged = needs.len() == missing_since.len() && needs.iter().all(is_old);
-            let idle = [self.idle_rules(), self.streaks().await, self.rules_of_cloud().await].concat();
+            let idle =
+                [self.idle_rules(), self.idle_streams(), self.streaks().await, self.rules_of_cloud().await].concat();
             if is_unchanged && idle == reported_idle && env.now().since(looked) < RARELY {
                 continue;
             }
@@ -111,6 +133,19 @@ impl Unheard {
         let plant = settings.plant.now();
         let problem = |rule: &RuleSpec| Some(format!("rule {}: {}", rule.name, without_machines(rule, &plant)?));
         settings.rules.iter().filter_map(problem).take(REPORTED_MAX).collect()
+    }
+
+    /// Definitions can change one by one, and at several nodes, so that they no longer fit each other.
+    fn idle_streams(&self) -> Vec<String> {
+        let settings = self.plane.settings.now();
+        let plant = settings.plant.now();
+        let mut found = plant.problems_of_streams();
+        found.extend(stream::problems_with_windows(&plant, &settings.windows));
+        found.extend(stream::problems_with_rules(&plant, &settings.rules));
+        let mut problems = Vec::from_iter(found.iter().map(ToString::to_string));
+        problems.extend(plant.streams.all().iter().filter_map(|stream| without_description(stream, &plant)));
+        problems.truncate(REPORTED_MAX);
+        problems
     }
 
     /// The rules of a cloud on metrics that only its sites have.
@@ -153,23 +188,36 @@ impl Unheard {
         let settings = self.plane.settings.now();
         let mut needs = BTreeSet::new();
         for rule in &settings.rules {
-            let need = |metric| Need { reader: format!("rule {}", rule.name), device: None, metric };
+            let is_of_devices = rule.streams.is_empty() && !matches!(rule.when, Condition::Window { .. });
+            let need = |metric| Need { reader: format!("rule {}", rule.name), device: None, metric, is_of_devices };
             needs.extend(rule.when.metrics().into_iter().map(need));
         }
         for window in &settings.windows {
             let filter = window.filter.as_deref().and_then(|filter| Expr::compile(filter).ok());
             let inputs = window.metrics.iter().map(String::as_str).chain(filter.iter().flat_map(Expr::metrics));
             let reader = format!("window {}", window.name);
-            needs.extend(inputs.map(|metric| Need { reader: reader.clone(), device: None, metric: metric.to_owned() }));
+            needs.extend(inputs.map(|metric| Need {
+                reader: reader.clone(),
+                device: None,
+                metric: metric.to_owned(),
+                is_of_devices: window.streams.is_empty(),
+            }));
         }
-        for (entry, metric) in settings.plant.now().computed_inputs() {
-            needs.insert(Need { reader: format!("computed metric {entry}"), device: None, metric: metric.to_owned() });
+        for stream in settings.plant.now().streams.all().iter().filter(|stream| stream.spec.from.window.is_none()) {
+            let inputs = stream.inputs().chain(stream.joined_inputs().map(|(_, metric)| metric));
+            needs.extend(inputs.map(|metric| Need {
+                reader: stream.title(),
+                device: None,
+                metric: metric.to_owned(),
+                is_of_devices: false,
+            }));
         }
         for model in self.configuration.models.lock().iter() {
             let need = |metric: &str| Need {
                 reader: format!("model {}", model.name),
                 device: None,
                 metric: metric.to_owned(),
+                is_of_devices: false,
             };
             needs.extend(model.metrics().map(need));
         }
@@ -178,6 +226,7 @@ impl Unheard {
             let need = |metric: &str| Need {
                 reader: reader.clone(),
                 device: Some(machine.name.clone()),
+                is_of_devices: false,
                 metric: metric.to_owned(),
             };
             needs.extend(machine.inputs().map(need));
@@ -202,18 +251,20 @@ impl Unheard {
                 arrived.insert(need.device.clone(), self.names(need.device.as_deref()).await?);
             }
             let names = arrived[&need.device].as_ref();
-            if names.is_some_and(|names| names.contains(&need.metric)) {
+            let of_stream = if need.is_of_devices { self.queries.only_of_stream(&need.metric).await? } else { None };
+            if of_stream.is_none() && names.is_some_and(|names| names.contains(&need.metric)) {
                 heard.insert(need);
                 continue;
             }
             let since = missing_since.get(&need).copied().unwrap_or(now);
             if let Some(names) = names.filter(|names| !names.is_empty()) {
                 let names = || names.iter().map(String::as_str);
-                let attribute = attribute(&need.metric, &plant).filter(|_| need.device.is_none());
-                let is_mistake = attribute.is_some() || did_you_mean(&need.metric, names()).is_some();
+                let known_cause =
+                    of_stream.or_else(|| attribute(&need.metric, &plant).filter(|_| need.device.is_none()));
+                let is_mistake = known_cause.is_some() || did_you_mean(&need.metric, names()).is_some();
                 let patience = if is_mistake { MISSPELT_AFTER } else { UNSENT_AFTER };
                 if now.since(since) >= patience && problems.len() < REPORTED_MAX {
-                    let why = attribute.unwrap_or_else(|| notice(&need.metric, need.device.as_deref(), names()));
+                    let why = known_cause.unwrap_or_else(|| notice(&need.metric, need.device.as_deref(), names()));
                     problems.push(format!("{}: {why}", need.reader));
                 }
             }

@@ -6,7 +6,10 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use millpond_core::{correction::Selected, time::Timestamp};
+use millpond_core::{
+    correction::{Selected, revised},
+    time::Timestamp,
+};
 
 use crate::{
     bounds::{Bounds, has},
@@ -39,14 +42,14 @@ impl Corrections {
     /// `None` for a reading that is replaced or void.
     pub(super) fn apply<'a>(&'a self, stored: Reading<'a>) -> Option<Reading<'a>> {
         let Some(changes) = self.sites.get(stored.site).and_then(|of| of.overlay.changes(stored.device)) else {
-            return Some(stored);
+            return (!revised::is_reserved(stored.device)).then_some(stored);
         };
         let corrected = changes.value(stored.device, stored.metric, stored.time.0, stored.value);
         if corrected.is_none_or(|(_, value, is_void)| is_void || value != stored.value) {
             self.have_applied.store(true, Relaxed);
         }
         let (device, value, is_void) = corrected?;
-        (!is_void).then_some(Reading { device, value, ..stored })
+        (!is_void && !revised::is_reserved(device)).then_some(Reading { device, value, ..stored })
     }
 
     /// The readings that only the corrections have.

@@ -318,9 +318,9 @@ impl Feeding {
     async fn read(&self, track: Track, first: Seq, last: Seq, bytes_max: usize) -> Result<Read, String> {
         let source = Source { journal_id: self.part.journal_id, track, reads_columns: false };
         let settings = self.line.sites.settings.now();
-        let filter =
-            Filter::new(&self.line.trusted.terms, self.classes(), ByDevice::of(&settings.windows, &settings.rules))
-                .for_level(*self.level.lock());
+        let by_device =
+            ByDevice::of(&settings.windows, &settings.rules).with_streams(self.line.sites.own.node.lineages());
+        let filter = Filter::new(&self.line.trusted.terms, self.classes(), by_device).for_level(*self.level.lock());
         let reader = self.reader.clone();
         let next = if self.line.recipient == Recipient::Site { read::next_stored } else { read::next };
         let read = self.line.sites.env.unblock(move || next(&reader, source, (first, last), bytes_max, filter));

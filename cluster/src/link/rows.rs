@@ -89,7 +89,7 @@ pub(crate) fn deliver(env: &Env, line: &Line, session: &CancellationToken, watch
 pub(crate) async fn take_back(line: &Line) -> Option<()> {
     take_back_mirrors(line).await?;
     // A day that comes back looks for its stops, and for the marks of its entries.
-    take_back_all(line, &[Kind::Corrections, Kind::Stops, Kind::Shifts]).await
+    take_back_all(line, &[Kind::Corrections, Kind::Revisions, Kind::Stops, Kind::Shifts]).await
 }
 
 /// The same for those rows that a site can have without any record.
@@ -102,7 +102,7 @@ async fn take_back_all(line: &Line, kinds: &[Kind]) -> Option<()> {
         // A cloud that refuses them says so in health, and must not hold up the events.
         match take_back_of(line, *kind).await {
             Err(Failure::NoResponse) => return None,
-            Err(Failure::Unknown) if !kind.is_mirror() => return None,
+            Err(Failure::Unknown) if !kind.may_be_unknown() => return None,
             _ => {}
         }
     }
@@ -125,6 +125,7 @@ impl Sender {
         let effect = match self.kind {
             Kind::Shifts | Kind::Stops => "lacks stored shifts",
             Kind::Descriptions => "lacks the descriptions of devices",
+            Kind::Revisions => "shows the results of streams without their revisions",
             Kind::Tombstones => "still has forgotten devices",
             Kind::Entries | Kind::EntryMarks => "lacks the entries of operators",
             Kind::Mutes => "lists shelved alarms as active",
@@ -149,7 +150,7 @@ impl Sender {
             let pause = if outcome.is_ok() { pause } else { RETRY };
             let why = match outcome {
                 Ok(()) => None,
-                Err(Failure::Unknown) if self.kind.is_mirror() => {
+                Err(Failure::Unknown) if self.kind.may_be_unknown() => {
                     sites.env.sleep(RETRY_UNKNOWN).await;
                     continue;
                 }

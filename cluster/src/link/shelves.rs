@@ -81,7 +81,7 @@ impl<'a> Rows<'a> {
     pub fn with<T>(&self, see: impl FnOnce(&dyn Shelf) -> T) -> T {
         let shared = &self.plane.site.rows;
         match self.kind {
-            Kind::Corrections | Kind::Tombstones => see(&self.corrections()),
+            Kind::Corrections | Kind::Tombstones | Kind::Revisions => see(&self.corrections()),
             Kind::Shifts => see(&Days { stamps: shared.ledger().stamps(self.site), filter: self.filter().as_ref() }),
             Kind::Stops => {
                 see(&Days { stamps: shared.ledger().stamps_of_stops(self.site), filter: self.filter().as_ref() })
@@ -100,6 +100,11 @@ impl<'a> Rows<'a> {
         let shared = &self.plane.site.rows;
         match self.kind {
             Kind::Corrections => shared.corrections().of(self.site).version(),
+            Kind::Revisions => {
+                let books = shared.corrections();
+                let book = books.of(self.site);
+                if book.revisions().is_empty() { 0 } else { book.version() }
+            }
             Kind::Tombstones => {
                 let books = shared.corrections();
                 books.of(self.site).forgotten().iter().fold(0, |sum, stone| sum.wrapping_add(stone.version()))
@@ -115,7 +120,8 @@ impl<'a> Rows<'a> {
 
     /// The keys must be of the shelf.
     pub fn batches(self, keys: Vec<Key>) -> Batches<'a> {
-        let has_corrections = matches!(self.kind, Kind::Corrections | Kind::Tombstones) && !keys.is_empty();
+        let has_corrections =
+            matches!(self.kind, Kind::Corrections | Kind::Tombstones | Kind::Revisions) && !keys.is_empty();
         let descriptions = (self.kind == Kind::Descriptions).then(|| self.descriptions());
         Batches {
             rows: self,
@@ -126,7 +132,8 @@ impl<'a> Rows<'a> {
     }
 
     fn filter(&self) -> Option<Filter> {
-        self.policy.map(|policy| Filter::new(policy, &Class::ALL, ByDevice::default()))
+        let by_device = || ByDevice::default().with_streams(self.plane.lineages());
+        self.policy.map(|policy| Filter::new(policy, &Class::ALL, by_device()))
     }
 
     fn descriptions(&self) -> Descriptions {
@@ -136,8 +143,10 @@ impl<'a> Rows<'a> {
     }
 
     fn corrections(&self) -> Corrections {
+        let filter = self.filter();
         let books = self.plane.site.rows.corrections();
-        match self.filter() {
+        match filter {
+            filter if self.kind == Kind::Revisions => Corrections::revisions(books.of(self.site), filter.as_ref()),
             filter if self.kind == Kind::Tombstones => Corrections::tombstones(books.of(self.site), filter.as_ref()),
             None => Corrections::stored(books.of(self.site)),
             Some(filter) if self.site.is_empty() => Corrections::shared(books.own(), &filter),
@@ -156,7 +165,9 @@ impl Batches<'_> {
             && let Some(key) = self.keys.pop_front()
         {
             let row = match kind {
-                Kind::Corrections | Kind::Tombstones => self.corrections.as_ref().and_then(|shelf| shelf.row(&key)),
+                Kind::Corrections | Kind::Tombstones | Kind::Revisions => {
+                    self.corrections.as_ref().and_then(|shelf| shelf.row(&key))
+                }
                 Kind::Descriptions => self.descriptions.as_ref().and_then(|shelf| shelf.row(&key)),
                 Kind::Shifts => {
                     let (machine, day) = key;
@@ -226,10 +237,15 @@ impl Receiving {
             }
         }
         match id.kind {
+            Kind::Revisions if !self.plane().site.revises() => {
+                Err(ApiError::Invalid("it takes them after `millpond upgrade --confirm`".to_owned()))
+            }
             Kind::Tombstones if self.plane().site.level() < Level::POSITIONS => {
                 self.store_times_of_tombstones(&site, entries).await
             }
-            Kind::Corrections | Kind::Tombstones => self.store_corrections(&site, entries, &forgotten).await,
+            Kind::Corrections | Kind::Tombstones | Kind::Revisions => {
+                self.store_corrections(&site, entries, &forgotten).await
+            }
             Kind::Shifts => store_days(self.plane(), &site, days, &forgotten).await,
             Kind::Stops => store_stops(self.plane(), &site, days, &forgotten).await,
             Kind::Descriptions => self.store_descriptions(&site, described).await,
@@ -313,6 +329,9 @@ impl Receiving {
             let entry = match entry {
                 Entry::Made(made) if forgotten.by_time().covers_correction(&made) => {
                     Entry::Erased { id: made.id.clone() }
+                }
+                Entry::Revised(row) if forgotten.by_time().covers_revision(&row) => {
+                    Entry::Erased { id: row.id.clone() }
                 }
                 other => other,
             };

@@ -80,7 +80,7 @@ impl Mesh {
         let site = node.site.clone();
         let advance = move || {
             let mut totals = reading();
-            let (panes, marks) = site.withhold_adopted(totals.news(&settings.windows)?, &settings.windows);
+            let (panes, marks) = site.withhold_adopted(totals.news(&settings.windows)?, &settings);
             Ok::<_, ReadError>((failover::records(&panes), marks, totals))
         };
         self.context.env.spawn(async move {

@@ -78,7 +78,7 @@ impl Mesh {
         let forgotten = self.context.node.site.rows.corrections().own().forgotten().clone();
         let panes = Vec::from_iter(panes.iter().filter(|pane| !forgotten.by_time().covers_pane(pane)).cloned());
         let writer = self.context.node.writer.clone();
-        let (panes, marks) = self.context.node.site.withhold_adopted(panes, &self.context.node.settings.now().windows);
+        let (panes, marks) = self.context.node.site.withhold_adopted(panes, &self.context.node.settings.now());
         let records = failover::records(&panes);
         for record in &records {
             self.context.node.merge_panes(

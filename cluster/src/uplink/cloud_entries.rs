@@ -207,11 +207,12 @@ fn commanded_devices(kind: &str, value: &Value) -> Vec<String> {
 /// # Errors
 /// When a device type makes entries that the cloud may not write itself.
 fn has_descriptions(cloud: &Trusted, order: &Order) -> Result<bool, ApiError> {
-    const MADE: [(&str, &str); 5] = [
+    const MADE: [(&str, &str); 6] = [
         ("source", "sources"),
         ("topic", "topics"),
         ("machine", "machines"),
         ("computed", "computed"),
+        ("streams", "streams"),
         ("dashboard", "dashboards"),
     ];
     let mut has_any = false;
@@ -255,7 +256,7 @@ fn keeps_to(policy: &SharingPolicy, kind: &str, name: &str, value: &Value) -> bo
             Some(devices) if !devices.is_empty() => devices.iter().all(|device| device.as_str().is_some_and(is_shared)),
             _ => is_shared(ALL_DEVICES),
         },
-        "sources" | "formats" | "topics" | "reports" => is_shared(ALL_DEVICES),
+        "sources" | "formats" | "topics" | "reports" | "streams" => is_shared(ALL_DEVICES),
         _ => true,
     }
 }

@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
+    sync::Arc,
 };
 
 use millpond_core::{
@@ -11,8 +12,10 @@ use millpond_core::{
     alert::{Alert, Notification},
     batch::{Batch, Run},
     block,
+    correction::revised::is_reserved,
     record::{self, Class, DropRange, DropReason, LeftOut, RecordKind},
     rule::Condition,
+    stream::Streams,
     time::{Span, Timestamp},
     value::Quality,
 };
@@ -73,6 +76,7 @@ pub struct Journal {
     pub numbers: Counts,
     pub searched: Searched,
     pub rolled_up: u64,
+    pub streams: Arc<Streams>,
 }
 
 /// Of one device, by sequence number.
@@ -91,6 +95,7 @@ impl Kept {
 impl Journal {
     pub fn read(reader: &Reader, node: &NodeEvidence, evidence: &Evidence) -> Result<Journal, String> {
         let mut journal = Journal { usage: reader.stats().map_err(said)?, ..Journal::default() };
+        journal.streams = Arc::new(Streams::new(&node.config.whole_plant(), &node.config.device_types));
         journal.next_seq = journal.usage.next_seq.0;
         journal.devices.resize_with(evidence.witness.devices.len(), Kept::default);
         journal.series = alerts_once::asked(node, evidence).into_iter().map(|key| (key, Vec::new())).collect();
@@ -160,8 +165,13 @@ impl Journal {
             false => received.saturating_add(future_limit).saturating_add(FUTURE_SLACK),
         };
         let mut first_acked = Sent::NEVER;
+        let streams = self.streams.clone();
         for run in batch.runs() {
             let name = batch.device(run);
+            // The node has computed them. `one_answer` and the oracle compare them.
+            if is_reserved(name) || streams.producer_of(name).is_some() {
+                continue;
+            }
             let known = witness.by_name.get(name).copied();
             self.poisoned_devices.extend(known.filter(|_| self.poisoned.contains(&record.seq.0)));
             for row in run.rows() {
@@ -195,7 +205,7 @@ impl Journal {
                     let text = || format!("{name} seq {seq} at {}, again in record {}", stamp(time), record.seq.0);
                     self.twice.add(|| Example::about(Subject::event(name, seq), text()));
                 }
-                if !is_as_sent(batch, row, sent, node) {
+                if !is_as_sent(batch, row, sent, node, &streams) {
                     self.altered.add(|| {
                         format!(
                             "{name} seq {seq}, stamped {}, is in record {} as another",
@@ -305,10 +315,9 @@ pub fn sent(witness: &Witness, device: u32, seq: u64) -> Option<&Sent> {
     witness.devices[device as usize].readings.get(usize::try_from(seq).ok()?.checked_sub(1)?)
 }
 
-fn is_as_sent(batch: &Batch, row: usize, sent: &Sent, node: &NodeEvidence) -> bool {
-    let of_types = node.config.device_types.iter().flat_map(|of| &of.computed).map(|computed| computed.metric.as_str());
-    let computed = of_types.chain(node.config.plant.computed.iter().map(|computed| computed.metric()));
-    let is_sent = |name: &str| computed.clone().all(|computed| computed != name);
+fn is_as_sent(batch: &Batch, row: usize, sent: &Sent, node: &NodeEvidence, streams: &Streams) -> bool {
+    let computed = || streams.all().iter().filter(|stream| stream.is_inline()).flat_map(|stream| stream.metrics());
+    let is_sent = |name: &str| computed().all(|computed| computed != name);
     let metrics = || {
         let columns = batch.shape.metrics().iter().zip(&batch.columns).filter(|(metric, _)| is_sent(&metric.name));
         columns.filter_map(|(metric, column)| Some((&*metric.name, column.value(row)?)))

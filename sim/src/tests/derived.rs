@@ -5,75 +5,7 @@ use std::{collections::BTreeMap, fmt::Write};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde_json::{Value, json};
 
-use super::run;
-
-/// The beginning of each run, in epoch seconds. It is a whole hour.
-const START: i64 = 1_795_161_600;
-
-const NODES: [&str; 3] = ["north", "south", "west"];
-
-/// A scenario of requests and assertions.
-struct Story {
-    text: String,
-    nodes: usize,
-}
-
-impl Story {
-    fn new(nodes: usize, config: &str) -> Story {
-        let mut text = "name = 'derived'\nabout = 'Results follow their inputs.'\nstart = '2026-11-20T08:00:00Z'\n\
-                        duration = '90s'\nsettle = '120s'\npromises = ['assertions_hold']\n"
-            .to_owned();
-        for name in &NODES[..nodes] {
-            writeln!(text, "[[node]]\nname = '{name}'\nsite = 'mill'\n[node.config]\n{config}").unwrap();
-        }
-        Story { text, nodes }
-    }
-
-    fn request(&mut self, second: usize, node: usize, send: &str, body: &str) {
-        let mut nodes = NODES[..self.nodes].to_vec();
-        nodes.rotate_left(node % self.nodes);
-        writeln!(
-            self.text,
-            "[[request]]\nat = '{second}s'\nnodes = {nodes:?}\nsend = '{send}'\nbody = {}",
-            json!(body)
-        )
-        .unwrap();
-    }
-
-    /// Each event has its device, its second after the start, and its metrics.
-    fn send(&mut self, second: usize, node: usize, events: impl IntoIterator<Item = (&'static str, i64, Value)>) {
-        let lines = events.into_iter().map(|(device, second, mut event)| {
-            event["device"] = device.into();
-            event["ts"] = ms(second).into();
-            format!("{event}\n")
-        });
-        self.request(second, node, "POST /v1/telemetry", &String::from_iter(lines));
-    }
-
-    fn expect(&mut self, path: &str, pick: &str, condition: &str) {
-        writeln!(self.text, "[[assert]]\nget = '{path}'\npick = '{pick}'\n{condition}").unwrap();
-    }
-
-    fn expect_pane(&mut self, window: &str, key: &str, [start, end]: [i64; 2], values: &[f64]) {
-        let path = format!("/v1/windows/{window}?key={key}&start={}&end={}", ms(start), ms(end));
-        let sum: f64 = values.iter().sum();
-        self.expect(&path, "/panes/0/metrics/v", &format!("equals = {{ count = {}, sum = {sum:?} }}", values.len()));
-    }
-
-    fn check(&self, seed: u64) {
-        let report = run(&self.text, seed).report;
-        assert_eq!(
-            report.holds(crate::promise::Promise::AssertionsHold),
-            Some(true),
-            "seed {seed}: {:#?}",
-            report.broken
-        );
-    }
-}
-
-fn ms(second: i64) -> i64 {
-    (START + second) * 1000
-}
+use super::story::{Story, ms};
 
 const WINDOWS: &str = "windows = [
     { name = 'each', size = '1m' },

@@ -1,23 +1,28 @@
 //! `millpond import vector`.
 
-use std::{io::Read, path::PathBuf, process::ExitCode};
+mod files;
+mod remap;
+
+use std::{collections::BTreeMap, io::Read, path::PathBuf, process::ExitCode};
 
 use millpond_client::http::escape;
 use toml::{Table, Value};
 
+use self::remap::Remap;
 use crate::{
     commands::{out, table_file},
     exit::{self, Failure, UserError},
 };
 
-/// Print the sources and sinks that correspond to a configuration of Vector, in TOML
+/// Print the sources, streams and sinks that correspond to a configuration of Vector, in TOML
 ///
 /// The guide on connecting servers lists the components that it translates. Everything else is listed on stderr.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:
-  millpond import vector vector.toml >> edge.toml")]
+#[command(after_help = "Examples:
+  millpond import vector vector.toml >> edge.toml
+  kubectl get configmap vector -o yaml | millpond import vector -")]
 pub struct Args {
-    /// Vector's configuration; `-` reads stdin
+    /// Vector's configuration as TOML, YAML or JSON, or a Kubernetes ConfigMap with it; `-` reads stdin
     file: PathBuf,
 }
 
@@ -27,10 +32,10 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
     table_file::input(&args.file)?
         .read_to_string(&mut text)
         .map_err(|error| bad("is not text in UTF-8").because(error))?;
-    let hint = "`vector convert-config` turns YAML and JSON into TOML";
-    let vector = millpond_core::toml_text::parse(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| bad("is not TOML").hint(hint).because(error))?;
-    let Translation { text, notes } = translate(vector);
+    let text = text.trim_start_matches('\u{feff}');
+    let is_toml = args.file.extension().map_or_else(|| text.parse::<Table>().is_ok(), |ending| ending == "toml");
+    let vector = files::read(text, is_toml).map_err(|error| bad("cannot be read").because(error))?;
+    let Translation { text, notes, .. } = translate(vector);
     notes.iter().for_each(|note| eprintln!("note: {note}"));
     if text.is_empty() {
         return Err(bad("has nothing that can be translated").into());
@@ -43,12 +48,33 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
 struct Translation {
     text: String,
     notes: Vec<String>,
+    /// By the last `remap` after a source: the stream that does their work.
+    streams: BTreeMap<String, String>,
 }
 
 /// The keys of a component that are not translated yet, with dots for those in tables.
 struct Keys(Table);
 
 impl Keys {
+    fn of(component: Table) -> Keys {
+        let mut keys = Keys(Table::new());
+        keys.add("", component);
+        keys
+    }
+
+    fn inputs(&self) -> Vec<String> {
+        self.0.get("inputs").and_then(|inputs| inputs.clone().try_into().ok()).unwrap_or_default()
+    }
+
+    fn is_remap_of(&self, input: &str) -> bool {
+        self.0.get("type") == Some(&"remap".into()) && self.0.contains_key("source") && self.inputs() == [input]
+    }
+
+    fn sasl(&mut self) -> Option<String> {
+        self.0.remove("sasl.enabled");
+        self.text(&["sasl.mechanism"]).map(|name| name.to_lowercase())
+    }
+
     fn add(&mut self, prefix: &str, table: Table) {
         for (key, value) in table {
             match value {
@@ -100,32 +126,59 @@ impl Keys {
 
 fn translate(mut vector: Table) -> Translation {
     let mut out = Translation::default();
-    for section in ["sources", "transforms", "sinks"] {
-        let Some(Value::Table(components)) = vector.remove(section) else { continue };
-        for (name, component) in components {
-            let (mut keys, place) = (Keys(Table::new()), format!("{section}.{name}"));
-            keys.add("", component.try_into().unwrap_or_default());
-            let (kind, name) = (
-                keys.text(&["type"]).unwrap_or_default(),
-                name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"),
-            );
-            let translated = match section {
-                "sources" => out.source(&name, &kind, &mut keys),
-                "sinks" => out.sink(&name, &kind, &mut keys),
-                _ => None,
-            };
-            match translated {
-                Some(()) => out.notes.extend(keys.0.keys().map(|key| format!("{place}.{key} is not translated"))),
-                None if kind == "remap" => out.notes.push(format!("{place} (remap) is not translated; the node parses JSON, and times such as 2026-05-04 12:00:00, by itself")),
-                None => out.notes.push(format!("{place} ({kind}) is not translated")),
-            }
-        }
+    let [sources, mut transforms, sinks] = ["sources", "transforms", "sinks"].map(|section| {
+        let components: BTreeMap<String, Table> =
+            vector.remove(section).and_then(|all| all.try_into().ok()).unwrap_or_default();
+        BTreeMap::from_iter(components.into_iter().map(|(name, component)| (name, Keys::of(component))))
+    });
+    for (name, mut keys) in sources {
+        let kind = keys.text(&["type"]).unwrap_or_default();
+        let translated = match &*kind {
+            "mqtt" | "kafka" => out.subscription(&name, &kind, &mut keys, &mut transforms),
+            _ => out.source(&name_of(&name), &kind, &mut keys),
+        };
+        out.note_rest(&format!("sources.{name}"), &kind, translated.map(|()| keys));
+    }
+    for (name, mut keys) in transforms {
+        out.note_rest(&format!("transforms.{name}"), &keys.text(&["type"]).unwrap_or_default(), None);
+    }
+    for (name, mut keys) in sinks {
+        let kind = keys.text(&["type"]).unwrap_or_default();
+        let translated = out.sink(&name_of(&name), &kind, &mut keys);
+        out.note_rest(&format!("sinks.{name}"), &kind, translated.map(|()| keys));
     }
     out.notes.extend(vector.keys().map(|key| format!("{key} is not translated")));
     out
 }
 
+fn name_of(component: &str) -> String {
+    component.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-', "_")
+}
+
+/// The entry for an MQTT filter. Its device is named after the levels that vary.
+fn topic_of(filter: &str) -> Table {
+    let (mut pattern, mut device) = (Vec::new(), Vec::new());
+    for (level, number) in filter.split('/').zip(1..) {
+        pattern.push(if level == "+" { format!("{{level{number}}}") } else { level.to_owned() });
+        device.extend(match level {
+            "+" => pattern.last().cloned(),
+            "#" => Some("{rest}".to_owned()),
+            _ => None,
+        });
+    }
+    let device = if device.is_empty() { &pattern } else { &device }.join(".");
+    Table::from_iter([("pattern".to_owned(), pattern.join("/").into()), ("device".to_owned(), device.into())])
+}
+
 impl Translation {
+    /// `left` is `None` if nothing of the component is translated.
+    fn note_rest(&mut self, place: &str, kind: &str, left: Option<Keys>) {
+        match left {
+            Some(keys) => self.notes.extend(keys.0.keys().map(|key| format!("{place}.{key} is not translated"))),
+            None => self.notes.push(format!("{place} ({kind}) is not translated")),
+        }
+    }
+
     fn entry(&mut self, section: &str, name: &str, keys: &[(&str, Option<Value>)]) {
         self.text += &format!("\n[[{section}]]\nname = {}\n", Value::from(name));
         self.text.extend(keys.iter().filter_map(|(key, value)| Some(format!("{key} = {}\n", value.as_ref()?))));
@@ -134,7 +187,7 @@ impl Translation {
     fn source(&mut self, name: &str, kind: &str, keys: &mut Keys) -> Option<()> {
         let (section, urls) = match kind {
             "prometheus_scrape" => ("sources.prometheus", keys.0.remove("endpoints")?.try_into().ok()?),
-            "mqtt" => return self.subscription(name, keys),
+
             "http_client" => ("sources.http", vec![keys.text(&["endpoint"])?]),
             _ => return None,
         };
@@ -152,30 +205,80 @@ impl Translation {
     }
 
     /// The client identifier is left out, because two clients with the same one would displace each other.
-    fn subscription(&mut self, name: &str, keys: &mut Keys) -> Option<()> {
-        let filters: Vec<String> = match keys.0.remove("topic").unwrap_or_else(|| "vector".into()) {
-            Value::String(one) => vec![one],
-            many => many.try_into().ok()?,
-        };
-        let topic = |filter: String| {
-            let (mut pattern, mut device) = (Vec::new(), Vec::new());
-            for (level, number) in filter.split('/').zip(1..) {
-                pattern.push(if level == "+" { format!("{{level{number}}}") } else { level.to_owned() });
-                device.extend(match level {
-                    "+" => pattern.last().cloned(),
-                    "#" => Some("{rest}".to_owned()),
-                    _ => None,
-                });
+    fn subscription(
+        &mut self,
+        component: &str,
+        kind: &str,
+        keys: &mut Keys,
+        transforms: &mut BTreeMap<String, Keys>,
+    ) -> Option<()> {
+        let name = name_of(component);
+        let tls = keys.tls();
+        let (mut ours, mut topics) = if kind == "mqtt" { mqtt(keys, tls)? } else { kafka(keys, tls)? };
+        let codec = keys.text_if(&["decoding.codec"], |codec| matches!(codec, "json" | "influxdb" | "bytes"));
+        let (remap, last) = self.remaps_after(component, codec.is_some_and(|codec| codec == "json"), transforms);
+        let device = remap.device.as_ref().map(|path| format!("{{payload.{path}}}"));
+        for (key, value) in [("device", &device), ("time", &remap.time), ("time_zone", &remap.time_zone)] {
+            topics.iter_mut().for_each(|topic| topic.extend(value.clone().map(|value| (key.to_owned(), value.into()))));
+        }
+        match (kind, device) {
+            (_, Some(_)) => {}
+            ("mqtt", None) => {
+                self.notes
+                    .push(format!("the source {name} names its devices after their topics; `device` changes that"));
             }
-            let device = if device.is_empty() { &pattern } else { &device }.join(".");
-            Table::from_iter([("pattern".to_owned(), pattern.join("/").into()), ("device".to_owned(), device.into())])
-        };
-        let (tls, topics) = (keys.tls(), Vec::from_iter(filters.into_iter().map(topic)));
-        let ours = vec![("url", Some(keys.broker(tls)?.into())), ("topics", Some(topics.into()))];
-        keys.text_if(&["decoding.codec"], |codec| matches!(codec, "json" | "influxdb" | "bytes"));
-        self.notes.push(format!("the source {name} names its devices after their topics; `device` changes that"));
-        self.entry("sources.mqtt", name, &[ours, keys.login()].concat());
+            _ => self
+                .notes
+                .push(format!("each record for the source {name} must name its device; `device` changes that")),
+        }
+        ours.push(("topics", Some(topics.into())));
+        self.entry(&format!("sources.{kind}"), &name, &[ours, keys.login()].concat());
+        self.stream(&last, remap);
         Some(())
+    }
+
+    /// Removes the chain of remaps that read a source. Also returns the name of the last component.
+    fn remaps_after(
+        &mut self,
+        source: &str,
+        is_parsed: bool,
+        transforms: &mut BTreeMap<String, Keys>,
+    ) -> (Remap, String) {
+        let mut remap = Remap::new(is_parsed);
+        let mut last = source.to_owned();
+        loop {
+            let Some((name, mut keys)) = transforms.extract_if(.., |_, keys| keys.is_remap_of(&last)).next() else {
+                return (remap, last);
+            };
+            let program = keys.text_if(&["source"], |_| true).unwrap_or_default();
+            for (number, line) in remap.add(&program) {
+                self.notes.push(format!("transforms.{name}, line {number}, is not translated: {line}"));
+            }
+            keys.0.retain(|key, _| !matches!(key, "type" | "inputs"));
+            self.note_rest(&format!("transforms.{name}"), "remap", Some(keys));
+            last = name;
+        }
+    }
+
+    fn stream(&mut self, component: &str, mut remap: Remap) {
+        remap.dropped.retain(|path| ![&remap.time, &remap.device].into_iter().flatten().any(|used| used == path));
+        if remap.set.is_empty() && remap.dropped.is_empty() {
+            return;
+        }
+        let name = name_of(component);
+        // A stream passes on the other metrics only with `drop`.
+        let dropped = if remap.dropped.is_empty() { remap.set.keys().cloned().collect() } else { remap.dropped };
+        let set = Table::from_iter(remap.set.into_iter().map(|(metric, expression)| (metric, expression.into())));
+        let keys = [
+            ("set", (!set.is_empty()).then(|| set.into())),
+            ("drop", Some(Vec::from_iter(dropped).into())),
+            ("into", Some(format!("{name}.{{device}}").into())),
+        ];
+        self.entry("streams", &name, &keys);
+        self.notes.push(format!(
+            "the node also stores the events as they were sent, and the stream {name} reads all devices; `from.devices` selects some"
+        ));
+        self.streams.insert(component.to_owned(), name);
     }
 
     fn sink(&mut self, name: &str, kind: &str, keys: &mut Keys) -> Option<()> {
@@ -197,9 +300,10 @@ impl Translation {
                 ("s3", format!("{}/{}/{prefix}", host.trim_end_matches('/'), keys.text(&["bucket"])?))
             }
             "kafka" => {
-                keys.0.remove("sasl.enabled");
-                let sasl = keys.text(&["sasl.mechanism"]).map(|name| name.to_lowercase());
-                more.extend([("sasl", sasl), ("compression", keys.text_if(&["compression"], |name| name != "lz4"))]);
+                more.extend([
+                    ("sasl", keys.sasl()),
+                    ("compression", keys.text_if(&["compression"], |name| name != "lz4")),
+                ]);
                 ("kafka", format!("kafka{tls}://{}", keys.text(&["bootstrap_servers"])?))
             }
             "prometheus_remote_write" => ("prometheus", keys.text(&["endpoint"])?),
@@ -224,13 +328,20 @@ impl Translation {
             _ => return None,
         };
         keys.text_if(&["encoding.codec"], |codec| codec == "json");
+        let results = |input: &String| Some(format!("{}.*", self.streams.get(input)?));
+        let devices: Option<Vec<String>> = keys.inputs().iter().map(results).collect();
+        let devices = devices.filter(|devices| !devices.is_empty());
         keys.0.remove("inputs");
-        self.notes.push(format!(
-            "the sink {name} gets the events of all devices, in Millpond's form; `devices` selects some"
-        ));
+        self.notes.push(match devices {
+            Some(_) => format!("the sink {name} gets its events in Millpond's form"),
+            None => {
+                format!("the sink {name} gets the events of all devices, in Millpond's form; `devices` selects some")
+            }
+        });
         let texts =
             [("kind", Some(kind.to_owned())), ("target", Some(target)), ("topic", keys.text(&["topic", "subject"]))];
         let mut ours = Vec::from_iter(texts.into_iter().chain(more).map(|(key, text)| (key, text.map(Value::from))));
+        ours.push(("devices", devices.map(Value::from)));
         ours.extend([("classes", Some(vec!["raw"].into())), ("headers", keys.0.remove("request.headers"))]);
         ours.extend([
             ("batch_wait", keys.seconds("batch.timeout_secs")),
@@ -240,4 +351,31 @@ impl Translation {
         self.entry("sinks", name, &ours);
         Some(())
     }
+}
+
+/// The keys of a source, and its topics.
+type Subscription = (Vec<(&'static str, Option<Value>)>, Vec<Table>);
+
+fn mqtt(keys: &mut Keys, tls: &str) -> Option<Subscription> {
+    let filters: Vec<String> = match keys.0.remove("topic").unwrap_or_else(|| "vector".into()) {
+        Value::String(one) => vec![one],
+        many => many.try_into().ok()?,
+    };
+    Some((vec![("url", Some(keys.broker(tls)?.into()))], filters.iter().map(|filter| topic_of(filter)).collect()))
+}
+
+/// A topic that begins with `^` is a regular expression, and is left in the keys.
+fn kafka(keys: &mut Keys, tls: &str) -> Option<Subscription> {
+    let all: Vec<String> = keys.0.remove("topics")?.try_into().ok()?;
+    let (expressions, names): (Vec<_>, Vec<_>) = all.into_iter().partition(|topic| topic.starts_with('^'));
+    keys.0.extend(expressions.into_iter().map(|topic| (format!("topics: {topic}"), true.into())));
+    let reset = keys.text(&["auto_offset_reset"]).unwrap_or_default();
+    let start = if matches!(&*reset, "smallest" | "earliest" | "beginning") { "oldest" } else { "now" };
+    let ours = vec![
+        ("url", Some(format!("kafka{tls}://{}", keys.text(&["bootstrap_servers"])?).into())),
+        ("start", Some(start.into())),
+        ("sasl", keys.sasl().map(Value::from)),
+    ];
+    let topics = Vec::from_iter(names.into_iter().map(|name| Table::from_iter([("pattern".to_owned(), name.into())])));
+    (!topics.is_empty()).then_some((ours, topics))
 }

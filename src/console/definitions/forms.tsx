@@ -23,12 +23,19 @@ export const FORM_FIELDS: Partial<Record<DefinitionKind, string[]>> = {
     'when.after',
     'when.is',
     'when.expr',
+    'when.first',
+    'when.then',
+    'when.then_no',
+    'when.within',
+    'command.name',
+    'command.device',
     'for',
     'severity',
     'message',
     'device_types',
+    'streams',
   ],
-  windows: ['size', 'by', 'attribute', 'metrics', 'aggregates', 'device_types', 'lateness'],
+  windows: ['size', 'by', 'attribute', 'metrics', 'aggregates', 'device_types', 'streams', 'lateness'],
 };
 
 /** The conditions that the form offers, as they begin. */
@@ -37,6 +44,9 @@ const CONDITIONS: JsonObject = {
   state: { type: 'state', is: 'fault' },
   expression: { type: 'expression', expr: '' },
   silence: { type: 'silence', after: '5m' },
+  then_no: { type: 'sequence', first: '', then_no: '', within: '30s' },
+  // biome-ignore lint/suspicious/noThenProperty: the configuration has this key
+  sequence: { type: 'sequence', first: '', then: '', within: '30s' },
 };
 
 const STATES = Object.entries(t.plant.times).filter(([kind]) => kind !== 'no_data');
@@ -89,18 +99,70 @@ const Places = ({ editing }: { editing: Editing }) => (
   </>
 );
 
+const Streams = ({ editing }: { editing: Editing }) => (
+  <ListField editing={editing} of="streams" label={t.setup.word('streams')} hint={t.rule.streamsHint} />
+);
+
+function Sequence({ editing, next }: { editing: Editing; next: string }) {
+  // An empty field keeps its key, which tells the kind of the sequence.
+  const onChange = (rule: JsonObject) =>
+    editing.onChange(withValue(rule, `when.${next}`, valueAt(rule, `when.${next}`) ?? ''));
+  return (
+    <>
+      <TextField editing={editing} of="when.first" label={t.rule.first} placeholder="closed" isRequired />
+      <TextField
+        editing={{ ...editing, onChange }}
+        of={`when.${next}`}
+        label={t.rule.next}
+        placeholder="clamped"
+        isRequired
+      />
+      <DurationField editing={editing} of="when.within" label={t.rule.within} isRequired />
+    </>
+  );
+}
+
+function Command({ editing }: { editing: Editing }) {
+  const onChange = (rule: JsonObject) =>
+    editing.onChange(valueAt(rule, 'command.name') ? rule : withValue(rule, 'command', undefined));
+  return (
+    <>
+      <TextField
+        editing={{ ...editing, onChange }}
+        of="command.name"
+        label={t.rule.command}
+        hint={t.rule.commandHint}
+      />
+      {'command' in editing.definition && (
+        <TextField editing={editing} of="command.device" label={t.rule.commandTo} placeholder="{device}" />
+      )}
+    </>
+  );
+}
+
 export function RuleForm({ editing, isOfType }: { editing: Editing; isOfType?: boolean }) {
   const metrics = useLoaded<{ data: string[] }>('/prometheus/api/v1/label/__name__/values').data?.data ?? [];
   const type = String(valueAt(editing.definition, 'when.type'));
-  const chooseType = (type: string) => editing.onChange({ ...editing.definition, when: CONDITIONS[type] ?? {} });
+  const next = valueAt(editing.definition, 'when.then') === undefined ? 'then_no' : 'then';
+  const chooseType = (chosen: string) => {
+    const definition = { ...editing.definition, when: CONDITIONS[chosen] ?? {} };
+    editing.onChange(
+      valueAt(definition, 'when.type') === 'sequence' ? withValue(definition, 'for', undefined) : definition,
+    );
+  };
   return (
     <div class="fields">
       <Field label={t.rule.when}>
-        <select value={type} onChange={(event) => chooseType(event.currentTarget.value)}>
+        <select
+          value={type === 'sequence' && next === 'then_no' ? next : type}
+          onChange={(event) => chooseType(event.currentTarget.value)}
+        >
           <option value="threshold">{t.rule.threshold}</option>
           <option value="state">{t.rule.isInState}</option>
           <option value="silence">{t.rule.isSilent}</option>
           <option value="expression">{t.rule.isTrue}</option>
+          <option value="then_no">{t.rule.doesNotFollow}</option>
+          <option value="sequence">{t.rule.follows}</option>
         </select>
       </Field>
       {type === 'silence' && <DurationField editing={editing} of="when.after" label={t.rule.silence} isRequired />}
@@ -117,6 +179,7 @@ export function RuleForm({ editing, isOfType }: { editing: Editing; isOfType?: b
           <HelpLink to={TOPICS.expressions} text={t.help.expressions} />
         </div>
       )}
+      {type === 'sequence' && <Sequence editing={editing} next={next} />}
       {type === 'threshold' && (
         <>
           <TextField editing={editing} of="when.metric" label={t.rule.metric} list="metrics" isRequired />
@@ -130,7 +193,7 @@ export function RuleForm({ editing, isOfType }: { editing: Editing; isOfType?: b
           <NumberField editing={editing} of="when.clear" label={t.rule.clear} hint={t.rule.clearHint} />
         </>
       )}
-      {type !== 'silence' && <DurationField editing={editing} of="for" label={t.rule.for} />}
+      {type !== 'silence' && type !== 'sequence' && <DurationField editing={editing} of="for" label={t.rule.for} />}
       <SelectField editing={editing} of="severity" label={t.rule.severity} options={t.rule.severities} />
       {!isOfType && (
         <ListField
@@ -142,6 +205,7 @@ export function RuleForm({ editing, isOfType }: { editing: Editing; isOfType?: b
         />
       )}
       <Places editing={editing} />
+      <Streams editing={editing} />
       <TextField
         class="wide"
         editing={editing}
@@ -150,6 +214,7 @@ export function RuleForm({ editing, isOfType }: { editing: Editing; isOfType?: b
         hint={t.rule.messageHint}
         placeholder={t.rule.messageExample}
       />
+      <Command editing={editing} />
       <Traits editing={editing} />
     </div>
   );

@@ -105,6 +105,7 @@ export const SUBJECTS: Record<string, string> = {
     webhook, escalate, roster, recipient, push notification, office 365, smtp, alarm, callout, quiet hours,
     office hours, mail server, not mail, different people, alarm night, alarm weekend, route alarm, distribution list,
     text maintenance, page call, pager, call tech`,
+  'guides/streams': `join, asof, lookup, flink, ksqldb, ekuiper, benthos, stream processing, two devices, kwh per piece`,
   'guides/learned': `anomaly, predictive, condition monitoring, unusual, abnormal, baseline, drift, early warning, ai,
     bearing fail, warn fail, predict fail, wear, vibration monitoring`,
   'guides/models': 'onnx, machine learning, ml, ai, inference, neural, tensorflow, pytorch, scikit',

@@ -64,6 +64,7 @@ export const OF_FORMS: Record<string, string> = {
   places: 'guides/plant#lines-and-areas',
   machines: 'guides/plant#machines',
   computed: 'guides/plant#compute-a-metric',
+  streams: 'guides/streams',
   shifts: 'guides/shifts#set-up-shifts-and-breaks',
   holidays: 'guides/shifts#calendars',
   reasons: 'guides/operators#set-it-up',

@@ -14,7 +14,7 @@ import type { Json, JsonObject } from '../types';
 import { OF_ONE_DEVICE, objectOf } from './types';
 
 /** The form shows other keys first, and these in their sections. */
-export const SECTIONS = ['source', 'topic', 'parameters', 'machine', 'computed', 'rules', 'dashboard'];
+export const SECTIONS = ['source', 'topic', 'parameters', 'machine', 'computed', 'streams', 'rules', 'dashboard'];
 
 interface Props {
   schema: Schema;
@@ -60,6 +60,7 @@ export function TypeForm({ schema, value, onChange, problems, fixed }: Props) {
         <Form {...part('machine')} of="machines" />
       </Section>
       {list('computed')}
+      {list('streams')}
       <Section title={t.types.rules} isFilled={'rules' in value}>
         <Rules {...part('rules')} rules={Array.isArray(value.rules) ? value.rules.map(objectOf) : []} />
       </Section>

@@ -117,7 +117,7 @@ function machineSchema(schema: Schema, value: JsonObject, entries: Entry[]): Sch
 /** The schema of an entry, with what depends on its own values and on other entries. */
 export function formSchema(root: Root, kind: string, schema: Schema, value: JsonObject, entries: Entry[]): Schema {
   if (kind === 'device_types') {
-    const { machine = {}, computed = {} } = schema.properties ?? {};
+    const { machine = {}, computed = {}, streams = {} } = schema.properties ?? {};
     const topic = variantsOf(root, 'topics').get('') ?? {};
     return amended(schema, {
       source: sourceSchema(root, value.source),
@@ -125,6 +125,7 @@ export function formSchema(root: Root, kind: string, schema: Schema, value: Json
       parameters: parametersSchema(value, value.parameters),
       machine: machineSchema(machine, objectOf(value.machine), entries),
       computed: { items: { ...computed.items, first: 'metric expr unit' } },
+      streams: { items: { ...streams.items, first: 'name where into' } },
     });
   }
   // Files are chosen, and not typed.

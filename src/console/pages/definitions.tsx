@@ -104,6 +104,10 @@ function summary(kind: DefinitionKind, definition: JsonObject): string {
       return t.rule.inState(stateName(at('when.is'))) + holding;
     case 'expression':
       return at('when.expr') + holding;
+    case 'sequence':
+      return valueAt(definition, 'when.then') === undefined
+        ? t.rule.notFollowed(at('when.first'), at('when.then_no'), at('when.within'))
+        : t.rule.followed(at('when.first'), at('when.then'), at('when.within'));
     default:
       return `${at('when.type')} ${at('when.metric')}${holding}`;
   }

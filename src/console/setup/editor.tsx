@@ -37,7 +37,7 @@ import { hintOf, type Root, variantsOf } from './schema';
 import { Suggestions } from './suggestions';
 import { tidy, withAddress, withName, withUntouched } from './tidy';
 import { TopicDevices } from './topic-devices';
-import { preview, TESTS } from './trials';
+import { preview, previewOfStream, TESTS } from './trials';
 
 interface Props {
   root: Root;
@@ -53,6 +53,9 @@ interface Props {
 
 /** An edit of these can change machines, or the meaning of a tag. */
 const PREVIEWED = ['device_types', 'places', 'machines'];
+
+/** They have expressions, and a preview of their results. */
+const COMPUTING = ['computed', 'streams'];
 
 /** A copy is another device, with a name and a history of its own. */
 const copyOf = ({ name, label, from, ...rest }: JsonObject): JsonObject => rest;
@@ -149,6 +152,7 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
   const check = async (whole: JsonObject) => {
     const { affected } = await change(kind, name, whole, base, { isTrial: true });
     if (kind === 'computed') return preview(value);
+    if (kind === 'streams') return previewOfStream(value);
     return (
       <>
         <p role="status">{t.setup.valid}</p>
@@ -189,7 +193,7 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
       <div class="title">
         <h1 class="name">{isSaved ? name : t.setup.kinds[kind]?.[1]}</h1>
         <HelpLink to={ofForm(kind, variant)} />
-        {kind === 'computed' && <HelpLink to={TOPICS.expressions} text={t.help.expressions} />}
+        {COMPUTING.includes(kind) && <HelpLink to={TOPICS.expressions} text={t.help.expressions} />}
         {(kind === 'machines' || (kind === 'sources' && isSaved)) && (
           <MakeType name={nameOf(stored, kind)} entries={entries} isChanged={isChanged} />
         )}
@@ -242,7 +246,7 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
             </button>
           )}
           <button type="submit" name="check" disabled={isBusy}>
-            {kind === 'computed' ? t.setup.preview : t.setup.check}
+            {COMPUTING.includes(kind) ? t.setup.preview : t.setup.check}
           </button>
           {isSaved && kind === 'machines' && (
             <a class="button" href={href(['setup', kind], { new: JSON.stringify(copyOf(value)) })}>

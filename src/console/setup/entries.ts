@@ -10,7 +10,7 @@ export type Entry = Narrowed<Api.Entry, { value: JsonObject }>;
 
 export const GROUPS = {
   in: ['sources', 'topics', 'formats', 'device_types', 'schemas'],
-  plant: ['places', 'machines', 'computed', 'shifts', 'holidays', 'reasons'],
+  plant: ['places', 'machines', 'computed', 'streams', 'shifts', 'holidays', 'reasons'],
   out: ['receivers', 'reports', 'sinks'],
   people: ['users', 'roles', 'blocked'],
 };
@@ -39,6 +39,7 @@ export const FIRST: Record<string, string> = {
   dashboard: 'kind title device metric place figure width height',
   rules: 'name when for severity message',
   computed: 'name devices expr unit',
+  streams: 'name from join where set into since',
   shifts: 'name label hours breaks places dates from days',
   holidays: 'name first last places',
   reasons: 'name label kind places',

@@ -2,8 +2,9 @@
 
 import type { ComponentChildren } from 'preact';
 import { ApiError, get, path, send } from '../api';
-import { SECOND, withUnit } from '../format';
+import { SECOND, time, withUnit } from '../format';
 import { useLoaded } from '../loaded';
+import { objectOf } from '../machines/types';
 import { OneSource } from '../pages/sources';
 import { Loading, Problem } from '../parts/basics';
 import { Chart } from '../parts/chart';
@@ -11,7 +12,7 @@ import { numbers } from '../points';
 import { href } from '../router';
 import type * as Api from '../schemas';
 import { t } from '../texts';
-import type { Devices, JsonObject, Points, Reading } from '../types';
+import type { Devices, JsonObject, Points, Reading, Scalar } from '../types';
 import { patternOf } from './tidy';
 
 const VALUES_SHOWN = 12;
@@ -90,6 +91,36 @@ export async function preview(computed: JsonObject): Promise<ComponentChildren> 
       {last && <p role="status">{t.setup.newest(device, withUnit(last[1], line.unit))}</p>}
       {first && last && line.points.length > 1 && (
         <Chart label={t.setup.preview} lines={[line]} from={first[0]} to={last[0]} height={180} />
+      )}
+    </>
+  );
+}
+
+const RESULTS_SHOWN = 10;
+
+/** Its latest results in the last day. */
+export async function previewOfStream(stream: JsonObject): Promise<ComponentChildren> {
+  const { results, warnings = [] } = await send<Api.StreamPreview>('POST', '/v1/streams/preview', stream);
+  const units = objectOf(stream.units);
+  const written = (metrics: Api.PreviewedResult['metrics']) =>
+    Object.entries(metrics).map(
+      ([metric, value]) => `${metric} ${withUnit(value as Scalar, units[metric]?.toString())}`,
+    );
+  return (
+    <>
+      {warnings.map(({ message }) => said(false, message))}
+      {results.length > 0 && (
+        <table aria-label={t.setup.preview}>
+          <tbody>
+            {results.slice(0, RESULTS_SHOWN).map((result, at) => (
+              <tr key={at}>
+                <td>{time(result.time)}</td>
+                <td class="name">{result.device_id}</td>
+                <td class="name">{written(result.metrics).join(' · ')}</td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
       )}
     </>
   );

@@ -16,9 +16,10 @@ use millpond_actors::{
 use millpond_api::corrections::Correction;
 use millpond_core::{
     alert::Alert,
-    batch::Batch,
+    batch::{Batch, Metric},
     block::Decoder,
     content,
+    correction::revised,
     exclusions::{ExcludedRows, Exclusions},
     forgotten::Coverage,
     ids::{Incarnation, Origin, Seq, device_hash},
@@ -199,6 +200,7 @@ impl Reader {
     pub fn read(&mut self, mut journals: Vec<Ready>, bytes: usize) -> Result<bool> {
         let cloud = (self.items.scope != Scope::Own).then(|| self.node.of_site.clone());
         self.items.selection.define(self.node.definitions.now().plant.now(), cloud);
+        self.items.selection.mask_results(|| self.node.plane.lineages());
         journals.retain(|journal| self.wants(journal));
         self.turn = (self.turn + 1) % journals.len().max(1);
         journals.rotate_left(self.turn);
@@ -501,6 +503,13 @@ impl Items {
     fn add_correction(&mut self, key: &str, of_journal: &str, told: &Corrected) {
         let site = if told.site.is_empty() { of_journal } else { &told.site };
         let Some(own) = self.site.upgrade() else { return };
+        let revised = own.rows.corrections().of(&told.site).revisions().find(&told.id).cloned();
+        if let Some(row) = revised {
+            if let Some((device, document)) = self.selection.revision(site, &row) {
+                self.add_document(key, site, Class::State, &device, row.version.as_millis(), &document);
+            }
+            return;
+        }
         let shown = {
             let books = own.rows.corrections();
             let book = books.of(&told.site);
@@ -551,7 +560,12 @@ impl Items {
         let facts = Vec::from_iter(batch.runs().iter().map(|run| selection.facts(site, batch.device(run))));
         let (mut key, mut cells) = (record.to_owned(), Vec::new());
         for (run, facts) in batch.runs().iter().zip(&facts) {
-            let Some(device) = &selection.device(site, batch.device(run)) else { continue };
+            // Revised readings are no further events, so that no receiver counts them beside the first answers.
+            let revision = revised::generation_of(batch.device(run));
+            if revision.is_some() && !selection.classes.contains(&Class::State) {
+                continue;
+            }
+            let Some(device) = &selection.device(site, revised::device_of(batch.device(run))) else { continue };
             let forgotten_until = coverage.until(batch.device(run));
             let mut labels = selection.labels(batch.device(run));
             labels.extend(facts.iter().map(|(metric, fact)| (metric, super::selection::value_of(fact))));
@@ -572,23 +586,30 @@ impl Items {
                 }
                 key.truncate(record.len());
                 let _ = name(&mut key, device, row);
+                let document = revision.map(|revision| revised_event(device, revision, time, &cells));
                 let item = Item {
                     key: &key,
                     site,
-                    class: Class::Raw,
+                    class: if document.is_some() { Class::State } else { Class::Raw },
                     device,
                     time,
                     seq,
                     quality,
                     is_repeat: batch.marks_of(row).is_repeat(),
-                    cells: &cells,
+                    cells: if document.is_some() { &[] } else { &cells },
                     units: selection.units,
-                    document: None,
+                    document: document.as_ref(),
                 };
                 self.load.add(&item, self.encode);
             }
         }
     }
+}
+
+fn revised_event(device: &str, revision: u32, time: Timestamp, cells: &[(&Metric, Value<'_>)]) -> Json {
+    let metrics = cells.iter().map(|(metric, value)| (metric.name.to_string(), millpond_query::json_of(*value)));
+    let metrics = serde_json::Map::from_iter(metrics);
+    serde_json::json!({ "action": "revised", "device_id": device, "revision": revision, "time": time.as_millis(), "metrics": metrics })
 }
 
 /// Completes the key of an event.

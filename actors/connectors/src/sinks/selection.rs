@@ -6,10 +6,12 @@ use millpond_actors::site::Site;
 use millpond_api::{alerts::Alert, corrections::Correction, tenants::SiteOfCloud, windows::Pane};
 use millpond_core::{
     batch::Metric,
+    correction::revised::Revised,
     description::{Circle, Description, Enrichment, Scalar, Traits},
     plant::{PlaceKind, Plant},
     record::Class,
     schema::Pattern,
+    stream::Lineage,
     value::Value,
 };
 use schemars::JsonSchema;
@@ -182,6 +184,13 @@ impl Selection {
         self.cloud = cloud;
     }
 
+    /// Also masks the metrics that streams compute from masked ones.
+    pub fn mask_results(&mut self, lineages: impl FnOnce() -> Vec<Lineage>) {
+        if !self.mask.is_empty() {
+            Lineage::extend_metrics(&lineages(), &mut self.mask);
+        }
+    }
+
     fn description(&self, site: &str, device: &str) -> Arc<Description> {
         let own = self.plant.description(device);
         self.cloud.as_ref().map_or_else(|| own.clone(), |cloud| cloud.rows.catalog().describe(site, device, Some(own)))
@@ -235,6 +244,19 @@ impl Selection {
             json!({ "id": id, "action": action, "device_id": device, "metric": metric, "start": start, "end": end })
         };
         metric.as_ref().is_none_or(|metric| self.has_metric(metric)).then_some((device, document))
+    }
+
+    /// The device and the document that say in which ranges of a day the results of a stream are revised.
+    pub fn revision(&self, site: &str, row: &Revised) -> Option<(String, Json)> {
+        if self.cloud.as_ref().is_some_and(|cloud| !self.has_site(&cloud.tenants.site(site))) {
+            return None;
+        }
+        let device = self.device(site, &row.device)?.into_owned();
+        let range = |(range, revision): (std::ops::Range<millpond_core::time::Timestamp>, u32)| json!({ "start": range.start.as_millis(), "end": range.end.as_millis(), "revision": revision });
+        let metric = Some(&row.metric).filter(|metric| !metric.is_empty());
+        let ranges = Vec::from_iter(row.ranges().map(range));
+        let document = json!({ "action": "revise", "device_id": device, "metric": metric, "ranges": ranges });
+        metric.is_none_or(|metric| self.has_metric(metric)).then_some((device, document))
     }
 
     /// With a mask, free text does not leave, because it can contain anything.

@@ -21,6 +21,7 @@ fn rule(name: &str) -> RuleSpec {
         message: None,
         enrich: BTreeMap::new(),
         command: None,
+        streams: Vec::new(),
         shadow: false,
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     Action, CORRECTIONS_MAX, Changes, Correction, Entry, Overlay, Row, Selected, Signature, Target, VALUES_MAX,
-    selected::names_of,
+    revised::Revisions, selected::names_of,
 };
 use crate::{
     forgotten::{Forgotten, Tombstone},
@@ -29,6 +29,7 @@ pub struct Book {
     undone: BTreeMap<String, Signature>,
     erased: BTreeSet<String>,
     forgotten: Arc<Forgotten>,
+    revisions: Revisions,
     /// Those in force, by stored device and metric. Renames have no metric.
     in_force: BTreeMap<String, BTreeMap<String, Ordered>>,
     /// For each name, the stored devices that have or had readings under it.
@@ -87,8 +88,12 @@ impl Book {
         match entry {
             Entry::Made(correction) => made = Some(correction),
             Entry::Undone { undone, .. } => _ = self.undone.insert(id.clone(), undone),
-            Entry::Erased { .. } => _ = self.erased.insert(id.clone()),
-            Entry::Forgotten(_) => {}
+            Entry::Erased { .. } => {
+                self.revisions.remove(&id);
+                self.erased.insert(id.clone());
+            }
+            Entry::Revised(row) if !self.erased.contains(&id) => self.revisions.add(row),
+            Entry::Revised(_) | Entry::Forgotten(_) => {}
         }
         let Some(mut made) = made.filter(|_| !self.erased.contains(&id)) else { return };
         self.highest_order = self.highest_order.max(made.order);
@@ -105,9 +110,13 @@ impl Book {
         self.version
     }
 
-    /// Whether any correction is in force, or any device is forgotten.
+    /// Whether any correction or revision is in force, or any device is forgotten.
     pub fn has_any(&self) -> bool {
-        !self.in_force.is_empty() || !self.forgotten.is_empty()
+        !self.in_force.is_empty() || !self.forgotten.is_empty() || !self.revisions.is_empty()
+    }
+
+    pub fn revisions(&self) -> &Revisions {
+        &self.revisions
     }
 
     pub fn forgotten(&self) -> &Arc<Forgotten> {
@@ -145,6 +154,7 @@ impl Book {
             Entry::Undone { .. } | Entry::Erased { .. } => {
                 known.is_none() && self.undone.len() + self.erased.len() >= 2 * CORRECTIONS_MAX
             }
+            Entry::Revised(row) => self.revisions.len() >= CORRECTIONS_MAX && self.revisions.find(&row.id).is_none(),
             Entry::Forgotten(stone) => {
                 self.forgotten.len() >= CORRECTIONS_MAX && self.forgotten.get(&stone.device).is_none()
             }
@@ -235,7 +245,7 @@ impl Book {
         selected
     }
 
-    /// For the readings as they were sent.
+    /// For the readings as they were sent, and the results as they were last computed.
     pub fn select_no_corrections(&self, scope: &Scope<'_>) -> Selected {
         let mut selected = Selected::default();
         selected.overlay = self.hiding(scope, BTreeMap::new());
@@ -250,6 +260,12 @@ impl Book {
                 devices.entry(device.clone()).or_default().forgotten = Some(until.0);
             }
         }
+        let revised: BTreeSet<&str> = match scope.devices {
+            _ if self.revisions.is_empty() => BTreeSet::new(),
+            Some(devices) => devices.iter().flat_map(|device| self.stored_names(device)).collect(),
+            None => self.revisions.devices().map(String::as_str).collect(),
+        };
+        revised.into_iter().for_each(|device| self.revisions.apply(device, scope, &mut devices));
         Overlay::new(devices)
     }
 

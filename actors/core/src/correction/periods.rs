@@ -44,6 +44,15 @@ impl<T> Periods<T> {
     }
 }
 
+impl<T: Clone + Default> Periods<T> {
+    /// The same with another value in some ranges.
+    pub fn with(&self, ranges: impl Iterator<Item = Range<i64>>, value: &T) -> Periods<T> {
+        let mut draft = Draft(self.0.iter().cloned().collect());
+        ranges.for_each(|range| draft.change(range, |known| known.clone_from(value)));
+        draft.finish()
+    }
+}
+
 impl<T: Clone + Default> Draft<T> {
     pub fn change(&mut self, range: Range<i64>, change: impl Fn(&mut T)) {
         for border in [range.start, range.end] {

@@ -57,12 +57,16 @@ impl Names<'_> {
 impl VariableResolver for Names<'_> {
     fn resolve<'b>(&'b self, name: &str) -> Option<CowVal<'b, 'b>> {
         if let Some((variable, column)) = self.variable(name, 'h') {
-            let there = !matches!(variable, Variable::Metric(_)) || self.event.metric(column).is_some();
+            let there = match variable {
+                Variable::Metric(_) => self.event.metric(column).is_some(),
+                Variable::Foreign(name) => self.event.metric(column).or_else(|| (self.earlier)(name)).is_some(),
+                _ => true,
+            };
             return Some(CowVal::owned(CelBool::from(there)));
         }
         let (variable, column) = self.variable(name, 'v')?;
         let metric = match (self.event.metric(column), variable) {
-            (None, Variable::Metric(name)) => (self.earlier)(name),
+            (None, Variable::Metric(name) | Variable::Foreign(name)) => (self.earlier)(name),
             (metric, _) => metric,
         };
         Some(match variable {
@@ -72,7 +76,7 @@ impl VariableResolver for Names<'_> {
             Variable::Quality if metric.is_none() => {
                 CowVal::owned(CelString::from(self.event.batch.quality_of(self.event.row).name()))
             }
-            Variable::Metric(_) | Variable::Quality => match metric? {
+            Variable::Metric(_) | Variable::Foreign(_) | Variable::Quality => match metric? {
                 Value::F64(v) => CowVal::owned(CelDouble::from(v)),
                 Value::I64(v) => CowVal::owned(CelDouble::from(v as f64)),
                 Value::Bool(v) => CowVal::owned(CelBool::from(v)),

@@ -13,14 +13,20 @@ impl Held {
     /// Takes the metrics of an event. One from a backlog does not replace later values.
     pub(crate) fn take(&mut self, expr: &Expr, event: &EventView<'_>, is_stale: bool, is_backlog: bool) {
         for metric in expr.metrics() {
-            let value = match event.value(metric) {
-                None => continue,
-                Some(_) if is_stale => None,
-                Some(Value::Bool(on)) => Some(Outcome::Bool(on)),
-                Some(Value::Text(text)) => (text.len() <= FACT_BYTES_MAX).then(|| Outcome::Text(text.to_owned())),
-                Some(other) => other.as_f64().filter(|x| !x.is_nan()).map(Outcome::F64),
-            };
+            let Some(value) = event.value(metric) else { continue };
+            let value = Outcome::held(value).filter(|_| !is_stale);
             self.set(metric, event.time, value, is_backlog);
+        }
+    }
+}
+
+impl Outcome {
+    /// A reading as later events see it. `None` for one that does not hold.
+    pub(crate) fn held(value: Value<'_>) -> Option<Outcome> {
+        match value {
+            Value::Bool(on) => Some(Outcome::Bool(on)),
+            Value::Text(text) => (text.len() <= FACT_BYTES_MAX).then(|| Outcome::Text(text.to_owned())),
+            other => other.as_f64().filter(|x| !x.is_nan()).map(Outcome::F64),
         }
     }
 }

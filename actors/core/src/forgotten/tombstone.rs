@@ -102,7 +102,8 @@ impl Tombstone {
     /// Why it cannot be stored.
     pub fn problem(&self) -> Option<String> {
         let has_too_many = self.ahead.len() > RANGES_MAX;
-        bad_name(&self.device).or_else(|| has_too_many.then(|| format!("a tombstone has at most {RANGES_MAX} ranges")))
+        bad_name(crate::correction::revised::device_of(&self.device))
+            .or_else(|| has_too_many.then(|| format!("a tombstone has at most {RANGES_MAX} ranges")))
     }
 
     pub(super) fn merge(&mut self, other: Tombstone) {

@@ -34,7 +34,7 @@ impl Cautions {
                 Code::Other if notice.affects.contains(&Missing::Panes) => {
                     cautions.unread_before = cautions.unread_before.max(notice.before);
                 }
-                Code::Other => {}
+                Code::Revising | Code::Other => {}
             }
         }
         cautions

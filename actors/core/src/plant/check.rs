@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    DEPTH_MAX, MachineSpec, PlaceKind, Plant, PlantSpec, StateKind, TileKind, TileSpec, clock::Clock, computed, shifts,
-};
+use super::{DEPTH_MAX, MachineSpec, PlaceKind, Plant, PlantSpec, StateKind, TileKind, TileSpec, clock::Clock, shifts};
 use crate::{
     description::{Location, Scalar},
     expr::Expr,
@@ -12,6 +10,7 @@ use crate::{
     problem::{SpecProblem, did_you_mean, is_name},
     schema::DeviceTypeSpec,
     signal::Kind,
+    stream::{self, Streams},
     time::Span,
 };
 
@@ -171,6 +170,7 @@ impl PlantSpec {
         plant.check_places(&mut check);
         plant.check_machines(&mut check);
         plant.check_computed(&mut check);
+        check.found.extend(plant.problems_of_streams());
         shifts::check(&plant, &mut check);
         for (at, reason) in self.reasons.iter().enumerate() {
             check.entry("reasons", at, &reason.name);
@@ -204,14 +204,15 @@ impl DeviceTypeSpec {
         }
         check.entry = place.to_owned();
         check.tiles("dashboard", &self.dashboard);
-        let formulas = computed::in_order(&[], std::slice::from_ref(self));
+        let streams = Streams::new(&PlantSpec::default(), std::slice::from_ref(self));
         for (at, computed) in self.computed.iter().enumerate() {
             check.entry = format!("{place}.computed[{at}]");
             let is_first = self.computed[..at].iter().all(|other| other.metric != computed.metric);
             check.that(is_first, "metric", "the type computes it twice");
-            let has_turn = formulas.iter().any(|formula| formula.name == format!("{}/{}", self.name, computed.metric));
+            let has_turn = streams.named(&format!("computed/{}/{}", self.name, computed.metric)).is_some();
             check.formula(&computed.metric, computed.unit.as_deref(), &computed.expr, has_turn);
         }
+        check.found.extend(stream::problems_of_type(self, place));
         check.found
     }
 }
@@ -272,7 +273,8 @@ impl Plant {
         for (at, computed) in self.spec.computed.iter().enumerate() {
             check.entry("computed", at, &computed.name);
             check.that(!computed.devices.is_empty(), "devices", "name at least one, or `*` for all");
-            let has_turn = self.formulas.iter().any(|formula| formula.name == computed.name);
+            let has_turn =
+                computed.devices.is_empty() || self.streams.named(&format!("computed/{}", computed.name)).is_some();
             check.formula(computed.metric(), computed.unit.as_deref(), &computed.expr, has_turn);
         }
     }

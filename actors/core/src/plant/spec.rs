@@ -21,6 +21,9 @@ pub struct PlantSpec {
     pub machines: Vec<MachineSpec>,
     /// Metrics that the node computes from others of the same device, and stores with them.
     pub computed: Vec<ComputedSpec>,
+    /// A configuration has them at its top.
+    #[serde(skip)]
+    pub streams: Vec<crate::stream::StreamSpec>,
     /// Working hours, in `ingest.time_zone`. Without any, each day is one shift.
     pub shifts: Vec<ShiftSpec>,
     /// Days on which no shift begins.
@@ -301,6 +304,12 @@ pub struct ComputedSpec {
     /// Its unit, such as `W`. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
+}
+
+impl ComputedSpec {
+    pub fn metric(&self) -> &str {
+        self.metric.as_ref().unwrap_or(&self.name)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

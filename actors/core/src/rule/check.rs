@@ -8,7 +8,7 @@ use crate::{
     plant::StateKind,
     problem::{SpecProblem, did_you_mean, is_name},
     time::Span,
-    window::{Aggregate, WindowSpec},
+    window::WindowSpec,
 };
 
 /// All problems of the rules, given the names of the device types and the windows.
@@ -165,6 +165,7 @@ fn check_expr(place: String, source: &str, found: &mut Vec<SpecProblem>) {
 
 fn check_types(place: &str, spec: &RuleSpec, types: &[String], found: &mut Vec<SpecProblem>) {
     let selections = [
+        ("streams", !spec.streams.is_empty()),
         ("places", !spec.places.is_empty()),
         ("attributes", !spec.attributes.is_empty()),
         ("near", spec.near.is_some()),
@@ -242,28 +243,12 @@ fn check_window(
             SpecProblem::new(format!("{place}.metric"), format!("the window `{window}` does not aggregate `{metric}`"));
         found.push(problem.hint(format!("it aggregates {}", spec.metrics.join(", "))));
     }
-    let mut known: Vec<String> = spec.aggregates.iter().map(|one| aggregate_name(*one).to_owned()).collect();
-    known.extend(spec.quantiles.iter().map(|q| format!("p{}", (q * 1e8).round() / 1e6)));
+    let known = spec.aggregate_names();
     if !known.iter().any(|name| name == aggregate) {
         let problem = SpecProblem::new(
             format!("{place}.aggregate"),
             format!("the window `{window}` does not compute `{aggregate}`"),
         );
         found.push(problem.hint(format!("it computes {}", known.join(", "))));
-    }
-}
-
-fn aggregate_name(aggregate: Aggregate) -> &'static str {
-    match aggregate {
-        Aggregate::Count => "count",
-        Aggregate::Sum => "sum",
-        Aggregate::Min => "min",
-        Aggregate::Max => "max",
-        Aggregate::Mean => "mean",
-        Aggregate::Stddev => "stddev",
-        Aggregate::First => "first",
-        Aggregate::Last => "last",
-        Aggregate::Increase => "increase",
-        Aggregate::Rate => "rate",
     }
 }

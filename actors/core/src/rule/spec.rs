@@ -32,6 +32,9 @@ pub struct RuleSpec {
     /// Only devices of these types; empty means all. Default: empty.
     #[serde(default)]
     pub device_types: Vec<String>,
+    /// Judges the results of these streams, instead of what devices send. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<String>,
     /// Only these machines, and those of these lines and areas; empty means all. Default: empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub places: Vec<String>,
@@ -73,7 +76,9 @@ pub struct RuleSpec {
 impl RuleSpec {
     /// Whether a device has the place, the attributes and the location that it asks for.
     pub fn selects(&self, plant: &Plant, device: &str) -> bool {
-        plant.selects(device, &self.places) && Traits::new(&self.attributes, self.near).fit(plant.description(device))
+        plant.streams.is_among(&self.streams, device)
+            && plant.selects(device, &self.places)
+            && Traits::new(&self.attributes, self.near).fit(plant.description(device))
     }
 }
 

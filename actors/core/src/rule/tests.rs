@@ -30,6 +30,7 @@ fn spec(name: &str, when: Condition) -> RuleSpec {
         message: None,
         enrich: Default::default(),
         command: None,
+        streams: Vec::new(),
         shadow: false,
     }
 }

@@ -34,6 +34,9 @@ pub(super) struct Rule {
     pub hold: Span,
     /// Positions in the list of types; `None` means all devices, with or without a type.
     pub types: Option<Vec<u32>>,
+    /// The streams whose results it judges, with the names of the types.
+    streams: Vec<String>,
+    type_names: Vec<String>,
     places: Vec<String>,
     traits: Traits,
     pub facts: Vec<(String, Expr)>,
@@ -135,6 +138,8 @@ impl Rule {
             },
             test,
             types: (!spec.device_types.is_empty()).then(|| spec.device_types.iter().filter_map(position).collect()),
+            streams: spec.streams.clone(),
+            type_names: spec.device_types.clone(),
             places: spec.places.clone(),
             traits: Traits::new(&spec.attributes, spec.near),
             facts: facts.collect(),
@@ -155,7 +160,12 @@ impl Rule {
     }
 
     pub fn concerns(&self, plant: &Plant, device: &str, device_type: u32) -> bool {
-        self.types.as_ref().is_none_or(|types| types.contains(&device_type))
+        let is_result_of_type = || {
+            let of_machine = plant.description(device).device_type.as_ref();
+            !self.streams.is_empty() && of_machine.is_some_and(|name| self.type_names.contains(name))
+        };
+        plant.streams.is_among(&self.streams, device)
+            && (self.types.as_ref().is_none_or(|types| types.contains(&device_type)) || is_result_of_type())
             && plant.selects(device, &self.places)
             && (self.traits.is_empty() || self.traits.fit(plant.description(device)))
     }

@@ -12,6 +12,8 @@ pub struct TypeIndex {
     /// The patterns without a star, of which there can be thousands.
     names: BTreeMap<String, usize>,
     patterns: Vec<(Pattern, usize)>,
+    /// Names that begin so have the results of streams, and no type.
+    results: Vec<Box<str>>,
 }
 
 impl TypeIndex {
@@ -38,7 +40,20 @@ impl TypeIndex {
         index
     }
 
+    /// The same, in which the result devices with these prefixes have no type.
+    #[must_use]
+    pub fn without(self, results: Vec<Box<str>>) -> TypeIndex {
+        TypeIndex { results, ..self }
+    }
+
+    pub fn is_result(&self, device: &str) -> bool {
+        self.results.iter().any(|prefix| device.starts_with(&**prefix))
+    }
+
     pub fn position(&self, device: &str) -> Option<usize> {
+        if self.is_result(device) {
+            return None;
+        }
         if let Some(at) = self.members.get(device) {
             return Some(*at);
         }

@@ -64,6 +64,9 @@ pub struct DeviceTypeSpec {
     /// Metrics that the node computes for its devices. Default: empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub computed: Vec<TypeComputed>,
+    /// Streams over its devices, with the keys of `[[streams]]`. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<crate::stream::StreamSpec>,
     /// Rules for its devices, with the keys of `[[rules]]`. Default: empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<RuleSpec>,

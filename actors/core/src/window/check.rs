@@ -25,6 +25,13 @@ impl WindowSpec {
         self.check_lengths(&mut problems);
         self.check_waits(&mut problems);
         self.check_metrics(&mut problems);
+        if !self.streams.is_empty() && (self.by == GroupBy::Type || !self.device_types.is_empty()) {
+            let problem = SpecProblem::new("streams", "the results of streams have no device type");
+            problems.push(problem.hint("set `from.device_types` of the stream"));
+        }
+        if self.since.is_some() && self.by == GroupBy::Node {
+            problems.push(SpecProblem::new("since", "a window by node has no past").hint("use by = \"site\""));
+        }
         if problems.is_empty() {
             self.check_slices(&mut problems);
         }

@@ -20,7 +20,8 @@ impl WindowSpec {
     pub fn fingerprint(&self) -> u32 {
         let keys =
             json!([self.geometry(), self.selection(), sorted(&self.metrics), sorted(&self.aggregates), self.quantiles]);
-        (device_hash(&keys.to_string()) as u32).max(1)
+        let streams = sorted(&self.streams).into_iter().fold(String::new(), |all, name| all + "/" + name);
+        (device_hash(&format!("{keys}{streams}")) as u32).max(1)
     }
 
     /// Why the panes of another window cannot be added up to those of this one. `None` if they can.
@@ -34,7 +35,9 @@ impl WindowSpec {
         let has_metric = |metric| theirs.metrics.is_empty() || theirs.metrics.contains(metric);
         if self.geometry() != theirs.geometry() {
             Some("its window has another length, or groups by something else")
-        } else if pairs.any(|(own, their)| is_set(own) && own != their) {
+        } else if pairs.any(|(own, their)| is_set(own) && own != their)
+            || sorted(&self.streams) != sorted(&theirs.streams)
+        {
             Some("its window selects other events")
         } else if !self.metrics.iter().all(has_metric) {
             Some("its window lacks some of the metrics")

@@ -22,6 +22,7 @@ pub struct Rerun {
     spec: Arc<WindowSpec>,
     /// By the time from which the devices had these keys. The first one also has all earlier events.
     eras: Vec<(Timestamp, Windowing)>,
+    plant: Arc<Plant>,
     devices: DeviceRefs,
     /// What the slicers have sent so far.
     changes: Vec<Change>,
@@ -50,7 +51,7 @@ impl Rerun {
         if eras.is_empty() {
             eras.push((Timestamp::MIN, Windowing::new(spec.clone(), devices.types())?));
         }
-        Ok(Rerun { spec: spec.clone(), eras, devices, changes: Vec::new() })
+        Ok(Rerun { spec: spec.clone(), eras, plant: plant.clone(), devices, changes: Vec::new() })
     }
 
     pub fn events(&mut self, batch: &Batch) {
@@ -98,6 +99,6 @@ impl Rerun {
     }
 
     fn apply(&mut self, era: usize, batch: &Batch) {
-        self.eras[era].1.apply(batch, &self.devices.of(batch), CLOCK, &mut self.changes);
+        self.eras[era].1.apply(&self.plant, batch, &self.devices.of(batch), CLOCK, &mut self.changes);
     }
 }

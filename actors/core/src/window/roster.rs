@@ -26,6 +26,8 @@ pub struct Roster {
     index: TypeIndex,
     types: Vec<Member>,
     untyped: Member,
+    /// Result devices with these prefixes count like their machines.
+    results: Vec<Box<str>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -84,6 +86,7 @@ impl Roster {
             index: plant.type_index().clone(),
             types: (0..plant.device_types().len()).map(|at| member("", plant.description_of_type(at))).collect(),
             untyped: member("", &Description::default()),
+            results: if spec.streams.is_empty() { Vec::new() } else { plant.streams.prefixes() },
         };
         // A device without an entry can be named too.
         let named = spec.places.iter().filter(|name| plant.place(name).is_none());
@@ -118,14 +121,14 @@ impl Roster {
     /// The roster in which these devices have the keys of an earlier time.
     pub(super) fn with_assignments(&self, assignments: &Assignments, devices: &[String]) -> Roster {
         let mut roster = self.clone();
-        for name in devices {
+        for name in devices.iter().map(|name| self.origin_of(name)) {
             let key = match assignments.get(&device_hash(name)) {
                 None | Some(Assignment::AsItsType) => self.of_type(name).key.clone(),
                 Some(Assignment::NotSelected) => None,
                 Some(Assignment::Key(key)) => Some(key.as_str().into()),
             };
             if key != self.member(name).key {
-                roster.machines.insert(name.clone(), Member { key, ..self.member(name).clone() });
+                roster.machines.insert(name.to_owned(), Member { key, ..self.member(name).clone() });
             }
         }
         roster
@@ -139,7 +142,15 @@ impl Roster {
         self.member(device).counters.get(metric).copied()
     }
 
+    fn origin_of<'a>(&self, mut device: &'a str) -> &'a str {
+        while let Some(source) = self.results.iter().find_map(|prefix| device.strip_prefix(&**prefix)) {
+            device = source;
+        }
+        device
+    }
+
     fn member(&self, device: &str) -> &Member {
+        let device = self.origin_of(device);
         self.machines.get(device).unwrap_or_else(|| self.of_type(device))
     }
 

@@ -54,6 +54,12 @@ pub struct WindowSpec {
     /// Metrics to aggregate; empty means every metric that is a number. Default: empty.
     #[serde(default)]
     pub metrics: Vec<String>,
+    /// Aggregates the results of these streams, instead of what devices send. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<String>,
+    /// Also computes the results from this day or time on, such as `2027-03-01`. Default: unset, which means from now on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<crate::description::Since>,
     /// Only devices of these types; empty means all. Default: empty.
     #[serde(default)]
     pub device_types: Vec<String>,
@@ -97,6 +103,17 @@ pub struct WindowSpec {
 }
 
 impl WindowSpec {
+    /// Whether it reads the kind of events that a device has: its own, or the results of a stream.
+    pub fn takes(&self, plant: &crate::plant::Plant, device: &str) -> bool {
+        plant.streams.is_among(&self.streams, device)
+    }
+
+    /// Its aggregates and quantiles, as panes name them.
+    pub fn aggregate_names(&self) -> Vec<String> {
+        let quantiles = self.quantiles.iter().map(|q| format!("p{}", (q * 1e8).round() / 1e6));
+        self.aggregates.iter().map(|aggregate| aggregate.name().to_owned()).chain(quantiles).collect()
+    }
+
     /// How long a first answer waits for late events.
     pub fn allowed_lateness(&self) -> Span {
         self.lateness.unwrap_or_default()
@@ -199,6 +216,12 @@ pub enum Aggregate {
     Increase,
     /// How much a counter rose per second.
     Rate,
+}
+
+impl Aggregate {
+    fn name(self) -> &'static str {
+        ["count", "sum", "min", "max", "mean", "stddev", "first", "last", "increase", "rate"][self as usize]
+    }
 }
 
 fn default_aggregates() -> Vec<Aggregate> {

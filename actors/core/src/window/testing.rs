@@ -29,6 +29,8 @@ pub fn tumbling(size_ms: i64) -> WindowSpec {
         places: Vec::new(),
         attributes: Default::default(),
         near: None,
+        streams: Vec::new(),
+        since: None,
         roster: None,
         aggregates: vec![Aggregate::Count, Aggregate::Sum, Aggregate::Min, Aggregate::Max],
         quantiles: Vec::new(),

@@ -16,6 +16,7 @@ use millpond_api::{
     overview::{Activity, Health, StatusApi, Topic},
     queries::QueryApi,
     rules::Preview,
+    streams::StreamPreview,
     windows::{LateEvent, Pane, PaneQuery, WindowApi},
 };
 use millpond_core::{alert, dead_letter, description::Description, rule::Severity, time::Timestamp};
@@ -260,6 +261,10 @@ impl Source for MemoryBackend {
 impl QueryApi for MemoryBackend {
     async fn metric_units(&self, _: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
         Ok((BTreeMap::from([("temperature".into(), ["Cel".into()].into())]), Warnings::default()))
+    }
+
+    async fn preview_stream(&self, _: &str, _: Timestamp, _: Timestamp) -> Result<StreamPreview, ApiError> {
+        Err(ApiError::Unavailable)
     }
 
     async fn preview_rule(&self, _: &str, _: Timestamp, _: Timestamp) -> Result<Preview, ApiError> {

@@ -1,18 +1,19 @@
 //! The state and decisions of a shard, without its actor: the gate, the slicers of all windows and the rule book.
 //! Recovery runs the same code over the journal.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use millpond_core::{
     admission::{Admitted, Gate, Known, Sender, Stored, WrongClock},
     batch::{Batch, DeviceRef},
     identity,
-    plant::computed::{Computer, Inputs},
+    plant::Plant,
     planted::{self, Bug},
     problem::SpecProblem,
     record::Blob,
-    revision::Marks,
+    revision::{Marks, Work},
     rule::{RuleBook, Signal, Unfinished},
+    stream::{Computer, Inputs},
     time::{Span, Timestamp},
     window::{Change, WindowSpec, Windowing},
 };
@@ -27,6 +28,8 @@ pub struct ShardCore {
     pub rules: RuleBook,
     has_rules: bool,
     plant: crate::settings::CurrentPlant,
+    /// The one whose result devices the gate knows.
+    of_gate: Arc<Plant>,
     computer: Computer,
     types: Arc<[String]>,
     trips: Trips,
@@ -59,8 +62,12 @@ impl ShardCore {
         let types: Arc<[String]> = settings.device_types.iter().map(|spec| spec.name.clone()).collect();
         let window = |spec: &WindowSpec| Windowing::new(Arc::new(spec.clone()), types.clone());
         let slicers = settings.windows.iter().map(window).collect::<Result<Vec<_>, _>>()?;
+        let mut gate = Gate::new(settings.ingest.clone(), settings.device_types.clone(), settings.schemas.clone())?;
+        let of_gate = settings.plant.now();
+        gate.set_results(of_gate.streams.prefixes());
         Ok(ShardCore {
-            gate: Gate::new(settings.ingest.clone(), settings.device_types.clone(), settings.schemas.clone())?,
+            gate,
+            of_gate,
             rules: RuleBook::new(settings.rules.clone(), &types)?,
             slicers,
             has_rules: !settings.rules.is_empty(),
@@ -88,6 +95,11 @@ impl ShardCore {
         if !self.trips.gate.as_deref().is_some_and(quarantined) {
             trip(&self.trips.gate, batch);
         }
+        let plant = self.plant.now();
+        if !Arc::ptr_eq(&plant, &self.of_gate) {
+            self.gate.set_results(plant.streams.prefixes());
+            self.of_gate = plant;
+        }
         self.gate.admit_from(from, received, batch, out);
     }
 
@@ -95,12 +107,12 @@ impl ShardCore {
     pub fn compute(&mut self, batch: &Batch, is_accepted: &dyn Fn(usize) -> bool) -> Option<Batch> {
         let type_of =
             |device: &str| Some(&*self.types[self.gate.device(self.gate.find(device)?).device_type? as usize]);
-        let extended =
-            self.computer.extend(&self.plant.now(), batch, is_accepted, &|device| type_of(device).unwrap_or_default());
-        for (entry, error) in self.computer.take_errors() {
-            tracing::warn!(entry, error, "a metric cannot be computed for some events");
-        }
-        extended
+        self.computer.extend(&self.plant.now(), batch, is_accepted, &|device| type_of(device).unwrap_or_default())
+    }
+
+    /// The first error of each stream without `into` since the last call.
+    pub fn take_errors(&mut self) -> BTreeMap<String, String> {
+        self.computer.take_errors()
     }
 
     /// Whether a checked batch is expected to fire an alert.
@@ -110,18 +122,28 @@ impl ShardCore {
 
     /// Remembers a committed batch after a restart, and returns its devices.
     pub fn observe(&mut self, received: Timestamp, batch: &Batch, devices: &mut Vec<DeviceRef>) {
-        self.gate.observe(received, &self.plant.now().as_sent(batch), devices);
-        self.compute(batch, &|_| true);
+        let sent = self.plant.now().as_sent(batch);
+        self.gate.observe(received, &sent, devices);
+        self.compute(&sent, &|_| true);
+    }
+
+    /// Marks the results of a replayed batch, because the node may have failed before it stored them.
+    pub fn doubt_results(&self, batch: &Batch, out: &mut Outputs) {
+        let plant = self.plant.now();
+        plant.streams.producers().for_each(|stream| stream.mark_all(&plant, batch, Work::Check, &mut out.marks));
     }
 
     /// Applies a record that is on disk. `devices` has one entry per run.
     pub fn apply(&mut self, batch: &Batch, devices: &[DeviceRef], received: Timestamp, out: &mut Outputs) {
         trip(&self.trips.windows, batch);
+        let plant = self.plant.now();
         for (window, deltas) in self.slicers.iter_mut().zip(&mut out.deltas) {
-            window.apply(batch, devices, received, deltas);
+            window.apply(&plant, batch, devices, received, deltas);
             window.slicer.take_marks(&mut out.marks);
         }
-        self.rules.plant = self.plant.now();
+        plant.streams.producers().for_each(|stream| stream.mark_untimely(&plant, batch, received, &mut out.marks));
+        self.computer.take_marks(&mut out.marks);
+        self.rules.plant = plant;
         match self.has_rules.then(|| in_time_order(batch)).flatten() {
             Some(sorted) => self.rules.apply(&sorted, &self.refs(&sorted), None, received, &mut out.signals),
             None => self.rules.apply(batch, devices, None, received, &mut out.signals),
@@ -173,7 +195,9 @@ impl ShardCore {
             self.computer.take_over(device, inputs);
         }
         let Some(found) = self.find(device).filter(|_| !is_behind) else { return };
-        for (window, deltas) in self.slicers.iter_mut().zip(&mut out.deltas).filter(|_| has_state) {
+        let plant = self.plant.now();
+        let windows = self.slicers.iter_mut().zip(&mut out.deltas);
+        for (window, deltas) in windows.filter(|(window, _)| has_state && window.takes(&plant, device)) {
             window.slicer.follow(device, found, *newest, received, deltas);
             window.slicer.take_marks(&mut out.marks);
         }

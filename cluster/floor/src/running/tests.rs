@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use millpond_api::rules::Preview;
+use millpond_api::{rules::Preview, streams::StreamPreview};
 use millpond_core::{batch::BatchBuilder, correction::Adjustments, description::Description, value::Value};
 use millpond_env::testing::Memory;
 use millpond_macros::boxed_async;
@@ -93,6 +93,10 @@ impl QueryApi for Watched {
 
     async fn metric_units(&self, scope: &Scope) -> Result<(MetricUnits, Warnings), ApiError> {
         self.queries.metric_units(scope).await
+    }
+
+    async fn preview_stream(&self, stream: &str, start: Timestamp, end: Timestamp) -> Result<StreamPreview, ApiError> {
+        self.queries.preview_stream(stream, start, end).await
     }
 
     async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {

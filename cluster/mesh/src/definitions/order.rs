@@ -32,6 +32,7 @@ pub const ENTRY_KINDS: &[&str] = &[
     "places",
     "machines",
     "computed",
+    "streams",
     "shifts",
     "holidays",
     "reasons",

@@ -18,10 +18,11 @@
 //! be decoded are not sent.
 //!
 //! A mask does not hide that there was an event and when, that an alert fired, or values from which a masked one can be
-//! computed.
+//! computed. The results of streams get the masks of their inputs.
 
 mod act;
 mod block;
+mod inherited;
 #[cfg(test)]
 mod tests;
 

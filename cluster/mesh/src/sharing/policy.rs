@@ -21,12 +21,16 @@ use millpond_core::{
     alert::Alert,
     batch::Batch,
     block, content,
-    correction::{Book, Correction, Entry, Signature},
+    correction::{
+        Book, Correction, Entry, Signature,
+        revised::{self, Revised},
+    },
     level::Level,
     planted::{self, Bug},
     record::{self, Class, Home, LeftOut, RecordKind, Track},
     rule::{Condition, RuleSpec},
     schema::Pattern,
+    stream::Lineage,
     summary::Summary,
     window::{GroupBy, LateEvent, Pane, WindowSpec},
 };
@@ -155,6 +159,7 @@ pub struct ByDevice {
     /// Windows and rules with other keys. If there is only one possible key, it is the value.
     groups: BTreeMap<String, Option<&'static str>>,
     group_rules: BTreeMap<String, Option<&'static str>>,
+    lineages: Vec<Lineage>,
 }
 
 /// What the key of a pane or an alert stands for.
@@ -183,7 +188,13 @@ impl ByDevice {
         };
         let group_rules = rules.iter().filter_map(of_groups).collect();
         let rules = rules.iter().filter(is_by_device).map(|rule| rule.name.clone()).collect();
-        ByDevice { windows, rules, group_rules, groups }
+        ByDevice { windows, rules, group_rules, groups, lineages: Vec::new() }
+    }
+
+    /// The same, so that the results of these streams leave only as their inputs may.
+    #[must_use]
+    pub fn with_streams(self, lineages: Vec<Lineage>) -> ByDevice {
+        ByDevice { lineages, ..self }
     }
 
     pub(super) fn key_of_pane(&self, window: &str, key: &str) -> KeyOf {
@@ -218,7 +229,7 @@ pub fn class_of(kind: RecordKind) -> Class {
 pub struct Filter {
     classes: Vec<Class>,
     /// `None`: all devices.
-    devices: Option<Vec<Pattern>>,
+    devices: Option<Devices>,
     by_device: ByDevice,
     masking: Option<Masking>,
     /// The format level of the receiver.
@@ -226,15 +237,31 @@ pub struct Filter {
     decoder: block::Decoder,
 }
 
+/// The permitted devices.
+struct Devices {
+    patterns: Vec<Pattern>,
+    lineages: Vec<Lineage>,
+}
+
+impl Devices {
+    fn have(&self, stored: &str) -> bool {
+        let matches = |name: &str| self.patterns.iter().any(|pattern| pattern.matches(name));
+        Lineage::permits(&self.lineages, revised::device_of(stored), &matches)
+    }
+}
+
 impl Filter {
     /// Creates the filter for a policy and the requested classes.
     pub fn new(terms: &SharingPolicy, asked: &[Class], by_device: ByDevice) -> Filter {
-        let patterns = || terms.devices.iter().map(|pattern| Pattern::new(pattern)).collect();
+        let devices = || Devices {
+            patterns: terms.devices.iter().map(|pattern| Pattern::new(pattern)).collect(),
+            lineages: by_device.lineages.clone(),
+        };
         let mut filter = Filter {
             classes: asked.iter().copied().filter(|class| terms.has(*class)).collect(),
-            devices: (!terms.has_all_devices()).then(patterns),
+            devices: (!terms.has_all_devices()).then(devices),
+            masking: Masking::new(&terms.masks.with_results(&by_device.lineages)),
             by_device,
-            masking: Masking::new(&terms.masks),
             level: Level::TOP,
             decoder: block::Decoder::new(),
         };
@@ -262,7 +289,7 @@ impl Filter {
         }
         if let Some(devices) = &self.devices {
             for layer in summary.layers.as_flattened_mut() {
-                layer.retain(&|name| devices.iter().any(|pattern| pattern.matches(name)));
+                layer.retain(&|name| devices.have(name));
             }
         }
         Some(summary)
@@ -270,13 +297,13 @@ impl Filter {
 
     /// Whether the stored shifts of a machine are permitted. They are aggregates of its events, like summaries.
     pub fn permits_shifts(&self, machine: &str) -> bool {
-        let is_shared = self.devices.as_ref().is_none_or(|all| all.iter().any(|of| of.matches(machine)));
+        let is_shared = self.devices.as_ref().is_none_or(|all| all.have(machine));
         is_shared && self.classes.contains(&Class::Raw) && self.masking.is_none()
     }
 
     /// The name under which the receiver knows a device. `None` if it gets nothing of it.
     pub fn name_of(&self, device: &str) -> Option<String> {
-        let is_shared = self.devices.as_ref().is_none_or(|all| all.iter().any(|of| of.matches(device)));
+        let is_shared = self.devices.as_ref().is_none_or(|all| all.have(device));
         let masked = self.masking.as_ref().and_then(|masking| masking.name(device));
         is_shared.then(|| masked.unwrap_or_else(|| device.to_owned()))
     }
@@ -297,11 +324,27 @@ impl Filter {
         undoings
     }
 
+    /// The permitted rows of a site's revisions. They go where the revised readings go.
+    pub fn revisions(&self, book: &Book) -> Vec<Entry> {
+        let permitted = |row: &Arc<Revised>| {
+            let device = self.name_of(&row.device).filter(|_| self.classes.contains(&Class::Raw))?;
+            let Some(masking) = self.masking.as_ref().filter(|_| device != row.device) else {
+                return Some(row.clone());
+            };
+            let mut masked = (**row).clone();
+            // The id is computed from the name.
+            masked.id = masking.token(row.id.as_bytes());
+            masked.device = device;
+            Some(Arc::new(masked))
+        };
+        book.revisions().all().filter_map(permitted).map(Entry::Revised).collect()
+    }
+
     fn correction(&self, made: &Arc<Correction>) -> Option<Arc<Correction>> {
         if self.devices.is_none() && self.masking.is_none() {
             return Some(made.clone());
         }
-        let is_shared = |name: &str| self.devices.as_ref().is_none_or(|all| all.iter().any(|of| of.matches(name)));
+        let is_shared = |name: &str| self.devices.as_ref().is_none_or(|all| all.have(name));
         let mut part = Correction { made: self.signature(&made.made), ..(**made).clone() };
         part.targets.retain(|target| is_shared(&target.device));
         // The cloud keeps a device under its old name if it may not know the new one.
@@ -353,7 +396,7 @@ impl Filter {
 
     fn of_devices(&mut self, record: Record) -> Option<Record> {
         let Some(devices) = &self.devices else { return Some(record) };
-        let device = |name: &str| devices.iter().any(|pattern| pattern.matches(name));
+        let device = |name: &str| devices.have(name);
         let by_device = &self.by_device;
         match record.kind {
             RecordKind::Events => part_of_block(&mut self.decoder, record, device),

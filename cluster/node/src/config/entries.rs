@@ -19,7 +19,7 @@ pub const MODELS: &str = "models";
 pub const SETTINGS: &str = "settings";
 
 /// The lists of a configuration: the kind of their entries, the key `kind` that those have, and the place in a file.
-pub(crate) const LISTS: [(&str, &str, &str); 34] = [
+pub(crate) const LISTS: [(&str, &str, &str); 35] = [
     (ROLES, "", "auth.roles"),
     (USERS, "", "auth.users"),
     (BLOCKED, "", "auth.blocked"),
@@ -27,6 +27,7 @@ pub(crate) const LISTS: [(&str, &str, &str); 34] = [
     (TOPICS, "", "mqtt.topics"),
     ("schemas", "", "schemas"),
     ("device_types", "", "device_types"),
+    ("streams", "", "streams"),
     ("windows", "", "windows"),
     ("rules", "", "rules"),
     (SOURCES, "modbus", "sources.modbus"),

@@ -7,10 +7,13 @@ use millpond_actors::settings::{Ack, ClassRetention};
 use millpond_cluster::settings::SiteSettings;
 use millpond_core::{
     definitions::DefinitionSet,
+    plant::Plant,
     problem::{SpecProblem, did_you_mean, is_name},
+    rule::RuleSpec,
     schema::TypeIndex,
-    secrets,
+    secrets, stream,
     time::Span,
+    window::WindowSpec,
 };
 use millpond_gateway::auth::Auth;
 use millpond_mesh::identity::is_reachable_address;
@@ -22,6 +25,7 @@ impl Config {
     pub fn problems(&self) -> Vec<SpecProblem> {
         let mut found = self.problems_with(&self.connectors());
         found.extend(self.definitions().problems());
+        found.extend(self.problems_of_streams_with(&self.windows, &self.rules));
         if found.is_empty() {
             found = crate::configuration::problems_of_made(self);
         }
@@ -37,6 +41,19 @@ impl Config {
         found.extend(sources.conflicts());
         found.extend(DefinitionSet { ingest: self.ingest.clone(), ..DefinitionSet::default() }.problems());
         found
+    }
+
+    /// What its streams and these windows and rules lack of each other.
+    pub(crate) fn problems_of_streams_with(&self, windows: &[WindowSpec], rules: &[RuleSpec]) -> Vec<SpecProblem> {
+        let has_streams = !self.streams.is_empty() || self.device_types.iter().any(|of| !of.streams.is_empty());
+        if !has_streams
+            && windows.iter().all(|window| window.streams.is_empty())
+            && rules.iter().all(|rule| rule.streams.is_empty())
+        {
+            return Vec::new();
+        }
+        let plant = Plant::with_types(self.whole_plant(), None, &self.device_types, &[]);
+        [stream::problems_with_windows(&plant, windows), stream::problems_with_rules(&plant, rules)].concat()
     }
 
     /// Whether a listener has `tls = true`, as those of a new node have.
@@ -73,7 +90,8 @@ impl Config {
         found.extend(self.backup.problems());
         found.extend(self.update.problems());
         found.extend(
-            self.plant.problems(&Vec::from_iter(self.mails.iter().map(|mail| mail.name.as_str())), &self.device_types),
+            self.whole_plant()
+                .problems(&Vec::from_iter(self.mails.iter().map(|mail| mail.name.as_str())), &self.device_types),
         );
         found.extend(self.traces.problems());
         found.extend(self.mqtt.problems());

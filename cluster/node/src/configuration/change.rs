@@ -283,6 +283,13 @@ fn new_problems(file: &Config, applied: &Merged, before: &Site, after: &Site, me
         problems.extend(without(unreadable, &was_unreadable));
         problems.extend(defined.problems_after(&was_defined));
     }
+    if differences(before, after)
+        .iter()
+        .any(|(kind, _)| ["streams", "windows", "rules", DEVICE_TYPES].contains(&kind.as_str()))
+    {
+        let known = problems_of_streams(file, &applied.config, before);
+        problems.extend(without(problems_of_streams(file, &merged.config, after), &known));
+    }
     problems.extend(formats::problems_after(&applied.config, &merged.config));
     let found = Vec::from_iter(merged.problems.values().flatten().cloned());
     if !found.is_empty() {
@@ -290,6 +297,22 @@ fn new_problems(file: &Config, applied: &Merged, before: &Site, after: &Site, me
         problems.extend(without(found, &known));
     }
     problems
+}
+
+/// What the streams, windows and rules of a site lack of each other. No message depends on the position of an entry.
+fn problems_of_streams(file: &Config, merged: &Config, site: &Site) -> Vec<String> {
+    let mut defined = file.definitions();
+    defined.add_all(&definitions::named(&definitions_of(site)));
+    let by_name = |problem: millpond_core::problem::SpecProblem| {
+        let named = problem.entry().and_then(|(kind, at, _)| match kind {
+            "rules" => Some((kind, &defined.rules.get(at)?.name)),
+            "streams" => Some((kind, &merged.streams.get(at)?.name)),
+            "windows" => Some((kind, &defined.windows.get(at)?.name)),
+            _ => Some((kind, &merged.device_types.get(at)?.name)),
+        });
+        named.map_or_else(|| problem.to_string(), |(kind, name)| problem.of_entry(kind, name))
+    };
+    merged.problems_of_streams_with(&defined.windows, &defined.rules).into_iter().map(by_name).collect()
 }
 
 fn without(mut problems: Vec<String>, known: &[String]) -> Vec<String> {

@@ -8,9 +8,15 @@ use millpond_core::{
     correction::{Book, Entry},
     forgotten::{Groups, Position, Tombstone},
     level::Level,
+    stream::Lineage,
     time::{Span, Timestamp},
 };
-use millpond_query::{ApiError, Query, corrected::View, read::Pages, scope::Scope};
+use millpond_query::{
+    ApiError, Query,
+    corrected::View,
+    read::Pages,
+    scope::{Catalogue, Scope},
+};
 
 use super::{
     Corrector,
@@ -37,7 +43,11 @@ pub(super) async fn forget(corrector: &Corrector, device: &str) -> Result<Forgot
     let own = tombstone(corrector, device, last).await?;
     let until = own.until;
     stones.push(own.clone());
+    for result in results_of(corrector, &stones).await? {
+        stones.push(tombstone(corrector, &result, None).await?);
+    }
     let names = stones.iter().map(|stone| stone.device.clone()).collect();
+    stones.extend(of_revised_readings(plane.site.rows.corrections().own(), &stones));
     for stone in stones {
         corrector.write(Entry::Forgotten(stone)).await?;
     }
@@ -52,6 +62,33 @@ pub(super) async fn forget(corrector: &Corrector, device: &str) -> Result<Forgot
     }
     let not_reached = NEVER_REACHED.iter().chain(&NOT_REACHED_FROM_A_SITE).map(|what| (*what).to_owned()).collect();
     Ok(ForgottenDevice { device: device.to_owned(), names, until: until.as_millis(), not_reached })
+}
+
+/// The result devices of streams that can have values of these devices.
+async fn results_of(corrector: &Corrector, stones: &[Tombstone]) -> Result<Vec<String>, ApiError> {
+    let lineages = corrector.node.plane.lineages();
+    if lineages.iter().all(|lineage| lineage.prefix.is_empty()) {
+        return Ok(Vec::new());
+    }
+    let scope = Scope { tenant: None, site: Some(corrector.node.site.site_name()) };
+    let mut others = corrector.node.device_names(&scope).await?.items;
+    let mut inputs = Vec::from_iter(stones.iter().map(|stone| stone.device.clone()));
+    others.retain(|name| !inputs.contains(name));
+    let mut next = 0;
+    while let Some(input) = inputs.get(next).cloned() {
+        inputs.extend(others.extract_if(.., |name| Lineage::is_made_of(&lineages, name, &input)));
+        next += 1;
+    }
+    Ok(inputs.split_off(stones.len()))
+}
+
+/// The same tombstones for the names under which revisions of their devices are stored.
+fn of_revised_readings(book: &Book, stones: &[Tombstone]) -> Vec<Tombstone> {
+    let of_stone = |stone: &Tombstone| {
+        let names = book.revisions().stored_names(&stone.device).into_iter();
+        Vec::from_iter(names.map(|device| Tombstone { device, groups: Groups::default(), ..stone.clone() }))
+    };
+    stones.iter().flat_map(of_stone).collect()
 }
 
 fn peers(corrector: &Corrector) -> &(dyn PeerApi + 'static) {

@@ -116,17 +116,21 @@ impl<'a> Journals<'a> {
 
     /// Retention has deleted events that were stored before this time.
     pub async fn deleted_until(&self) -> Result<Option<Timestamp>, ApiError> {
-        let all = self.all.clone();
-        let read = self.node.plane.read(move |_| {
-            let mut until = None;
-            for Replica { reader, .. } in all.iter() {
-                let events = *reader.stats().map_err(unreadable)?.class(Class::Raw);
-                if events.values > 0 && events.dropped.iter().any(|dropped| dropped.records > 0) {
-                    until = until.max(Some(Timestamp::from_millis(events.oldest_ms)));
-                }
-            }
-            Ok(until)
-        });
-        read.await
+        deleted_until(self.node, self.all.clone()).await
     }
+}
+
+/// Retention has deleted events of these journals that were stored before this time.
+pub(super) async fn deleted_until(node: &Combined, all: Arc<[Replica]>) -> Result<Option<Timestamp>, ApiError> {
+    let read = node.plane.read(move |_| {
+        let mut until = None;
+        for Replica { reader, .. } in all.iter() {
+            let events = *reader.stats().map_err(unreadable)?.class(Class::Raw);
+            if events.values > 0 && events.dropped.iter().any(|dropped| dropped.records > 0) {
+                until = until.max(Some(Timestamp::from_millis(events.oldest_ms)));
+            }
+        }
+        Ok(until)
+    });
+    read.await
 }

@@ -24,16 +24,19 @@ const ASSIGNMENTS_PER_ROW: usize = 500;
 const CLAIM_TIMEOUT: Span = Span::from_secs(4);
 
 impl Step<'_> {
-    /// Turns a change of some devices' history into marks for each window and rule.
+    /// Turns a change of some devices' history into marks for each window, rule and stream.
     pub(super) async fn fan_out(&mut self) -> Result<(), ApiError> {
         let settings = self.node.plane.settings.now();
         let view = self.node.plane.site.view();
-        for spec in &settings.windows {
+        let plant = settings.plant.now();
+        let is_read = |spec: &&WindowSpec| self.ranges.keys().any(|key| key == ALL_KEYS || spec.takes(&plant, key));
+        for spec in Vec::from_iter(settings.windows.iter().filter(is_read)) {
             let spec = Arc::new(spec.clone());
             let ends = self.claimed_ends(&spec).await?;
             // A window gets no past by a correction. The claim still catches a first answer that is to come.
             let first = Journals::of(self.node, &spec).await?.first_start().await?;
             let first = first.unwrap_or_else(|| ended_until(self.node, &spec));
+            let first = spec.since.map_or(first, |since| first.min(since.0));
             let mut nodes = vec![None];
             if !window::of_site(&spec) {
                 nodes = view.live.iter().flatten().chain([&view.me]).copied().map(Some).collect();
@@ -45,9 +48,15 @@ impl Step<'_> {
             }
         }
         let rules = settings.rules.iter().filter(|rule| !matches!(rule.when, Condition::Window { .. }));
-        for rule in rules.filter(|rule| rule.finds_late_episodes() && self.task.work == Work::Values) {
-            self.marks.add_ranges(Task::new(Target::Rule(rule.name.clone()), Work::Values), &self.ranges);
+        let of_rules = match self.task.work {
+            Work::Values => Some(Work::Values),
+            Work::Results => Some(Work::Events),
+            _ => None,
+        };
+        for (rule, work) in rules.filter(|rule| rule.finds_late_episodes()).filter_map(|rule| Some((rule, of_rules?))) {
+            self.marks.add_ranges(Task::new(Target::Rule(rule.name.clone()), work), &self.ranges);
         }
+        self.mark_streams(&plant);
         self.ranges = Ranges::default();
         Ok(())
     }

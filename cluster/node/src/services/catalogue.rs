@@ -69,7 +69,12 @@ impl Reader for Names {
         let Listed { items, warnings } = match self.own {
             OwnDevices::None => Listed::complete(Vec::new()),
             OwnDevices::Senders => Listed::complete(node.site.sender_names().await?),
-            OwnDevices::All => node.site.device_names().await?,
+            OwnDevices::All => {
+                let mut listed = node.site.device_names().await?;
+                // The results of a stream may all be of its past.
+                listed.items.extend(node.plane.site.rows.corrections().own().revisions().devices().cloned());
+                listed
+            }
         };
         Ok(Listed { items: self.of_site(&node.site.site_name(), items), warnings })
     }

@@ -87,6 +87,14 @@ impl Combined {
             reasons
                 .push(attribute.unwrap_or_else(|| unheard::notice(metric, None, arrived.keys().map(String::as_str))));
         }
+        for metric in rule
+            .when
+            .metrics()
+            .iter()
+            .filter(|_| rule.streams.is_empty() && !matches!(rule.when, Condition::Window { .. }))
+        {
+            reasons.extend(self.only_of_stream(metric).await?);
+        }
         Ok(reasons.into_iter().map(|message| Warning::new(String::new(), Missing::Events, message)).collect())
     }
 

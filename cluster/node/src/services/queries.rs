@@ -1,7 +1,7 @@
 //! Queries over the events of one device, or of many.
 
 use millpond_actors::journal::search::find;
-use millpond_api::{other_sites::OtherSiteApi, queries::QueryApi, rules::Preview};
+use millpond_api::{other_sites::OtherSiteApi, queries::QueryApi, rules::Preview, streams::StreamPreview};
 use millpond_cloud::Cloud;
 use millpond_cluster::sites::fetched::Fetched;
 use millpond_core::{
@@ -160,6 +160,10 @@ impl QueryApi for Combined {
 
     async fn preview_rule(&self, rule: &str, start: Timestamp, end: Timestamp) -> Result<Preview, ApiError> {
         self.preview(rule, start, end).await
+    }
+
+    async fn preview_stream(&self, stream: &str, start: Timestamp, end: Timestamp) -> Result<StreamPreview, ApiError> {
+        self.preview_of_stream(stream, start, end).await
     }
 }
 

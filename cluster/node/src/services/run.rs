@@ -1,5 +1,5 @@
 //! A run: reads a range of history in the order of event time, and feeds it to fresh copies of the live evaluators.
-//! Previews, revisions of panes and the search for late episodes are all runs.
+//! Previews, revisions, joins and the search for late episodes are all runs.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -14,18 +14,19 @@ use millpond_core::{
     revision::Times,
     rule::{Condition, RuleSpec, Trial},
     time::{Span, Timestamp},
-    window::WindowSpec,
+    window::{Pane, WindowSpec},
 };
 use millpond_query::{
-    ApiError, Form, Json, Query, Summarized,
+    self as query, ApiError, Form, Json, Query, Summarized,
     corrected::{self, View},
     events,
     read::{Pages, Source},
-    scan::Page,
+    scan::{Block, Page},
     scope::{Catalogue, Scope},
     series::Selection,
-    warnings::{Missing, Warning, Warnings},
+    warnings::{Warning, Warnings},
 };
+use serde_json::json;
 
 use super::{Combined, queries::of_one_tenant};
 
@@ -54,6 +55,23 @@ pub trait Evaluator: Send + 'static {
     /// Whether the events of different devices must come in the order of their times too.
     fn compares_devices(&self) -> bool {
         false
+    }
+}
+
+/// The same for the panes of a window, which come in the order of their ends.
+pub trait PaneEvaluator: Send {
+    fn pane(&mut self, pane: &Pane);
+}
+
+impl PaneEvaluator for Trial {
+    fn pane(&mut self, pane: &Pane) {
+        Trial::pane(self, pane);
+    }
+}
+
+impl PaneEvaluator for Vec<Pane> {
+    fn pane(&mut self, pane: &Pane) {
+        self.push(pane.clone());
     }
 }
 
@@ -87,6 +105,11 @@ impl<'a> Run<'a> {
             warnings: Warnings::default(),
             summarized: Vec::new(),
         }
+    }
+
+    /// A run over the history of the node's own site.
+    pub fn of_own_site(node: &'a Combined) -> Run<'a> {
+        Run::new(node, Scope { tenant: None, site: Some(node.site.site_name()) })
     }
 
     /// Feeds the events of some devices, or without any those of all.
@@ -139,20 +162,41 @@ impl<'a> Run<'a> {
         Ok(events::batches(all.iter().map(|(_, event)| (device, event)), |_| true))
     }
 
-    /// Feeds the closed panes of a window to a rule in the order of their ends, from `ends.first` on. It stops at `ends.last`,
+    /// The last reading of each metric of some devices before a time.
+    pub async fn newest(&mut self, devices: &[String], end: Timestamp) -> Result<Vec<Batch>, ApiError> {
+        let newest = Query { scope: self.scope.clone(), view: self.view.clone(), end, ..Query::of_newest("") };
+        let page = self.node.scan(newest.with_devices(Selection::each_of(devices.to_vec()), Vec::new())).await?;
+        if self.is_strict && page.warnings.iter().any(Warning::may_end) {
+            return Err(ApiError::Unavailable);
+        }
+        self.warnings.add(page.warnings);
+        let mut all = Vec::new();
+        for readings in page.blocks.into_iter().map(|block| block.readings) {
+            let is_read = self.metrics.as_ref().is_none_or(|metrics| metrics.contains(&readings.metric));
+            let Some((ms, point)) = readings.points.last().filter(|_| is_read) else { continue };
+            let time = query::historian::time_of(*ms).min(end.saturating_sub(Span(1)));
+            let value = point.get("value").unwrap_or(point);
+            let event =
+                json!({ "time_ns": time.0, "metrics": { &readings.metric: value }, "quality": point.get("quality") });
+            all.push((readings.device_id, event));
+        }
+        Ok(events::batches(all.iter().map(|(device, event)| (device.as_str(), event)), |_| true))
+    }
+
+    /// Feeds the closed panes of a window in the order of their ends, from `ends.first` on. It stops at `ends.last`,
     /// or where `has_enough` says so.
-    pub async fn feed_panes(
+    pub async fn feed_panes<E: PaneEvaluator>(
         &mut self,
-        trial: &mut Trial,
+        evaluator: &mut E,
         asked: PaneQuery,
         ends: Times,
-        has_enough: impl Fn(&Trial, Timestamp, u64) -> bool,
+        has_enough: impl Fn(&E, Timestamp, u64) -> bool,
     ) -> Result<(), ApiError> {
         let spec = self.node.known_window(&asked.window)?;
         let mut length = Span(spec.slice_length().0.saturating_mul(16));
         let mut limit = PANES_MAX;
         let mut rest = Some(ends);
-        while let Some(left) = rest.filter(|left| !has_enough(trial, left.first, self.count)) {
+        while let Some(left) = rest.filter(|left| !has_enough(evaluator, left.first, self.count)) {
             let page = Times::new(left.first, left.first.saturating_add(length).min(left.last));
             let start = (!spec.is_session()).then(|| spec.start_of(page.first));
             let listed =
@@ -164,7 +208,7 @@ impl<'a> Run<'a> {
                 continue;
             }
             panes.retain(|pane| page.contains(pane.end) && !pane.open);
-            panes.iter().rev().for_each(|pane| trial.pane(pane));
+            panes.iter().rev().for_each(|pane| evaluator.pane(pane));
             self.count += panes.len() as u64;
             if panes.len() < limit / 8 {
                 length = Span(length.0.saturating_mul(4));
@@ -185,7 +229,9 @@ impl<'a> Run<'a> {
             let next = page.next;
             self.count += page.blocks.iter().map(|block| block.readings.points.len() as u64).sum::<u64>();
             if !page.blocks.is_empty() {
+                let plant = self.node.plane.settings.now().plant.now();
                 let fed = self.node.plane.env.unblock(move || {
+                    page.blocks.iter_mut().for_each(|block| unite_revised(&plant, block));
                     feed_page(&mut evaluator, &page);
                     evaluator
                 });
@@ -212,8 +258,7 @@ impl<'a> Run<'a> {
         if page.next.is_some_and(|next| next <= start) {
             return Err(ApiError::Failed("a node has returned a page that ends before it begins".into()));
         }
-        let may_end = |of: &Warning| of.missing == Missing::Events && of.doubt.is_none() && of.known_until.is_none();
-        if self.is_strict && page.warnings.iter().any(may_end) {
+        if self.is_strict && page.warnings.iter().any(Warning::may_end) {
             return Err(ApiError::Unavailable);
         }
         // A name with a star also selects other devices.
@@ -231,6 +276,28 @@ impl<'a> Run<'a> {
         let read = move |own: &_| Ok(Page::of_sites(&query, vec![(String::new(), find(&[own], &query)?)]));
         self.node.plane.read(read).await
     }
+}
+
+/// A revised metric is stored apart from its event. Evaluators get them together, as the live ones did.
+fn unite_revised(plant: &Plant, block: &mut Block) {
+    let device = &block.readings.device_id;
+    let is_computed = |event: &Json| {
+        event["metrics"].as_object().is_some_and(|metrics| metrics.keys().all(|name| plant.is_computed(device, name)))
+    };
+    block.readings.points.dedup_by(|(later_ms, later), (earlier_ms, earlier)| {
+        if later_ms != earlier_ms || events::time_of(later) != events::time_of(earlier) {
+            return false;
+        }
+        let is_apart = is_computed(later) || is_computed(earlier);
+        let Some((more, known)) = later["metrics"].as_object_mut().zip(earlier["metrics"].as_object_mut()) else {
+            return false;
+        };
+        let unites = is_apart && more.keys().all(|name| !known.contains_key(name));
+        if unites {
+            known.append(more);
+        }
+        unites
+    });
 }
 
 fn feed_page(evaluator: &mut impl Evaluator, page: &Page) {

@@ -36,7 +36,7 @@ pub struct Parts {
 type Problems = fn(&Parts) -> Vec<String>;
 
 /// The parts whose problems affect no answer.
-const PROBLEMS: [(Topic, Problems); 21] = [
+const PROBLEMS: [(Topic, Problems); 22] = [
     (Topic::Archive, |node| node.cloud.iter().flat_map(Cloud::problems).collect()),
     (Topic::Site, |node| if node.cloud.is_some() { Vec::new() } else { node.intake.problems() }),
     (Topic::Configuration, |node| Vec::from_iter(node.configuration.formats.outages())),
@@ -54,6 +54,7 @@ const PROBLEMS: [(Topic, Problems); 21] = [
     (Topic::Uplink, |node| Vec::from_iter(node.plane.site.rows.refusals())),
     (Topic::Configuration, |node| Vec::from_iter(node.unheard.problems.lock().clone())),
     (Topic::Configuration, |node| node.rule_commands.problems()),
+    (Topic::Configuration, |node| node.plane.site.arrivals.problems(node.plane.env.now())),
     (Topic::Unreadable, |node| Vec::from_iter(node.plane.sealing.problem())),
     (Topic::Unreadable, |node| Vec::from_iter(node.erasing.problems())),
     (Topic::Unreadable, |node| node.reviser.problems.lock().values().cloned().collect()),

@@ -243,6 +243,7 @@ fn batches_through(last: Seq, mut each: impl FnMut(Seq, &Batch)) -> impl FnMut(R
         }
         if row.kind == RecordKind::Events
             && let Ok(batch) = decoder.decode(row.payload).map(millpond_core::forgotten::without_blanks)
+            && !millpond_core::correction::revised::is_revised(&batch)
         {
             each(row.seq, &batch);
         }

@@ -8,8 +8,19 @@ use serde_json::{Map, Value};
 pub const RECEIVER: &str = "receiver.example";
 
 /// The kinds of entries that decide what a node makes of its events.
-const KINDS: [&str; 10] =
-    ["schemas", "device_types", "windows", "rules", "places", "machines", "computed", "shifts", "holidays", "reasons"];
+const KINDS: [&str; 11] = [
+    "schemas",
+    "device_types",
+    "windows",
+    "rules",
+    "places",
+    "machines",
+    "computed",
+    "streams",
+    "shifts",
+    "holidays",
+    "reasons",
+];
 /// The keys of machines and their types that are about how events reach a node. A recording has passed these steps.
 const ON_THE_WAY: [&str; 5] = ["source", "topic", "parameters", "format", "sampling"];
 /// The keys of a receiver that choose its alerts.

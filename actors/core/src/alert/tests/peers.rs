@@ -163,6 +163,20 @@ fn the_last_value_of_a_node_that_is_gone_reaches_all_others() {
     assert_eq!(Vec::from_iter(nodes.iter().flat_map(Alerts::open).map(|alert| alert.value)), [99.0; 3]);
 }
 
+#[test]
+fn the_only_reading_at_another_node_is_the_last_value() {
+    let mut nodes = site();
+    handle(&mut nodes[0], 10, signal("a", Firing, 5, 5));
+    meet(&mut nodes, 10);
+    handle(&mut nodes[1], 12, Signal { value: 99.0, ..signal("a", Firing, 12, 12) });
+    handle(&mut nodes[1], 13, Signal { value: 90.0, ..signal("a", Phase::Restated, 11, 5) });
+    for (from, to) in [(1, 0), (1, 2)].repeat(10) {
+        let glimpse = nodes[from].glimpse();
+        nodes[to].show(Origin([from as u8; 16]), glimpse);
+    }
+    assert_eq!(Vec::from_iter(nodes.iter().flat_map(Alerts::open).map(|alert| alert.value)), [99.0; 3]);
+}
+
 proptest! {
     #[test]
     fn tables_agree_after_any_changes(steps in proptest::collection::vec((0..3usize, 0..7usize, 0..4i64), 0..40)) {

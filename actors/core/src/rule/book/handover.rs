@@ -7,7 +7,6 @@ use crate::{
     batch::DeviceRef,
     ids::device_hash,
     learned::FleetPart,
-    plant::computed::Inputs,
     record::{self, Blob},
     rule::{
         Phase, Signal, Unfinished,
@@ -17,6 +16,7 @@ use crate::{
         phase::{Slot, Step},
         watch::{Rule, of_device},
     },
+    stream::Inputs,
     time::Timestamp,
 };
 

@@ -51,7 +51,7 @@ fn live(spec: &Arc<WindowSpec>, events: &[Event]) -> (BTreeMap<Name, Pane>, Mark
     for event in events.iter().chain(&[(0, 5000, 9), (1, 5000, 9), (2, 5000, 9)]) {
         let batch = batch_of(&[*event]);
         let (mut changes, mut effects) = (Vec::new(), Vec::new());
-        windowing.apply(&batch, &devices.of(&batch), END, &mut changes);
+        windowing.apply(&Plant::default(), &batch, &devices.of(&batch), END, &mut changes);
         windowing.slicer.tick(END, &mut changes);
         panes.apply(0, changes, &mut effects);
         for effect in effects {

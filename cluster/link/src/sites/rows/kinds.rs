@@ -7,6 +7,7 @@
 //! | stops | machine, day | the stamp | to all receivers | the same, without the logins that gave reasons |
 //! | descriptions | machine or type | a hash | to all receivers | the meanings of shared events, masked like them. Types, places and attributes only with the site's state, without masks |
 //! | tombstones | device | its time | to all receivers | those of shared devices, masked like them |
+//! | revisions | a hash of the id | its version | to all receivers | those of shared events, masked like them |
 //! | wishes | device | a hash | both ways, between a site and its cloud | what the cloud may set; the site's own values only with its state, without masks |
 //! | entries, and their marks | subject, machine, time | a hash | to clouds | like shifts |
 //! | mutes | id | a hash | to all receivers | all, if the alerts of all devices are shared without masks |
@@ -60,6 +61,7 @@ pub enum Kind {
     State,
     Recovery,
     Devices,
+    Revisions,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -113,9 +115,13 @@ impl Kind {
     /// The class of records that a receiver must take to take these rows.
     pub fn class(self) -> Option<Class> {
         match self {
-            Kind::Corrections | Kind::Shifts | Kind::Stops | Kind::Descriptions | Kind::Entries | Kind::EntryMarks => {
-                Some(Class::Raw)
-            }
+            Kind::Corrections
+            | Kind::Revisions
+            | Kind::Shifts
+            | Kind::Stops
+            | Kind::Descriptions
+            | Kind::Entries
+            | Kind::EntryMarks => Some(Class::Raw),
             Kind::Mutes => Some(Class::Alert),
             Kind::State | Kind::Recovery | Kind::Devices => Some(Class::State),
             Kind::Wishes | Kind::Tombstones => None,
@@ -125,13 +131,18 @@ impl Kind {
     /// Whether a site that has lost its rows takes them back from a cloud. Masked corrections are not its own.
     pub fn is_returned(self, policy: &SharingPolicy) -> bool {
         match self {
-            Kind::Corrections => policy.masks.is_empty(),
+            Kind::Corrections | Kind::Revisions => policy.masks.is_empty(),
             Kind::Shifts | Kind::Stops | Kind::Wishes => true,
             Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 Permit::new(self, policy).has_any()
             }
             Kind::Descriptions | Kind::Tombstones => false,
         }
+    }
+
+    /// Whether a receiver of the last release lacks it.
+    pub fn may_be_unknown(self) -> bool {
+        self.is_mirror() || self == Kind::Revisions
     }
 
     pub fn is_only_for_clouds(self) -> bool {
@@ -163,6 +174,7 @@ impl ShelfId {
         match row {
             Row::Correction(Entry::Made(made)) if !self.of.is_empty() && made.new_name().is_none() => false,
             Row::Correction(Entry::Forgotten(_)) => self.kind == Kind::Tombstones,
+            Row::Correction(Entry::Revised(_)) => self.kind == Kind::Revisions,
             Row::Correction(_) => self.kind == Kind::Corrections,
             Row::Day(_) => matches!(self.kind, Kind::Shifts | Kind::Stops),
             Row::Wishes(..) => self.kind == Kind::Wishes,
@@ -217,6 +229,12 @@ impl Corrections {
         Corrections::of(book.forgotten().iter().filter_map(shared))
     }
 
+    /// With the `filter` of a receiver, or all that it has.
+    pub fn revisions(book: &correction::Book, filter: Option<&Filter>) -> Corrections {
+        let stored = || book.revisions().all().cloned().map(Entry::Revised).chain(erased(book)).collect();
+        Corrections::of(filter.map_or_else(stored, |filter| filter.revisions(book)).into_iter())
+    }
+
     pub fn row(&self, key: &Key) -> Option<Row> {
         self.0.get(key).cloned().map(Row::Correction)
     }
@@ -225,7 +243,7 @@ impl Corrections {
     pub fn is_returned(book: &correction::Book, entry: &Entry) -> bool {
         let is_lacking = match entry {
             Entry::Made(made) => book.find(&made.id).is_none(),
-            Entry::Undone { .. } => true,
+            Entry::Undone { .. } | Entry::Revised(_) => true,
             Entry::Erased { .. } | Entry::Forgotten(_) => false,
         };
         is_lacking && entry.problem().is_none()
@@ -262,6 +280,7 @@ impl Shelf for Corrections {
                 Entry::Undone { .. } => 0,
                 Entry::Erased { .. } => ERASED,
                 Entry::Forgotten(stone) => stone.version(),
+                Entry::Revised(row) => row.version.0.unsigned_abs(),
             };
             see(name, *number, mark)
         });

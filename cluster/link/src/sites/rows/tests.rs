@@ -62,6 +62,7 @@ impl Books {
         match kind {
             Kind::Corrections => see(&self.corrections(filter)),
             Kind::Tombstones => see(&Corrections::tombstones(&self.book(), filter)),
+            Kind::Revisions => see(&Corrections::revisions(&self.book(), filter)),
             Kind::Descriptions => see(&self.descriptions()),
             Kind::Entries | Kind::EntryMarks | Kind::Mutes | Kind::State | Kind::Recovery | Kind::Devices => {
                 let mut marks = Marks::default();
@@ -122,6 +123,7 @@ impl Books {
                 self.mirrored.get(&key.0).map(|value| Row::Mirrored(key.0.clone(), value.clone()))
             }
             Kind::Corrections => corrections.row(key),
+            Kind::Revisions => Corrections::revisions(&self.book(), filter).row(key),
             Kind::Tombstones => Corrections::tombstones(&self.book(), filter).row(key),
             Kind::Shifts | Kind::Stops => self.days.get(key).cloned().map(Row::Day),
             Kind::Wishes => self.wishes.get(&key.0).map(|wishes| Row::Wishes(key.0.clone(), wishes.clone())),
@@ -235,6 +237,15 @@ impl Pair {
         self.clock += 1;
         match self.kind {
             Kind::Corrections => self.site.join(Row::Correction(entry(self.clock, device, variant))),
+            Kind::Revisions => {
+                let now = Timestamp(self.clock);
+                let by =
+                    correction::revised::Writer { device, metric: "kwh", run: variant as u64, forgotten: None, now };
+                let slot = correction::revised::Slot::of(Timestamp::from_millis(at as i64 * 50_000_000));
+                for row in self.site.book().revisions().revise(by, &[slot]).0 {
+                    self.site.join(Row::Correction(Entry::Revised(Arc::new(row))));
+                }
+            }
             Kind::Tombstones => {
                 let stone = millpond_core::forgotten::Tombstone::new(device, Timestamp(self.clock));
                 self.site.join(Row::Correction(Entry::Forgotten(stone)));

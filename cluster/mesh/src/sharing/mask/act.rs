@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use millpond_core::schema::Pattern;
+use millpond_core::{correction::revised, schema::Pattern};
 
 use super::{How, Mask, Masks};
 
@@ -61,7 +61,9 @@ impl Masking {
     /// The token that replaces a device's name, if it is masked.
     pub fn name(&self, device: &str) -> Option<String> {
         let hidden = self.rules.iter().any(|rule| rule.device && rule.concerns(Who::Device(device)));
-        (hidden && device != millpond_core::forgotten::BLANK).then(|| self.token(device.as_bytes()))
+        // The name of revised readings stays a reserved one.
+        let (own, generation) = device.split_at(revised::device_of(device).len());
+        (hidden && device != millpond_core::forgotten::BLANK).then(|| self.token(own.as_bytes()) + generation)
     }
 
     pub fn hides_names(&self) -> bool {
@@ -87,7 +89,7 @@ impl Rule {
 
     pub fn concerns(&self, who: Who<'_>) -> bool {
         match who {
-            Who::Device(name) => self.devices.iter().any(|pattern| pattern.matches(name)),
+            Who::Device(name) => self.devices.iter().any(|pattern| pattern.matches(revised::device_of(name))),
             Who::Group => true,
         }
     }
