@@ -75,9 +75,11 @@ class Streams(Site):
     def run_jobs(self, node, of_meter, of_presses, fail):
         start = minutes_ago(20) // (5 * MINUTE_MS) * 5 * MINUTE_MS
         presses, meter = readings(start)
-        of_presses.call("/v1/telemetry", presses)
+        moved = start + 330_000
+        of_presses.call("/v1/telemetry", [event for event in presses if event["ts"] < moved])
         of_meter.call("/v1/telemetry", meter)
         fail()
+        until("the move", lambda: node.call("/v1/telemetry", [event for event in presses if event["ts"] >= moved]))
         node.cli("config", "apply", self.write("past.toml", WITH_A_PAST))
 
         database = duckdb.connect()

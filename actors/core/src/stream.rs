@@ -46,6 +46,7 @@ use crate::{
     plant::{Plant, PlantSpec},
     schema::{DeviceTypeSpec, Pattern},
     time::Span,
+    window::WindowSpec,
 };
 
 const BOUND: Span = Span::from_secs(2);
@@ -221,6 +222,12 @@ impl Stream {
         passes_on_by_condition || self.outputs.iter().any(|output| output.inputs.len() > 1)
     }
 
+    /// Whether it needs the results of another stream, directly or through its window.
+    fn reads_results_of(&self, other: &Stream, windows: &[WindowSpec]) -> bool {
+        let window = windows.iter().find(|spec| Some(&spec.name) == self.spec.from.window.as_ref());
+        self.follows(other) || window.is_some_and(|window| window.streams.contains(&other.name))
+    }
+
     /// Whether it needs the results of another stream of the same kind: with `into`, or without.
     fn follows(&self, other: &Stream) -> bool {
         if let Some(prefix) = other.spec.prefix() {
@@ -300,6 +307,21 @@ impl Streams {
         }
         let is_too_long = self.depth_of(stream) > CHAIN_MAX;
         is_too_long.then(|| ("from.streams", format!("a chain has at most {CHAIN_MAX} streams")))
+    }
+
+    /// A stream, and all that read its results, also through other streams and through windows.
+    pub fn with_readers<'a>(&'a self, stream: &'a Stream, windows: &[WindowSpec]) -> Vec<&'a Stream> {
+        let mut found = vec![stream];
+        let mut next = 0;
+        while let Some(read) = found.get(next).copied() {
+            for reader in self.producers().filter(|reader| reader.reads_results_of(read, windows)) {
+                if found.iter().all(|known| known.name != reader.name) {
+                    found.push(reader);
+                }
+            }
+            next += 1;
+        }
+        found
     }
 
     fn depth_of(&self, stream: &Stream) -> usize {

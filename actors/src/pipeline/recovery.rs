@@ -159,6 +159,7 @@ pub fn recover(settings: &Settings, reader: &Reader, trips: &Trips) -> Result<Re
             recovered.windows[index].rules.apply(pane, &mut recovered.signals);
         }
     }
+    recovered.shards.iter_mut().for_each(|core| core.rules.doubt_values());
     inform_gates(&mut recovered, reader)?;
     for class in [Class::Alert, Class::State] {
         reader.scan(class, cursor.next(), |row| {

@@ -91,9 +91,10 @@ impl Site {
         puts
     }
 
-    /// The rows for marks that belong into the commit of their cause.
+    /// The rows for marks that belong into the commit of their cause. They wait in memory while the level is unknown.
     pub fn puts_of_marks(&self, marks: Marks) -> Vec<Put> {
         if marks.is_empty() || !self.revises() {
+            self.mark(marks, &[]);
             return Vec::new();
         }
         let mut revisions = self.rows.revisions.write();

@@ -245,6 +245,7 @@ impl Reviser {
             until: now.after(STEP),
         };
         let outcome = step.work().await;
+        tracing::debug!(?task, times = ?before.hull(), left = ?step.ranges.hull(), ?outcome, "a step of a revision has ended");
         if matches!(task.work, Work::Events | Work::Joined | Work::Suspected) {
             *worked = Span::ZERO;
         } else if matches!(task.work, Work::Panes | Work::Results) {

@@ -311,6 +311,11 @@ impl RuleBook {
         self.paces.get_mut(index as usize).map(std::mem::take);
     }
 
+    /// Notes that the last values are from replayed events. Another node may have judged later ones.
+    pub fn doubt_values(&mut self) {
+        self.rules.iter_mut().for_each(|rule| rule.unstated.append(&mut rule.standing));
+    }
+
     /// Adds the marks for the backlogs that rules have not judged since the last call.
     pub fn take_marks(&mut self, out: &mut Marks) {
         for rule in self.rules.iter_mut().filter(|rule| !rule.marks.is_empty()) {

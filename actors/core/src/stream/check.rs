@@ -189,18 +189,7 @@ impl Streams {
 
     /// Whether the results of a stream come back to it through a window.
     pub fn has_cycle(&self, stream: &Stream, windows: &[WindowSpec]) -> bool {
-        let mut seen = BTreeSet::new();
-        let mut left = vec![stream];
-        while let Some(reader) = left.pop() {
-            let window = windows.iter().find(|spec| Some(&spec.name) == reader.spec.from.window.as_ref());
-            for producer in self.producers() {
-                let is_read = reader.follows(producer) || window.is_some_and(|of| of.streams.contains(&producer.name));
-                if is_read && seen.insert(&producer.name) {
-                    left.push(producer);
-                }
-            }
-        }
-        seen.contains(&stream.name)
+        self.with_readers(stream, windows).iter().any(|reader| stream.reads_results_of(reader, windows))
     }
 }
 

@@ -6,7 +6,7 @@ use millpond_actors::site::revisions;
 use millpond_core::{
     correction::revised::Slot,
     plant::Plant,
-    revision::{ALL_KEYS, Ranges, Row, Task, Times, Work},
+    revision::{ALL_KEYS, Ranges, Row, Target, Task, Times, Work},
     stream::{GRACE, Stream},
     time::{Span, Timestamp},
 };
@@ -25,8 +25,8 @@ impl Step<'_> {
         if plant.streams.has_cycle(stream, &settings.windows) {
             self.ranges = Ranges::default();
         }
-        if matches!(self.task.work, Work::Events | Work::Suspected | Work::Check) {
-            self.claim_first_answers().await?;
+        if matches!(self.task.work, Work::Events | Work::Suspected | Work::Check | Work::Parts) {
+            self.claim_first_answers(&plant.streams.with_readers(stream, &settings.windows)).await?;
         }
         match self.task.work {
             Work::Kept(_) => Ok(()),
@@ -66,15 +66,16 @@ impl Step<'_> {
         dated.unwrap_or_else(|| self.node.plane.env.wall())
     }
 
-    /// Notes that the stream has got events with these times, which can be older than it is.
-    async fn claim_first_answers(&self) -> Result<(), ApiError> {
-        let key = self.task.target.key();
-        let known = self.node.plane.site.revisions(|book| book.claim(&key));
-        let Some(times) = self.ranges.hull().filter(|hull| known.is_none_or(|known| hull.first < known.first)) else {
-            return Ok(());
-        };
-        let claim = Row::Claim { window: key, ends: Times::at(times.first) };
-        self.node.plane.store_rows(Vec::from_iter(revisions::put_of(&claim))).await
+    /// Notes that some streams have got events with these times, which can be older than they are.
+    async fn claim_first_answers(&self, streams: &[&Stream]) -> Result<(), ApiError> {
+        let Some(Times { first, .. }) = self.ranges.hull() else { return Ok(()) };
+        let mut puts = Vec::new();
+        for key in streams.iter().map(|stream| Target::Stream(stream.name.clone()).key()) {
+            if self.node.plane.site.revisions(|book| book.claim(&key)).is_none_or(|known| first < known.first) {
+                puts.extend(revisions::put_of(&Row::Claim { window: key, ends: Times::at(first) }));
+            }
+        }
+        if puts.is_empty() { Ok(()) } else { self.node.plane.store_rows(puts).await }
     }
 
     async fn find_results(&mut self, stream: &Arc<Stream>, plant: &Plant) -> Result<(), ApiError> {
