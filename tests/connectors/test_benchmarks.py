@@ -46,6 +46,10 @@ class Benchmarks(Case):
         self.assertEqual(first_cells(output)[2:], ["Millpond"] * 2 + ["nats-server"] * 2)
         self.assertEqual(output.count("20 changes seen at all three nodes"), 2)
 
+    def test_streams(self):
+        output = script("connectors/streams.py", "--hertz=10", "--seconds=2", "--alarms=1")
+        self.assertIn("1 alarms on a join", output)
+
     def test_late_data(self) -> None:
         output = script("connectors/late_data.py", "--machines=3", "--hours=2", "--seconds=2")
         self.assertIn("720 late events", output)
