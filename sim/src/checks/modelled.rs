@@ -42,7 +42,11 @@ pub fn checkable(scenario: &Scenario, configs: &[Config]) -> Vec<Promise> {
 
 /// It raises alerts, for all devices of its types and places, and from all their readings.
 pub fn is_plain_rule(rule: &RuleSpec) -> bool {
-    !rule.shadow && rule.attributes.is_empty() && rule.near.is_none() && rule.quality.is_none()
+    !rule.shadow
+        && rule.streams.is_empty()
+        && rule.attributes.is_empty()
+        && rule.near.is_none()
+        && rule.quality.is_none()
 }
 
 /// It gets each alert of its severities at once. A request may mute or shelve any alert.

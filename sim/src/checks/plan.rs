@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use millpond_core::{
     batch::{Batch, DeviceRef},
+    correction::revised::is_reserved,
     expr::Expr,
     quality::Qualities,
     schema::Pattern,
+    stream::Streams,
     value::ValueType,
     window::{GroupBy, WindowSpec},
 };
@@ -21,6 +23,7 @@ pub struct Types {
     pub names: Vec<String>,
     /// The types that machines name themselves, by machine.
     named: BTreeMap<String, String>,
+    streams: Streams,
 }
 
 /// One window definition.
@@ -51,6 +54,7 @@ impl Types {
     pub fn of(config: &Config) -> Types {
         let patterns = |devices: &[String]| devices.iter().map(|pattern| Pattern::new(pattern)).collect();
         Types {
+            streams: Streams::new(&config.whole_plant(), &config.device_types),
             patterns: config.device_types.iter().map(|spec| patterns(&spec.devices)).collect(),
             names: config.device_types.iter().map(|spec| spec.name.clone()).collect(),
             named: config
@@ -89,11 +93,11 @@ impl Plan {
             metrics: spec.metrics.clone(),
             admitted: types.names.iter().map(admits).collect(),
             untyped: spec.device_types.is_empty() && spec.by != GroupBy::Type,
-            is_plain: !spec.needs_descriptions() && spec.calendar().is_none(),
+            is_plain: !spec.needs_descriptions() && spec.calendar().is_none() && spec.streams.is_empty(),
         }
     }
 
-    /// The model knows neither the plant nor calendars. Sessions of groups have no simple model: an event that joins two
+    /// The model knows neither the plant, nor calendars, nor streams. Sessions of groups have no simple model: an event that joins two
     /// may have been late for one shard only.
     pub fn is_modelled(&self) -> bool {
         self.is_plain && (self.rules.by == GroupBy::Device || self.rules.aligned.is_some())
@@ -122,6 +126,9 @@ impl Plan {
             .collect();
         let mut values = Vec::new();
         for (run, device) in batch.runs().iter().zip(devices).filter(|(_, device)| self.admits(device.device_type)) {
+            if is_reserved(batch.device(run)) || types.streams.producer_of(batch.device(run)).is_some() {
+                continue;
+            }
             let name = match self.rules.by {
                 GroupBy::Device => batch.device(run),
                 GroupBy::Type => &types.names[device.device_type as usize],
