@@ -135,6 +135,8 @@ try {
   await fill({ Condition: 'ENERGY.Voltag > 1.0' });
   await press('Preview');
   await sees('did you mean `ENERGY.Voltage`');
+  await fill({ Condition: 'ENERGY.Voltage > 1000.0' });
+  await save();
 
   await begin('Receivers', {
     Name: 'office',

@@ -176,6 +176,8 @@ fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
         "millpond-update" => site.evidence.scenario.update.is_some(),
         // `history_has_copies` checks whether it is true.
         "millpond-replica-at-capacity" => site.members.iter().any(|of| of.node.config.site.replica_max_bytes.is_some()),
+        // A small budget for writes can be overdrawn, which takes longer to fade than a run to settle.
+        "millpond-disk" => site.members.iter().any(|of| of.node.config.store.write_bytes_per_day.is_some()),
         "millpond-sink-lost" => {
             let has_aged = site.deleted_until() > true_time(Instant(0));
             has_aged || !faults::disk_losses(site.evidence, site.any_node()).is_empty()
