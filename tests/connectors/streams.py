@@ -2,7 +2,8 @@
 
 For each job, a node and then Flink get the same events for some seconds: ten batches a second from 100 presses and 10 meters.
 The node gets them by HTTP, and stores them and the results. Flink reads them from files, prints its results, and saves a
-checkpoint every 5 s. Their starts do not count. It fails unless each has all results.
+checkpoint every 5 s. Their starts do not count. It fails unless the node has all results. Flink reads waiting files in any order,
+and can then drop events as late.
 
 `--flink` is the folder `pyflink` of the Python package apache-flink-libraries.
 """
@@ -151,7 +152,8 @@ def in_flink(case: Case, job: Job, options: argparse.Namespace) -> tuple[float, 
     before, _ = usage(flink.pid)
     times, events = feed(options, write)
     after, peak = usage(flink.pid)
-    until("all results of Flink", lambda: sum(ts in times for ts in printed()) == job.count(events))
+    until("the last results of Flink", lambda: max(printed()) >= times.stop)
+    print(f"  Flink has {sum(ts in times for ts in printed())} of the {job.count(events)} results of one press")
     return after - before, peak
 
 
