@@ -133,7 +133,8 @@ fn site_and_cloud_return_the_same_digits_in_the_same_order() {
         check(node, &expected);
     }
 
-    [north, west, above].into_iter().for_each(Node::terminate);
+    // The cloud stops first, or it would keep the report of one node that the other does not respond.
+    [above, north, west].into_iter().for_each(Node::terminate);
     std::fs::remove_dir_all(data.join("sites/mill")).expect("the cloud has replicas");
     let above = cloud(&data, &config, &["site.listen=127.0.0.1:0"]);
     check_cloud(&above, &expected);

@@ -170,9 +170,11 @@ fn the_only_reading_at_another_node_is_the_last_value() {
     meet(&mut nodes, 10);
     handle(&mut nodes[1], 12, Signal { value: 99.0, ..signal("a", Firing, 12, 12) });
     handle(&mut nodes[1], 13, Signal { value: 90.0, ..signal("a", Phase::Restated, 11, 5) });
-    for (from, to) in [(1, 0), (1, 2)].repeat(10) {
-        let glimpse = nodes[from].glimpse();
-        nodes[to].show(Origin([from as u8; 16]), glimpse);
+    for _ in 0..10 {
+        let glimpse = nodes[1].glimpse();
+        for to in [0, 2] {
+            nodes[to].show(Origin([1; 16]), glimpse.clone());
+        }
     }
     assert_eq!(Vec::from_iter(nodes.iter().flat_map(Alerts::open).map(|alert| alert.value)), [99.0; 3]);
 }
