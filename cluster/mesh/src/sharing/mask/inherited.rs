@@ -98,7 +98,7 @@ mod tests {
             inherited("drop:current@press-*"),
             ["drop:load@press-*", "drop:share@share.press-*", "drop:share@high.*"]
         );
-        assert_eq!(inherited("round/1:pieces@press-1"), ["round/1:made@minutes.*"]);
+        assert_eq!(inherited("round/1:pieces@press-1"), ["round/1:made@minutes.*", "round/1:made@high.*"]);
     }
 
     #[test]
