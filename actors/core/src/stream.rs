@@ -234,7 +234,8 @@ impl Stream {
             let mut joined = self.spec.join.values();
             return self.spec.from.streams.contains(&other.name) || joined.any(|name| name.starts_with(prefix));
         }
-        let (own, theirs) = (&self.spec.from.device_types, &other.spec.from.device_types);
+        let own = &self.spec.from.device_types;
+        let theirs = &other.spec.from.device_types;
         let may_meet = own.is_empty() || theirs.is_empty() || own.iter().any(|name| theirs.contains(name));
         self.is_inline() && may_meet && self.inputs().any(|input| other.metrics().any(|metric| metric == input))
     }

@@ -59,7 +59,7 @@ struct State {
 }
 
 impl Arrivals {
-    /// Takes a batch that is on disk. What has no room gets marks.
+    /// Takes a batch that is on disk. If the queue is full, its results are marked for a run.
     pub(crate) fn add(&self, plant: &Plant, batch: &Arc<Batch>, now: Mono, marks: &mut Marks) {
         for stream in plant.streams.producers().filter(|stream| stream.has_sources_in(plant, batch)) {
             let mut state = self.state.lock();

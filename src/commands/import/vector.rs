@@ -157,7 +157,8 @@ fn name_of(component: &str) -> String {
 
 /// The entry for an MQTT filter. Its device is named after the levels that vary.
 fn topic_of(filter: &str) -> Table {
-    let (mut pattern, mut device) = (Vec::new(), Vec::new());
+    let mut pattern = Vec::new();
+    let mut device = Vec::new();
     for (level, number) in filter.split('/').zip(1..) {
         pattern.push(if level == "+" { format!("{{level{number}}}") } else { level.to_owned() });
         device.extend(match level {

@@ -1,6 +1,6 @@
 //! "A, then B, or no B, within a time", at one device.
 //!
-//! A sequence begins when A *becomes* true, so a device that repeats its values begins it once. It goes on when A ends.
+//! A sequence begins when A *becomes* true, so a device that repeats its values begins it once. It continues when A ends.
 //!
 //! With "no B", the condition holds from then until B is true, and the time is its `for`. So the alert fires by the same
 //! [deadline](super::held) as any other, also if the device sends nothing more.

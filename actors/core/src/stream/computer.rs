@@ -33,7 +33,8 @@ impl Stream {
 impl Output {
     /// Writes results, which are in the order of their rows.
     fn store(&self, batch: &mut Batch, results: &[(usize, Outcome)]) -> Result<(), String> {
-        let (known, mut metrics) = (batch.shape.position(&self.metric), batch.shape.metrics().to_vec());
+        let known = batch.shape.position(&self.metric);
+        let mut metrics = batch.shape.metrics().to_vec();
         let value_type = known.map_or(results[0].1.value().value_type(), |at| metrics[at].value_type);
         if results.iter().any(|(_, result)| result.value().value_type() != value_type) {
             return Err("its values have different types".into());

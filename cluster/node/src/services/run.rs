@@ -127,7 +127,8 @@ impl<'a> Run<'a> {
         // groups of devices, which grow as long as their events fit into one page.
         drop(first);
         let all = if devices.is_empty() { self.devices().await? } else { devices.to_vec() };
-        let (mut rest, mut size) = (&all[..], 1);
+        let mut rest = &all[..];
+        let mut size = 1;
         while !rest.is_empty() && !evaluator.has_enough(range.start) {
             let (group, others) = rest.split_at(size.min(rest.len()));
             let first = self.page(group, range.clone()).await?;

@@ -244,10 +244,12 @@ fn is_understood(format: &str) -> bool {
     decoder.finish().iter().any(|inbound| inbound.batch.times == [time])
 }
 
-/// Each with the numbers of its lines. One goes on while a bracket is open, and after an operator.
+/// The statements, each with the numbers of its lines. One continues while a bracket is open, and after an operator.
 fn statements(program: &str) -> Vec<(Vec<Token<'_>>, BTreeSet<usize>)> {
     let mut all = vec![(Vec::new(), BTreeSet::new())];
-    let (mut depth, mut line, mut counted) = (0_usize, 1, 0);
+    let mut depth = 0_usize;
+    let mut line = 1;
+    let mut counted = 0;
     for (token, span) in Token::lexer(program).spanned() {
         line += program[counted..span.start].matches('\n').count();
         counted = span.start;
