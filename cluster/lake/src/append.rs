@@ -8,6 +8,7 @@ use std::{
 use bytes::Bytes;
 use millpond_core::{
     batch::Batch,
+    correction::revised,
     exclusions::ExcludedRows,
     ids::{Incarnation, Origin, RecordId},
     map::FixedMap,
@@ -133,12 +134,14 @@ impl Lake {
         let sorted = Sorted::of(pieces, keep, &base.forgotten);
         let options = &self.inner().options;
         let mut files = Vec::new();
-        for ((tenant, day), rows) in sorted.days.iter().filter(|((_, day), _)| only.is_none_or(|only| only == *day)) {
+        let days = sorted.days.iter().filter(|((_, day, _), _)| only.is_none_or(|only| only == *day));
+        for ((tenant, day, are_revised), rows) in days {
             for (columns, rows) in sorted.arrange(rows) {
                 let path = |id: &str| names::data_path(names::EVENTS, tenant, *day, &columns.id, base.number + 1, id);
                 let unwritable = |error| LakeError::Unwritable { path: path("…"), why: format!("{error}") };
                 let (finished, bytes) = sorted.write(&columns, &rows, options).map_err(unwritable)?;
                 let path = path(&hash_of(&bytes));
+                let path = if *are_revised { names::of_revised(&path) } else { path };
                 upload::put(&self.inner().store, &path, bytes).await?;
                 files.push(finished.into_file(path, Tier::Warm, tenant.clone(), *day));
             }
@@ -189,8 +192,8 @@ struct Sorted<'a> {
     shapes: Vec<(Arc<Columns>, Arc<[usize]>)>,
     /// Sorted, so that indexes compare like names.
     devices: Vec<&'a str>,
-    /// By tenant and day, in the order of a file.
-    days: BTreeMap<(Arc<str>, i32), Vec<Row>>,
+    /// By tenant, day and whether they are revised readings, in the order of a file.
+    days: BTreeMap<(Arc<str>, i32, bool), Vec<Row>>,
 }
 
 #[derive(Clone, Copy)]
@@ -223,8 +226,9 @@ impl<'a> Sorted<'a> {
                 let row = |row: usize| Row { device, piece: at, row: row as u32, time: piece.batch.times[row].0 };
                 rows.extend(run.rows().filter(counts).map(row));
             }
+            let are_revised = revised::is_revised(&piece.batch);
             for of_day in rows.chunk_by(|a, b| names::day_of(a.time) == names::day_of(b.time)) {
-                days.entry((piece.tenant.clone(), names::day_of(of_day[0].time)))
+                days.entry((piece.tenant.clone(), names::day_of(of_day[0].time), are_revised))
                     .or_default()
                     .extend_from_slice(of_day);
             }

@@ -182,9 +182,9 @@ impl Lake {
             self.write_manifest(&mut list, entries).await?;
         }
 
-        let count = |status: Status| list.manifests.iter().map(move |listed| listed.counts[status as usize]);
+        let count = |status: Status| list.manifests.iter().map(move |listed| listed.shown()[status as usize]);
         let added: Count = count(Status::Added).sum();
-        let deleted: Count = count(Status::Deleted).chain(abandoned.iter().map(Listed::live)).sum();
+        let deleted: Count = count(Status::Deleted).chain(abandoned.iter().map(Listed::shown_live)).sum();
         // Programs that follow a table count what is appended, so rows that they may have seen are an overwrite.
         let operation = match (added.files, deleted.files) {
             _ if !list.snapshot.operation.is_empty() => list.snapshot.operation.as_str(),

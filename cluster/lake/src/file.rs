@@ -99,6 +99,12 @@ impl File {
         names::day_text(self.day)
     }
 
+    /// Whether it has [revised readings](millpond_core::correction::revised). It then has no events, and other programs do not
+    /// see it.
+    pub fn has_revised(&self) -> bool {
+        names::is_of_revised(&self.path)
+    }
+
     /// The first and the last record of a source that it may have.
     pub fn span_of(&self, source: &Source) -> Option<(u64, u64)> {
         let Some(spans) = &self.spans else { return Some((1, u64::MAX)) };

@@ -9,7 +9,8 @@
 //! A commit that changes a tenant's files is a snapshot with that commit's number. It takes the place of Iceberg's
 //! catalog, so the ledger and all tables change together. The metadata file follows from it ([`metadata`]).
 //!
-//! What Iceberg has no field for is in the header of each Avro file, which other programs ignore.
+//! What Iceberg has no field for is in the header of each Avro file, which other programs ignore. Only the header has the
+//! files of revised readings, so that those programs do not count them beside the first answers.
 
 pub(crate) mod list;
 pub(crate) mod manifest;

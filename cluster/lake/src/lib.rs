@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! events/tenant=T/day=2026-11-20/SHAPE-NUMBER-ID.parquet    one row per event, a column per metric (shape.rs)
+//! events/tenant=T/day=2026-11-20/_….parquet.revised         the same for revised results of streams
 //! cold/tenant=T/day=…/…                                     the same, older and compressed more; can be another store
 //! iceberg/T/metadata/…                                      the files of a tenant (iceberg.rs)
 //! events/_manifests/00000000000000000042.json.zst           the ledger, and the snapshot of each table (commit.rs)

@@ -177,6 +177,8 @@ impl Output<'_> {
         let columns = self.columns.clone();
         let id = hash_of(made_of.as_bytes());
         let path = names::data_path(top, &plan.tenant, self.day, &columns.id, plan.number, &id);
+        let has_revised = plan.sources.iter().any(|(file, _)| file.has_revised());
+        let path = if has_revised { names::of_revised(&path) } else { path };
         let writer = FileWriter::new(columns, self.optional, zstd, options.cut).map_err(unwritable(&path))?;
         let upload = Upload::new(self.lake.store_of(plan.tier).clone(), path.clone(), options.cut.part);
         Ok(Open { writer, upload, path, device: String::new() })

@@ -14,6 +14,7 @@ pub const NANOSECOND_COLUMN: &str = "time_nanosecond";
 pub const MARKS_COLUMN: &str = "millpond_marks";
 const FOLDER_COLUMNS: [&str; 2] = ["tenant", "day"];
 const ESCAPE: &str = "metric:";
+const REVISED: &str = ".revised";
 
 /// Earlier versions look here, too. They refuse a commit of a later format, and so never write beside it.
 pub const COMMITS: &str = "events/_manifests";
@@ -84,9 +85,20 @@ pub fn data_path(top: &str, tenant: &str, day: i32, shape: &str, number: u64, id
     format!("{}/{shape}-{number:012}-{id}.parquet", day_folder(top, tenant, day))
 }
 
+/// The path for the same file if it has revised readings. Query engines skip names that begin with `_`, and a pattern such as
+/// `*.parquet` does not match it.
+pub fn of_revised(data_path: &str) -> String {
+    let (folder, name) = data_path.rsplit_once('/').unwrap_or_default();
+    format!("{folder}/_{name}{REVISED}")
+}
+
+pub fn is_of_revised(path: &str) -> bool {
+    path.ends_with(REVISED)
+}
+
 /// The number in the name of a data file.
 pub fn number_of_data(path: &str) -> Option<u64> {
-    let name = path.rsplit('/').next()?.strip_suffix(".parquet")?;
+    let name = path.rsplit('/').next()?.trim_end_matches(REVISED).strip_suffix(".parquet")?;
     name.split('-').nth(1)?.parse().ok()
 }
 
@@ -178,6 +190,7 @@ mod tests {
         let path = data_path(EVENTS, "a b/ü", 20_000, "00aa", 42, "beef");
         assert_eq!(path, "events/tenant=a%20b%2F%C3%BC/day=2024-10-04/00aa-000000000042-beef.parquet");
         assert_eq!(number_of_data(&path), Some(42));
+        assert_eq!(number_of_data(&of_revised(&path)), Some(42));
         assert_eq!(number_of_commit(&commit_path(42)), Some(42));
         assert_eq!(number_of_commit("events/_manifests/42.json.zst"), None);
         assert_eq!(

@@ -156,7 +156,7 @@ impl Lake {
         if merges && period.manifests().len() == 1 && self.is_tidy(&files) {
             round.unmarked.push((period.list.tenant.clone(), period.days));
         }
-        for ((day, tier), mut own) in by_day(files.iter()) {
+        for ((day, tier, _), mut own) in by_day(files.iter()) {
             let moves = tier == Tier::Warm && round.is_ripe(day);
             if !moves {
                 own.retain(|file| merges && self.is_small(file));
@@ -293,8 +293,9 @@ fn to_combine(periods: &[Period], now_ms: i64) -> Vec<Days> {
     runs.into_iter().filter(|run| run.manifests > 1).map(|run| run.days).collect()
 }
 
-fn by_day<'f>(files: impl Iterator<Item = &'f Arc<File>>) -> BTreeMap<(i32, Tier), Vec<&'f Arc<File>>> {
+/// The files that may be merged with each other: by day, tier and whether they have revised readings.
+fn by_day<'f>(files: impl Iterator<Item = &'f Arc<File>>) -> BTreeMap<(i32, Tier, bool), Vec<&'f Arc<File>>> {
     let mut days = BTreeMap::<_, Vec<_>>::new();
-    files.for_each(|file| days.entry((file.day, file.tier)).or_default().push(file));
+    files.for_each(|file| days.entry((file.day, file.tier, file.has_revised())).or_default().push(file));
     days
 }

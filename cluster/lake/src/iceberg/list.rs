@@ -70,9 +70,16 @@ impl std::iter::Sum for Count {
 }
 
 impl Count {
-    pub fn of(entries: &[Entry], status: Status) -> Count {
-        let files = entries.iter().filter(|entry| entry.status == status).map(|entry| &entry.file);
-        files.map(|file| Count { files: 1, rows: file.rows, bytes: file.bytes }).sum()
+    /// By [`Status`].
+    fn of<'a>(entries: impl Iterator<Item = &'a Entry> + Clone) -> [Count; 3] {
+        [Status::Existing, Status::Added, Status::Deleted].map(|status| {
+            let files = entries.clone().filter(|entry| entry.status == status).map(|entry| &entry.file);
+            files.map(|file| Count { files: 1, rows: file.rows, bytes: file.bytes }).sum()
+        })
+    }
+
+    fn live(counts: [Count; 3]) -> Count {
+        [Status::Existing, Status::Added].into_iter().map(|status| counts[status as usize]).sum()
     }
 }
 
@@ -86,6 +93,9 @@ pub struct Listed {
     pub oldest: u64,
     /// By [`Status`].
     pub counts: [Count; 3],
+    /// The same without the files of revised readings, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without_revised: Option<[Count; 3]>,
     pub days: Days,
     pub first_warm_day: Option<i32>,
     /// The size of the second smallest file among those of one day, shape and tier, where that is least. Nothing can
@@ -105,7 +115,16 @@ pub struct Listed {
 
 impl Listed {
     pub fn live(&self) -> Count {
-        [Status::Existing, Status::Added].into_iter().map(|status| self.counts[status as usize]).sum()
+        Count::live(self.counts)
+    }
+
+    /// What other programs see of it, by [`Status`].
+    pub fn shown(&self) -> [Count; 3] {
+        self.without_revised.unwrap_or(self.counts)
+    }
+
+    pub fn shown_live(&self) -> Count {
+        Count::live(self.shown())
     }
 }
 
@@ -145,12 +164,15 @@ impl List {
         }
         sizes.values_mut().for_each(|sizes| sizes.sort_unstable());
         let sites = places(&mut self.sites, sites);
+        let counts = Count::of(entries.iter());
+        let shown = Count::of(entries.iter().filter(|entry| !entry.file.has_revised()));
         Listed {
             path: String::new(),
             length: 0,
             number,
             oldest: live(entries).map(|file| file.added).min().unwrap_or(number),
-            counts: [Status::Existing, Status::Added, Status::Deleted].map(|status| Count::of(entries, status)),
+            counts,
+            without_revised: Some(shown).filter(|shown| *shown != counts),
             days: (days().min().unwrap_or_default(), days().max().unwrap_or_default()),
             first_warm_day: live(entries).filter(|file| file.tier == Tier::Warm).map(|file| file.day).min(),
             second_smallest: sizes.values().filter_map(|sizes| sizes.get(1).copied()).min(),
@@ -168,7 +190,7 @@ impl List {
     pub fn encode(&self) -> Vec<u8> {
         let out = &mut Vec::new();
         for listed in &self.manifests {
-            let [existing, added, deleted] = listed.counts;
+            let [existing, added, deleted] = listed.shown();
             bytes(format!("{}/{}", self.location, listed.path), out);
             // In the order of `NUMBERS`.
             longs(&[listed.length, 1, 0, listed.number, listed.oldest, listed.number].map(|n| n as i64), out);

@@ -146,7 +146,8 @@ impl Stored {
 /// The Avro file for the snapshot `number`, and what a reader gets from it. `location` is the address of the lake.
 pub fn encode(entries: &[Entry], number: u64, location: &str) -> (Vec<u8>, Manifest) {
     let out = &mut Vec::new();
-    for Entry { status, file } in entries {
+    let shown = Vec::from_iter(entries.iter().filter(|entry| !entry.file.has_revised()));
+    for Entry { status, file } in &shown {
         let snapshot = if *status == Status::Existing { file.added } else { number };
         // Three numbers that are not null, and data as the content.
         longs(&[*status as i64, 1, snapshot as i64, 1, file.added as i64, 1, file.added as i64, 0], out);
@@ -182,7 +183,7 @@ pub fn encode(entries: &[Entry], number: u64, location: &str) -> (Vec<u8>, Manif
         (1000, "day", json!(["null", { "type": "int", "logicalType": "date" }])),
         (1001, UNITS, json!(["null", "string"])),
     ];
-    (avro::file(&avro_schema(&partition).to_string(), &metadata, entries.len(), out), stored.into_manifest())
+    (avro::file(&avro_schema(&partition).to_string(), &metadata, shown.len(), out), stored.into_manifest())
 }
 
 pub(crate) fn avro_schema(partition: &[(i32, &str, Value)]) -> Value {

@@ -190,7 +190,8 @@ fn drop_large_schemas(schemas: &mut Vec<Value>, snapshots: &mut [Value]) {
 fn snapshot(path: &str, list: &List) -> Value {
     let of = &list.snapshot;
     let mut summary = json!({ "operation": of.operation, COMMIT_KEY: names::commit_path(of.number) });
-    for (name, count) in [("added", of.added), ("deleted", of.deleted), ("total", list.totals())] {
+    let total = list.manifests.iter().map(|listed| listed.shown_live()).sum();
+    for (name, count) in [("added", of.added), ("deleted", of.deleted), ("total", total)] {
         summary[format!("{name}-data-files")] = count.files.to_string().into();
         summary[format!("{name}-records")] = count.rows.to_string().into();
     }

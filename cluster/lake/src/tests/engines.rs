@@ -47,7 +47,8 @@ fn printed(script: &str, folder: &Path) -> Vec<serde_json::Value> {
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Many small files, with times in whole milliseconds, in whole microseconds, and in nanoseconds.
+/// Many small files, with times in whole milliseconds, in whole microseconds, and in nanoseconds. Returns the events, beside
+/// which the lake has revised readings.
 fn filled(folder: &Path) -> Vec<Piece> {
     let mut pieces = records(1, 30);
     pieces[2].batch.times[0] = Timestamp(T0 * 1_000_000 + 5_000);
@@ -64,9 +65,35 @@ fn filled(folder: &Path) -> Vec<Piece> {
         for at in 0..30 {
             lake.append(&pieces[at..at + 1], &[taken(at as u64 + 1, at as u64 + 1)], T0).await.unwrap();
         }
+        lake.append(&[revised(31)], &[taken(31, 31)], T0).await.unwrap();
         lake.publish().await.unwrap();
     });
     pieces
+}
+
+fn revised(number: u64) -> Piece {
+    piece(number, &[event("press-1#0000002a-1", T0 + number as i64, 1, 500.0)])
+}
+
+#[test]
+fn revised_readings_are_merged_apart_from_events_and_are_not_in_the_iceberg_table() {
+    block_on(async {
+        let lake = open(&memory()).await;
+        let mut pieces = records(1, 6);
+        let events = said(&pieces).len();
+        pieces.extend((7..=12).map(revised));
+        for (number, piece) in (1..).zip(&pieces) {
+            lake.append(std::slice::from_ref(piece), &[taken(number, number)], T0).await.unwrap();
+        }
+        let commit = lake.compact(T0 + 10 * DAY_MS).await.unwrap();
+        assert_eq!(rows(&lake).await, said(&pieces));
+        let mut hidden = files(&lake).await;
+        hidden.retain(|file| file.has_revised());
+        assert_eq!(Vec::from_iter(hidden.iter().map(|file| file.rows)), [6]);
+        let metadata = lake.table(&commit, TENANT).await.unwrap().unwrap().metadata;
+        let summary = &metadata["snapshots"].as_array().unwrap().last().unwrap()["summary"];
+        assert_eq!(summary["total-records"], events.to_string());
+    });
 }
 
 fn number(said: &Said, name: &str) -> f64 {
