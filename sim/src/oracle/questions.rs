@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
-use millpond_core::rule::RuleSpec;
+use millpond_core::{rule::RuleSpec, stream::Streams};
 use millpond_node::config::Config;
 use serde::Deserialize;
 use serde_json::Value;
@@ -75,6 +75,22 @@ impl Entry {
     }
 }
 
+/// For each stream with `into`, the first devices that can have its results, each with a metric.
+fn result_devices(config: &Config, devices: &[(String, String)]) -> Vec<(String, String)> {
+    let streams = Streams::new(&config.whole_plant(), &config.device_types);
+    let mut results: Vec<(String, String)> = Vec::new();
+    for stream in streams.producers() {
+        let is_read = |name: &str| streams.is_among(&stream.spec.from.streams, name) && stream.has_key(name);
+        let sources = devices.iter().chain(&results).filter(|(name, _)| is_read(name)).take(DEVICES_MAX);
+        let own =
+            Vec::from_iter(sources.map(|(name, metric)| {
+                (stream.result_device(name), stream.metrics().next().unwrap_or(metric).to_owned())
+            }));
+        results.extend(own);
+    }
+    results
+}
+
 /// All questions about a site. `devices` are its devices, each with a metric that is a number. `times` are the
 /// placeholders of the run.
 pub fn about(config: &Config, devices: &[(String, String)], times: &Placeholders) -> Vec<Asked> {
@@ -92,6 +108,7 @@ pub fn about(config: &Config, devices: &[(String, String)], times: &Placeholders
         ("rule", config.rules.iter().map(of_rule).collect()),
     ];
     let first_metric = devices.first().map(|(_, metric)| one("metric", metric)).unwrap_or_default();
+    let results = result_devices(config, devices);
     let mut all = Vec::new();
     for entry in &TABLE.entries {
         let own = entry.each.iter().map(|(name, values)| (&**name, values.iter().map(|of| one(name, of)).collect()));
@@ -108,6 +125,10 @@ pub fn about(config: &Config, devices: &[(String, String)], times: &Placeholders
                         question: open.filled(&of_device(device)),
                         device: Some(device.0.clone()),
                     });
+                }
+                // A result can depend on any device.
+                for result in results.iter().filter(|_| entry.of_all_devices) {
+                    all.push(Asked { entry, question: open.filled(&of_device(result)), device: None });
                 }
             } else {
                 all.push(Asked { entry, question: open.filled(&first_metric), device: None });

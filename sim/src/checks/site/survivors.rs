@@ -141,9 +141,7 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
         // What cannot be read was reported elsewhere.
         let _ = member.reader.range(Table::Alerts, b"", |_, row| {
             let alert = record::decode::<Alert>(&row).ok().filter(|alert| alert.state == AlertState::Firing);
-            // The rules of operators read a metric that no device has, and health says so after an hour.
-            let is_true = |alert: &Alert| alert.message.contains("no device has sent `nobody_measures_this`");
-            if let Some(alert) = alert.filter(|alert| alert.rule.starts_with("millpond-") && !is_true(alert)) {
+            if let Some(alert) = alert.filter(|alert| alert.rule.starts_with("millpond-") && !is_true(site, alert)) {
                 firing.entry((alert.rule.to_string(), alert.key.to_string())).or_default().insert(alert.id);
             }
             ControlFlow::Continue(())
@@ -169,6 +167,15 @@ fn alerts(site: &Site<'_>, said: &mut Findings) {
     }
 }
 
+/// Whether the message of an alert names a cause that the run has.
+fn is_true(site: &Site<'_>, alert: &Alert) -> bool {
+    // The rules of operators read a metric that no device has, and health says so after an hour.
+    let is_unheard = alert.message.contains("no device has sent `nobody_measures_this`");
+    // A small budget for writes can be overdrawn, which takes longer to fade than a run to settle.
+    let has_budget = site.members.iter().any(|of| of.node.config.store.write_bytes_per_day.is_some());
+    is_unheard || has_budget && alert.message.contains("writes more than its budget")
+}
+
 /// Whether the run has a cause for an alert that does not end by itself.
 fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
     match rule {
@@ -176,8 +183,6 @@ fn waits_for_operator(site: &Site<'_>, rule: &str) -> bool {
         "millpond-update" => site.evidence.scenario.update.is_some(),
         // `history_has_copies` checks whether it is true.
         "millpond-replica-at-capacity" => site.members.iter().any(|of| of.node.config.site.replica_max_bytes.is_some()),
-        // A small budget for writes can be overdrawn, which takes longer to fade than a run to settle.
-        "millpond-disk" => site.members.iter().any(|of| of.node.config.store.write_bytes_per_day.is_some()),
         "millpond-sink-lost" => {
             let has_aged = site.deleted_until() > true_time(Instant(0));
             has_aged || !faults::disk_losses(site.evidence, site.any_node()).is_empty()
