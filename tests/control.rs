@@ -45,6 +45,11 @@ impl Three {
 
     /// Starts them with additional configuration for the cloud.
     fn start_with(more: &str) -> Three {
+        Three::start_trusting(more, &[])
+    }
+
+    /// The same, with additional arguments for the sites' trust in the cloud.
+    fn start_trusting(more: &str, args: &[&str]) -> Three {
         let folder = folder();
         let config = write(folder.path(), "edge.toml", EDGE);
         let data = folder.path().join("cloud");
@@ -55,7 +60,7 @@ impl Three {
         let site = |name, node| {
             let (place, node) = Place::found(name, node, &config, &[]);
             trust(&[&certificate(&place.data())], &data);
-            trust(&[&certificate(&data), "--uplink", &door], &place.data());
+            trust(&[&[certificate(&data).as_str(), "--uplink", &door], args].concat(), &place.data());
             (place, node)
         };
         let (mill, (place, oven)) = (site("mill", "north"), site("bakery", "oven"));
@@ -233,6 +238,56 @@ fn definitions_reach_all_sites_by_a_canary() {
     let said = three.command(&["rollout", "undo", "2"]);
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     north.wait_for("the rule of before", |north| (texts(north, "rules") == ["hot"]).then_some(()));
+}
+
+const HALF: &str = r#"
+[[streams]]
+name = "half"
+set.half = "temperature / 2"
+into = "half.{device}"
+"#;
+
+/// Sends events with the present time.
+fn measure_now(node: &Node, values: &[f64]) {
+    for (n, value) in values.iter().enumerate() {
+        let event = format!(r#"{{"device":"press-{n}","temperature":{value:.1}}}"#);
+        assert_eq!(node.post("/v1/telemetry", "application/json", &event), Some(200));
+    }
+}
+
+#[test]
+fn a_stream_is_rolled_out_and_tried_as_a_shadow() {
+    let three = Three::start_trusting("", &["--permit", "rollouts,streams"]);
+    let north = &three.mill.1;
+    let halves = |node: &Node, device: &str| {
+        let points = node.get(&format!("/v1/query?device_id=half.{device}&metric=half"))["points"].clone();
+        Vec::from_iter(points.as_array().into_iter().flatten().filter_map(|point| point[1].as_f64()))
+    };
+    // A stream that reads an unknown one does not get past the canary.
+    three.apply(&format!("{HALF}from.streams = [\"whole\"]\n"), &["--watch", "60s"]);
+    let returned = three.wait_for_step("returned");
+    assert!(returned["why"].as_str().is_some_and(|why| why.contains("`whole`")), "{returned}");
+
+    three.apply(HALF, &["--watch", "1s"]);
+    three.wait_for_step("done");
+    measure_now(three.oven(), &[50.0]);
+    three.oven().wait_for("a result", |oven| (halves(oven, "press-0") == [25.0]).then_some(()));
+
+    let said = three.apply(&format!("{HALF}where = \"temperature > 30\"\nshadow = true\n"), &["--watch", "1s"]);
+    assert!(said.contains("+ streams half--shadow"), "{said}");
+    three.wait_for_step("done");
+    let at_mill = |above: &Node| {
+        let at = above.get("/v1/cloud/rollouts")["rollouts"][0]["at"].clone();
+        at.as_array()?.iter().find(|at| at["site"] == "mill")?["shadow_streams"].get(0).cloned()
+    };
+    three.above.wait_for("the start of the comparison", at_mill);
+    measure_now(north, &[20.0, 60.0, 80.0]);
+    let counts = three.above.wait_for("the counts", |above| at_mill(above).filter(|counts| counts["results_old"] == 3));
+    let expected =
+        serde_json::json!({ "stream": "half", "results_old": 3, "results_new": 2, "only_old": 1, "only_new": 0 });
+    assert_eq!(counts, expected);
+    assert_eq!([halves(north, "press-0"), halves(north, "press-1")], [[10.0], [30.0]]);
+    assert!(three.show().contains("RESULTS NEW"), "{}", three.show());
 }
 
 #[test]

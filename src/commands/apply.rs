@@ -32,6 +32,7 @@ use crate::{
 /// shows the reason. Otherwise all sites get the definitions.
 ///
 /// A rule with `shadow = true` raises no alerts. The sites evaluate it beside the existing rule of the same name, and count how often each fires.
+/// A stream with it stores nothing, and the sites count how its results differ.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond apply -f definitions --dry-run --data cloud-data

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use millpond_api::rollouts::{Rollout, Rollouts, ShadowRule};
+use millpond_api::rollouts::{Rollout, Rollouts};
 use millpond_core::time::Timestamp;
 use serde::Serialize;
 use serde_json::json;
@@ -51,10 +51,10 @@ enum What {
 }
 
 #[derive(Serialize)]
-struct Shadow<'a> {
+struct Shadow<'a, T> {
     site: &'a str,
     #[serde(flatten)]
-    rule: &'a ShadowRule,
+    counts: &'a T,
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -128,7 +128,7 @@ fn show(remote: &Remote, one: &Rollout) -> anyhow::Result<()> {
     ];
     table::print(&columns, &table::rows(&one.at))?;
     let shadows =
-        table::rows(one.at.iter().flat_map(|at| at.shadow.iter().map(|rule| Shadow { site: &at.site, rule })));
+        table::rows(one.at.iter().flat_map(|at| at.shadow.iter().map(|counts| Shadow { site: &at.site, counts })));
     if !shadows.is_empty() {
         out("\nshadow rules: how often the existing and the new rule fired, and how often only one of them did\n")?;
         let columns = [
@@ -140,6 +140,20 @@ fn show(remote: &Remote, one: &Rollout) -> anyhow::Result<()> {
             Column("ONLY NEW", "only_new"),
         ];
         table::print(&columns, &shadows)?;
+    }
+    let streams = one.at.iter().flat_map(|at| at.shadow_streams.iter().map(|counts| Shadow { site: &at.site, counts }));
+    let streams = table::rows(streams);
+    if !streams.is_empty() {
+        out("\nshadow streams: the results of the existing and the new stream, and how many only one of them has\n")?;
+        let columns = [
+            Column("SITE", "site"),
+            Column("STREAM", "stream"),
+            Column("RESULTS OLD", "results_old"),
+            Column("RESULTS NEW", "results_new"),
+            Column("ONLY OLD", "only_old"),
+            Column("ONLY NEW", "only_new"),
+        ];
+        table::print(&columns, &streams)?;
     }
     Ok(())
 }

@@ -1966,6 +1966,7 @@ export type RolloutAtSite = {
   problems: string[];
   replaced: string[];
   shadow: ShadowRule[];
+  shadow_streams?: ShadowStream[];
   since: number | null;
   site: string;
   starts: number;
@@ -2063,6 +2064,13 @@ export type ShadowRule = {
   only_new: number;
   only_old: number;
   rule: string;
+}
+export type ShadowStream = {
+  only_new: number;
+  only_old: number;
+  results_new: number;
+  results_old: number;
+  stream: string;
 }
 export type SharedState = {
   conflicts?: ConcurrentValue[];

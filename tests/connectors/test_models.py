@@ -56,6 +56,16 @@ class Models(Firmware):
         found = [node.values("faults.press", f"probabilities_{n}") for n in range(3)]
         numpy.testing.assert_allclose(found, forest.predict_proba(rows).T, atol=1e-6)
 
+    def test_a_model_reads_the_streams_that_it_names_and_its_results_are_forgotten_with_their_device(self) -> None:
+        stream = '[[streams]]\nname = "next"\nset.n = "n + 1"\ninto = "next.{device}"\n'
+        models = model("plain", ["n"]) + model("named", ["n"], 'devices = ["next.*"]')
+        node = self.start(stream + models, 2, plain="y = Add(x, x)", named="y = Add(x, x)")
+        node.call("/v1/telemetry", {"device": "press", "n": 3})
+        until("results", lambda: [node.values(name, "y") for name in ("plain.press", "named.next.press")] == [[6], [8]])
+        self.assertEqual(node.values("plain.next.press", "y"), [])
+        node.cli("device", "forget", "press")
+        until("the erasure", lambda: not node.values("plain.press", "y") and not node.values("named.next.press", "y"))
+
     def test_a_model_runs_on_panes(self) -> None:
         window = '[[windows]]\nname = "minute"\nsize = "1m"\nidle_after = "1s"\n'
         node = self.start(window + model("twice", ["n.max"], 'window = "minute"'), twice="y = Add(x, x)")

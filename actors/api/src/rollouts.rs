@@ -159,6 +159,20 @@ pub struct RolloutAtSite {
     /// Definitions and entries of the site that the rollout covers.
     pub replaced: Vec<String>,
     pub shadow: Vec<ShadowRule>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shadow_streams: Vec<ShadowStream>,
+}
+
+/// A stream that only counts its results, next to the stream that it may replace.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ShadowStream {
+    /// The stream that stores its results.
+    pub stream: String,
+    pub results_old: u64,
+    pub results_new: u64,
+    /// Results of the old stream that the new one lacks or has with other values, and the reverse.
+    pub only_old: u64,
+    pub only_new: u64,
 }
 
 /// A rule that only counts its alerts, next to the rule that it may replace.

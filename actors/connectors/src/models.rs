@@ -1,30 +1,27 @@
 //! Runs trained models on what the journal has, and stores their outputs as events. Ingest never waits for a model.
 
-mod rows;
 mod updates;
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use millpond_actors::journal::feed::Feed;
-use millpond_core::{losses::LossKind, record::Class, time::Span};
+use millpond_core::{
+    losses::LossKind,
+    record::Class,
+    stream::{ModelRow, ModelStream},
+    time::Span,
+};
 use millpond_macros::boxed_async;
 use millpond_payload::{Datum, Reading};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use self::{
-    rows::{Row, RowMaker},
-    updates::Updates,
-};
+use self::updates::Updates;
 use crate::{
     Node,
     problems::Problems,
-    sinks::{
-        Scope, cursors, format,
-        reader::Reader,
-        selection::{Selection, SelectionSettings, all},
-    },
+    sinks::{cursors, reader::Reader, selection::all},
     sources::intake::Intake,
     supervisor::{Connector, Plan, Role, Status},
     unblock, within,
@@ -53,7 +50,8 @@ pub struct ModelSettings {
     /// Runs on the closed panes of this window, also on their revisions. Default: on events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<String>,
-    /// Patterns of devices, or of the keys of panes. Default: all.
+    /// Patterns of devices, or of the keys of panes. The results of a stream need a pattern with its prefix, such as `share.*`.
+    /// Default: all.
     #[serde(default = "all")]
     pub devices: Vec<String>,
     /// A key from `millpond firmware key`. Rollouts of firmware for the type `model.NAME` that are signed with it then
@@ -102,30 +100,8 @@ impl ModelSettings {
         })
     }
 
-    /// The items that its rows are made of.
-    fn selection(&self) -> Selection {
-        let (class, metrics) =
-            if self.window.is_some() { (Class::Pane, all()) } else { (Class::Raw, self.inputs.clone()) };
-        let (devices, device_types, mask) = (self.devices.clone(), all(), Vec::new());
-        let [sites, tenants, regions] = [all(), all(), all()];
-        let settings = SelectionSettings {
-            places: Vec::new(),
-            attributes: Default::default(),
-            near: None,
-            plant: false,
-            enrich: Vec::new(),
-            classes: None,
-            sites,
-            tenants,
-            regions,
-            devices,
-            device_types,
-            metrics,
-            mask,
-            mask_key: None,
-            units: Some(false),
-        };
-        Selection::new(&settings, &[class])
+    pub fn stream(&self) -> ModelStream {
+        ModelStream::new(&self.name, &self.devices, self.window.as_deref(), &self.inputs)
     }
 }
 
@@ -176,30 +152,24 @@ impl Connector for Model {
             saved.extend(self.feed.journals().await.iter().map(|of| ((of.origin, of.incarnation), [of.results; 2])));
             cursors::save(node, &path, &saved).await?;
         }
-        let mut reader =
-            Reader::new(node, self.settings.selection(), format::json::line, Scope::Own, saved).taking_parts();
+        let class = if self.settings.window.is_some() { Class::Pane } else { Class::Raw };
+        let mut reader = Reader::of_model(node, self.settings.stream(), class, saved);
         let mut intake = Intake::new(node, "model", name);
         let (mut updates, mut may_repeat) = (Updates::open(self).await?, true);
         updates.poll().await;
         let mut session = self.load(&updates.content().await?).await?;
-        let mut maker = RowMaker::default();
         status.up().await;
         loop {
             if updates.poll().await {
                 drop(session);
                 session = self.load(&updates.content().await?).await?;
             }
-            let (journals, settings, is_full, mut rows, lost);
-            (journals, settings) = (self.feed.journals().await, self.settings.clone());
+            let journals = self.feed.journals().await;
             node.metrics.sink_waiting.with_label_values(&[name]).set(reader.waiting(&journals, &reader.cursors) as i64);
-            let plant = node.services.plant.model();
-            let read = move || {
-                let is_full = reader.read(journals, LOAD_BYTES)?;
-                let load = reader.take();
-                let rows = Vec::from_iter(load.messages().filter_map(|message| maker.row(&settings, &plant, &message)));
-                Ok((reader, maker, is_full, rows, load.lost))
-            };
-            (reader, maker, is_full, rows, lost) = unblock(env, read).await?;
+            let is_full;
+            (is_full, reader) = unblock(env, move || Ok((reader.read(journals, LOAD_BYTES)?, reader))).await?;
+            let mut rows = reader.take_rows();
+            let lost = reader.take().lost;
             if lost.records > 0 {
                 env.lose(LossKind::SinkRecords.of(name, &lost.why), lost.records);
                 node.metrics.sink_lost.with_label_values(&[name]).inc_by(lost.records);
@@ -207,7 +177,7 @@ impl Connector for Model {
             }
             let has_rows = !rows.is_empty();
             if has_rows && std::mem::take(&mut may_repeat) {
-                rows::remove_done(&node.services, &mut rows).await;
+                self.remove_done(&mut rows).await;
             }
             'parts: for part in rows.chunks(ROWS_MAX) {
                 for _ in 0..ATTEMPTS_MAX {
@@ -243,16 +213,26 @@ impl Connector for Model {
 }
 
 impl Model {
+    /// Results are stored before the cursor is saved, so the first rows after a start may already have them.
+    async fn remove_done(&self, rows: &mut Vec<ModelRow>) {
+        let mut newest = BTreeMap::from_iter(rows.iter().map(|row| (row.device.clone(), None)));
+        for (device, time) in &mut newest {
+            *time = self.node.services.devices.device(device).await.ok().and_then(|known| known.last_time.flatten());
+        }
+        rows.retain(|row| Some(row.time.as_millis()) > newest[&row.device]);
+    }
+
     /// Also tries it on a row of zeros.
     async fn load(&self, content: &[u8]) -> Result<Box<dyn Session>> {
         let loaded = self.runtime.load(content, self.settings.memory_bytes());
         let mut session = within(&self.node.env, LOAD_TIMEOUT, loaded).await.context("the model cannot be loaded")?;
-        self.infer(&mut *session, &[Row { inputs: vec![0.0; self.settings.inputs.len()], ..Row::default() }]).await?;
+        let zeros = ModelRow { inputs: vec![0.0; self.settings.inputs.len()], ..ModelRow::default() };
+        self.infer(&mut *session, &[zeros]).await?;
         Ok(session)
     }
 
     /// The results of each row.
-    async fn infer(&self, session: &mut dyn Session, rows: &[Row]) -> Result<Vec<Vec<Reading>>> {
+    async fn infer(&self, session: &mut dyn Session, rows: &[ModelRow]) -> Result<Vec<Vec<Reading>>> {
         let (inputs, limit) = (
             Vec::from_iter(rows.iter().map(|row| &row.inputs[..])),
             self.settings.timeout.unwrap_or(Span::from_secs(5)),

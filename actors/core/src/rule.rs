@@ -63,7 +63,7 @@ pub use command::{CommandSpec, Order, Unsent};
 pub use orphans::{Orphans, Remains};
 pub use pane::PaneRules;
 pub use spec::{Condition, Operator, RuleSpec, Severity};
-pub use tally::{SHADOW, Tally};
+pub use tally::{Compared, SHADOW, Tally};
 pub use trial::{Occurrence, Trial};
 pub use watch::RuleCounters;
 

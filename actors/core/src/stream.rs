@@ -1,4 +1,5 @@
-//! Streams: metrics that are computed from other readings. Computed metrics are streams with one result and no `into`.
+//! Streams: metrics that are computed from other readings. Computed metrics are streams with one result and no `into`, and a
+//! trained model gets its inputs from a [`ModelStream`].
 //!
 //! A result is a function of a definition and the site's history. It is made in one of three ways:
 //!
@@ -23,6 +24,8 @@ mod evaluate;
 mod history;
 mod lineage;
 mod lookup;
+mod model;
+mod shadow;
 mod spec;
 #[cfg(test)]
 mod tests;
@@ -37,6 +40,8 @@ pub use self::{
     history::History,
     lineage::{Input, Lineage},
     lookup::{Lookup, LookupChanges, Lookups},
+    model::{ModelRow, ModelStream},
+    shadow::Comparison,
     spec::{Source, StreamSpec},
 };
 use crate::{
@@ -88,6 +93,8 @@ pub struct Streams {
     all: Vec<Arc<Stream>>,
     /// Those with `into`, by their prefixes.
     producers: Vec<(Box<str>, Arc<Stream>)>,
+    /// Those that are only compared. They are not among `all`.
+    shadows: Vec<Arc<Stream>>,
 }
 
 /// What a name in an expression stands for, if it is no metric of the event.
@@ -284,7 +291,8 @@ impl Streams {
             }
             left.extend(of.streams.iter().filter_map(|spec| Stream::new(&of_type(spec, of))));
         }
-        let mut streams = Streams::default();
+        let shadows = left.extract_if(.., |stream| stream.spec.shadow).map(Arc::new).collect();
+        let mut streams = Streams { shadows, ..Streams::default() };
         while let Some(at) = left.iter().position(|one| !left.iter().any(|other| one.follows(other))) {
             let stream = Arc::new(left.remove(at));
             if streams.obstacle(&stream).is_none() {

@@ -497,6 +497,8 @@ impl Parts {
         let streaming =
             tasks.clone().run_until_cancelled_owned(Arc::new(streams::Streamer { node: combined.clone() }).follow());
         env.spawn(async { _ = streaming.await });
+        let comparing = tasks.clone().run_until_cancelled_owned(streams::shadows::follow(combined.clone()));
+        env.spawn(async { _ = comparing.await });
         let rule_commands = Arc::new(rule_commands::RuleCommands {
             plane: plane.clone(),
             mesh: site.clone(),

@@ -389,7 +389,7 @@ fn stream_of(node: &Combined, name: &str) -> Option<Arc<Stream>> {
 }
 
 /// The panes that end up to this time get no more events from punctual devices.
-fn ended_until(node: &Combined, spec: &WindowSpec) -> Timestamp {
+pub(crate) fn ended_until(node: &Combined, spec: &WindowSpec) -> Timestamp {
     node.plane.env.wall().saturating_sub(spec.bound + GRACE)
 }
 

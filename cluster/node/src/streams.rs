@@ -5,6 +5,7 @@
 
 pub mod inputs;
 mod preview;
+pub mod shadows;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

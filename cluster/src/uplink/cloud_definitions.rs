@@ -252,14 +252,9 @@ fn outcome(sites: &Inner, applying: &Applying) -> Outcome {
     let boot = (u64::from(journal_id.incarnation.0) << 32) | u64::from(node.opened.boots);
     let tally = node.tally.lock();
     let (definitions, alerts) = tally.under();
-    let compared = tally.compared().take(PROBLEMS_MAX).map(|(rule, compared)| Shadow {
-        rule: rule.to_owned(),
-        fired_old: compared.fired_old,
-        fired_new: compared.fired_new,
-        only_old: compared.only_old,
-        only_new: compared.only_new,
-    });
-    let shadow = compared.collect();
+    let of_rules = tally.compared().map(|(rule, compared)| Shadow::new(rule, false, compared));
+    let of_streams = tally.streams.iter().map(|(stream, compared)| Shadow::new(stream, true, *compared));
+    let shadow = of_rules.chain(of_streams).take(PROBLEMS_MAX).collect();
     drop(tally);
     Outcome {
         alerts,

@@ -23,7 +23,9 @@ use millpond_core::{
     exclusions::{ExcludedRows, Exclusions},
     forgotten::Coverage,
     ids::{Incarnation, Origin, Seq, device_hash},
+    plant::Plant,
     record::{self, Class, Corrected, LeftOut, RecordKind, Track},
+    stream::{ModelRow, ModelStream},
     time::Timestamp,
     value::{Quality, Value},
     window::{Pane, Role},
@@ -89,7 +91,7 @@ impl Reader {
             encode,
             scope,
             site: Arc::downgrade(&node.plane.site),
-            takes_parts: false,
+            model: None,
             load: Load::default(),
         };
         Reader {
@@ -113,11 +115,15 @@ impl Reader {
         std::mem::take(&mut self.items.load).finish()
     }
 
-    /// For a model, which runs on the panes of its own node.
-    #[must_use]
-    pub fn taking_parts(mut self) -> Reader {
-        self.items.takes_parts = true;
-        self
+    /// Reads the events or the panes of this node as the rows of a model, instead of items.
+    pub fn of_model(node: &Arc<Node>, stream: ModelStream, class: Class, cursors: Cursors) -> Reader {
+        let mut reader = Reader::new(node, Selection::of_all(class), |_, _| {}, Scope::Own, cursors);
+        reader.items.model = Some(ModelRows { stream, plant: node.definitions.now().plant.now(), rows: Vec::new() });
+        reader
+    }
+
+    pub fn take_rows(&mut self) -> Vec<ModelRow> {
+        self.items.model.as_mut().map(|model| std::mem::take(&mut model.rows)).unwrap_or_default()
     }
 
     /// The cursors when everything is read.
@@ -200,6 +206,9 @@ impl Reader {
     pub fn read(&mut self, mut journals: Vec<Ready>, bytes: usize) -> Result<bool> {
         let cloud = (self.items.scope != Scope::Own).then(|| self.node.of_site.clone());
         self.items.selection.define(self.node.definitions.now().plant.now(), cloud);
+        if let Some(model) = &mut self.items.model {
+            model.plant = self.node.definitions.now().plant.now();
+        }
         self.items.selection.mask_results(|| self.node.plane.lineages());
         journals.retain(|journal| self.wants(journal));
         self.turn = (self.turn + 1) % journals.len().max(1);
@@ -229,7 +238,7 @@ impl Reader {
                             || archived.last > last
                     });
                     self.cursors.entry((journal.origin, journal.incarnation)).or_default()[track as usize] = last;
-                    if self.items.load.bodies.len() >= bytes {
+                    if self.items.bytes() >= bytes {
                         return Ok(true);
                     }
                 }
@@ -380,7 +389,7 @@ impl Reader {
             let load = &mut self.items.load;
             load.stored = load.stored.into_iter().chain((!load.is_empty()).then_some(stored)).min();
             self.last_event = (kind == RecordKind::Events).then_some(stored);
-            if self.items.load.bodies.len() >= bytes {
+            if self.items.bytes() >= bytes {
                 return Ok(seq);
             }
         }
@@ -430,11 +439,44 @@ struct Items {
     load: Load<Vec<u8>>,
     /// It has the corrections of the node's own site.
     site: Weak<Site>,
-    /// It takes the first answers of its node, and not the results of the site.
-    takes_parts: bool,
+    /// If there is one, it gets the events and panes, and the load stays empty.
+    model: Option<ModelRows>,
+}
+
+struct ModelRows {
+    stream: ModelStream,
+    plant: Arc<Plant>,
+    rows: Vec<ModelRow>,
+}
+
+impl ModelRows {
+    fn add_events(&mut self, batch: &Batch, excluded: &ExcludedRows, coverage: Coverage<'_>) {
+        if revised::is_revised(batch) {
+            return;
+        }
+        let mut counts = vec![false; batch.rows()];
+        for run in batch.runs() {
+            let forgotten_until = coverage.until(batch.device(run));
+            run.rows().for_each(|row| counts[row] = !excluded.has(row) && Some(batch.times[row]) > forgotten_until);
+        }
+        self.rows.extend(self.stream.rows_of_events(&self.plant, batch, &|row| counts[row]));
+    }
+
+    /// A model runs on the first answers of its node, and not on the results of the site.
+    fn add_panes(&mut self, mut panes: Vec<Pane>) {
+        panes.retain(|pane| !pane.basis.role.is_of_site());
+        self.rows.extend(self.stream.rows_of_panes(&self.plant, &panes));
+    }
 }
 
 impl Items {
+    /// The size of what was read and not yet taken.
+    fn bytes(&self) -> usize {
+        let size = |row: &ModelRow| size_of::<ModelRow>() + row.device.len() + size_of_val(&row.inputs[..]);
+        let of_rows = self.model.as_ref().and_then(|model| Some(model.rows.len() * size(model.rows.last()?)));
+        self.load.bodies.len() + of_rows.unwrap_or(0)
+    }
+
     fn add(
         &mut self,
         record: &str,
@@ -450,13 +492,17 @@ impl Items {
         match kind {
             RecordKind::Events => {
                 let batch = Decoder::new().decode(payload)?;
-                self.add_events(record, site, &batch, &excluded(&batch), coverage, by_row);
+                match &mut self.model {
+                    Some(model) => model.add_events(&batch, &excluded(&batch), coverage),
+                    None => self.add_events(record, site, &batch, &excluded(&batch), coverage, by_row),
+                }
             }
             RecordKind::Panes => {
-                for (n, pane) in content::PANES.of(kind, payload)?.iter().enumerate() {
-                    if !coverage.covers_pane(pane) {
-                        self.add_pane(&format!("{record}/{n}"), site, pane);
-                    }
+                let panes = content::PANES.of(kind, payload)?.into_iter().enumerate();
+                let panes = panes.filter(|(_, pane)| !coverage.covers_pane(pane));
+                match &mut self.model {
+                    Some(model) => model.add_panes(panes.map(|(_, pane)| pane).collect()),
+                    None => panes.for_each(|(n, pane)| self.add_pane(&format!("{record}/{n}"), site, &pane)),
                 }
             }
             RecordKind::Alerts => {
@@ -478,9 +524,7 @@ impl Items {
     }
 
     fn add_pane(&mut self, key: &str, site: &str, pane: &Pane) {
-        let role = pane.basis.role;
-        let is_for_others = if self.takes_parts { role.is_of_site() } else { role == Role::Withheld };
-        if is_for_others {
+        if pane.basis.role == Role::Withheld {
             return;
         }
         if let Some(pane) = self.selection.pane(site, pane.into()) {
@@ -631,7 +675,7 @@ mod tests {
         let settings = toml::from_str("").unwrap();
         let mut items = Items {
             site: Weak::new(),
-            takes_parts: false,
+            model: None,
             selection: Selection::new(&settings, &[Class::Raw]),
             encode: crate::sinks::format::json::line,
             scope: Scope::Own,

@@ -129,6 +129,11 @@ pub struct Selection {
 }
 
 impl Selection {
+    pub fn of_all(class: Class) -> Selection {
+        let settings = serde_json::from_str("{}").expect("each key has a default");
+        Selection::new(&settings, &[class])
+    }
+
     pub fn new(settings: &SelectionSettings, default_classes: &[Class]) -> Selection {
         let classes = settings.classes.as_deref().unwrap_or(default_classes);
         let label = |(name, kind): (&str, _)| {

@@ -1,7 +1,7 @@
 //! The [last values](Latest) of one device for an expression on several metrics.
 
 use crate::{
-    expr::{EventView, Expr, Outcome},
+    expr::{EventView, Outcome},
     limits::FACT_BYTES_MAX,
     signal::Latest,
     value::Value,
@@ -11,8 +11,14 @@ pub(crate) type Held = Latest<Outcome>;
 
 impl Held {
     /// Takes the metrics of an event. One from a backlog does not replace later values.
-    pub(crate) fn take(&mut self, expr: &Expr, event: &EventView<'_>, is_stale: bool, is_backlog: bool) {
-        for metric in expr.metrics() {
+    pub(crate) fn take<'a>(
+        &mut self,
+        metrics: impl Iterator<Item = &'a str>,
+        event: &EventView<'_>,
+        is_stale: bool,
+        is_backlog: bool,
+    ) {
+        for metric in metrics {
             let Some(value) = event.value(metric) else { continue };
             let value = Outcome::held(value).filter(|_| !is_stale);
             self.set(metric, event.time, value, is_backlog);

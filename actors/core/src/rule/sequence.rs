@@ -51,7 +51,12 @@ impl Rule {
             let is_ignored = !self.qualities.has(quality);
             let is_backlog = event.time < events.since;
             for expr in [&sequence.first, &sequence.second] {
-                of_device(&mut self.held, index).take(expr, &event, is_ignored || quality == Quality::Bad, is_backlog);
+                of_device(&mut self.held, index).take(
+                    expr.metrics(),
+                    &event,
+                    is_ignored || quality == Quality::Bad,
+                    is_backlog,
+                );
             }
             if is_ignored || is_backlog {
                 continue;

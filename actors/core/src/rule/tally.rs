@@ -20,13 +20,16 @@ pub struct Tally {
     fired: (u32, u64),
     /// By the name of the rule that raises alerts.
     beside: BTreeMap<String, Beside>,
+    /// What this node has counted for shadow streams, by the name of the stream that each may replace.
+    pub streams: BTreeMap<String, Compared>,
 }
 
-/// The comparison of two rules: the number of alerts of each, and of those during which the other one did not fire.
+/// The comparison of two rules: the number of alerts of each, and of those during which the other one did not fire. For two
+/// streams: the number of results of each, and of those that the other one lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compared {
-    pub fired_old: u64,
-    pub fired_new: u64,
+    pub old: u64,
+    pub new: u64,
     pub only_old: u64,
     pub only_new: u64,
 }
@@ -129,7 +132,7 @@ impl Beside {
                 if let Some(other) = other {
                     other.met = true;
                 }
-                *(if is_new { &mut self.ended.fired_new } else { &mut self.ended.fired_old }) += 1;
+                *(if is_new { &mut self.ended.new } else { &mut self.ended.old }) += 1;
             }
             Phase::Cleared => {
                 let ended = own.take().filter(|raising| !raising.met && raising.counts);
@@ -182,7 +185,7 @@ mod tests {
 
     fn hot(tally: &Tally) -> (u64, u64, u64, u64) {
         let (_, compared) = tally.compared().find(|(rule, _)| *rule == "hot").expect("it has a shadow");
-        (compared.fired_old, compared.fired_new, compared.only_old, compared.only_new)
+        (compared.old, compared.new, compared.only_old, compared.only_new)
     }
 
     #[test]

@@ -376,7 +376,12 @@ impl Rule {
             let (event, quality) = (events.view(row), events.batch.quality_of(row));
             let (is_ignored, is_backlog) = (!self.qualities.has(quality), event.time < events.since);
             if has_several {
-                of_device(&mut self.held, index).take(&expr, &event, is_ignored || quality == Quality::Bad, is_backlog);
+                of_device(&mut self.held, index).take(
+                    expr.metrics(),
+                    &event,
+                    is_ignored || quality == Quality::Bad,
+                    is_backlog,
+                );
             }
             if is_ignored || is_backlog {
                 continue;

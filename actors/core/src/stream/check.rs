@@ -144,7 +144,7 @@ impl Plant {
             problems.extend(self.unknown_inputs(spec, &all));
             if all[..number].iter().any(|(_, earlier)| earlier.name == spec.name) {
                 problems.push(SpecProblem::new("name", "another stream has this name"));
-            } else if problems.is_empty() && self.streams.named(&spec.name).is_none() {
+            } else if problems.is_empty() && !spec.shadow && self.streams.named(&spec.name).is_none() {
                 problems.extend(Stream::new(spec).map(|stream| self.streams.why_not(&stream)));
             }
             found.extend(problems.into_iter().map(|problem| at(place, problem)));
@@ -154,7 +154,8 @@ impl Plant {
 
     fn unknown_inputs(&self, spec: &StreamSpec, all: &[(String, StreamSpec)]) -> Vec<SpecProblem> {
         let mut found = Vec::new();
-        let producers = || all.iter().filter(|(_, other)| other.into.is_some()).map(|(_, other)| other.name.as_str());
+        let running = || all.iter().map(|(_, other)| other).filter(|other| !other.shadow);
+        let producers = || running().filter(|other| other.into.is_some()).map(|other| other.name.as_str());
         for name in spec.from.streams.iter().filter(|name| producers().all(|known| known != *name)) {
             found.push(unknown("from.streams", "stream with `into` called", name, producers()));
         }
@@ -213,7 +214,9 @@ pub fn problems_with_rules(plant: &Plant, rules: &[RuleSpec]) -> Vec<SpecProblem
 pub fn problems_with_windows(plant: &Plant, windows: &[WindowSpec]) -> Vec<SpecProblem> {
     let mut found = unknown_streams(plant, "windows", windows.iter().map(|window| &window.streams));
     for (place, spec) in placed(&plant.spec, plant.device_types()) {
-        let Some((stream, name)) = plant.streams.named(&spec.name).zip(spec.from.window.as_ref()) else { continue };
+        let mut known = plant.streams.all().iter().chain(plant.streams.shadows());
+        let stream = known.find(|stream| stream.name == spec.name);
+        let Some((stream, name)) = stream.zip(spec.from.window.as_ref()) else { continue };
         let mut problems = match windows.iter().find(|window| window.name == *name) {
             Some(window) => problems_with_window(stream, window),
             None => vec![unknown("from.window", "window", name, windows.iter().map(|window| window.name.as_str()))],

@@ -12,7 +12,7 @@ use super::{Output, Stream, evaluate::passes};
 use crate::{
     batch::{Batch, Column, ColumnValues, Metric, Run, Shape},
     description::placeholders::ATTRIBUTES,
-    expr::{EventView, Held, Outcome},
+    expr::{Earlier, EventView, Held, Outcome},
     limits::METRICS_PER_EVENT_MAX,
     plant::Plant,
     revision::{Marks, Reason, Task, Times, Work},
@@ -159,26 +159,54 @@ impl Computer {
         type_of: &dyn Fn(&str) -> &'a str,
     ) -> Vec<(usize, Outcome)> {
         let mut results = Vec::new();
-        let column = |input: &str| Some(&batch.columns[batch.shape.position(input)?]);
-        let inputs = Vec::from_iter(output.inputs.iter().filter_map(|input| column(input)));
-        if inputs.is_empty() && !output.inputs.is_empty() {
+        let needs = Needs { key: &output.key, inputs: &output.inputs, triggers: output.triggers() };
+        if !needs.concern(batch) {
             return results;
         }
-        let triggers = Vec::from_iter(output.triggers().into_iter().filter_map(column));
         let binding = output.expr.bind(&batch.shape);
         let of_condition = stream.condition.as_ref().map(|condition| condition.bind(&batch.shape));
-        let devices = self.held.entry(output.key.clone()).or_default();
-        let turns = self.turns.entry(output.key.clone()).or_default();
-        let has = |columns: &[&Column], row| output.inputs.is_empty() || columns.iter().any(|of| of.is_present(row));
-        for run in stream.runs(plant, batch).filter(|run| run.rows().any(is_accepted)) {
+        let mut first_error = None;
+        let events = Events { batch, runs: stream.runs(plant, batch).collect(), is_accepted, type_of };
+        self.each_due(plant, stream, &needs, &events, &mut |event, last| {
+            // The new closure has the shorter lifetime of the bindings.
+            let last: Earlier<'_> = &|input| last(input);
+            let passed = passes(stream.condition.as_ref().zip(of_condition.as_ref()), event, last);
+            match passed.and_then(|passed| if passed { output.value(event, &binding, last) } else { Ok(None) }) {
+                Ok(result) => results.extend(result.map(|result| (event.row, result))),
+                Err(error) => _ = first_error.get_or_insert(error.message),
+            }
+        });
+        if let Some(error) = first_error {
+            self.errors.entry(stream.name.clone()).or_insert(error);
+        }
+        results
+    }
+
+    /// Calls `compute` for each event that gets a result, with the last values of what the event lacks.
+    pub(super) fn each_due(
+        &mut self,
+        plant: &Plant,
+        stream: &Stream,
+        needs: &Needs<'_>,
+        events: &Events<'_, '_>,
+        compute: &mut dyn for<'e> FnMut(&'e EventView<'e>, Earlier<'e>),
+    ) {
+        let Events { batch, is_accepted, type_of, .. } = *events;
+        let column = |input: &str| Some(&batch.columns[batch.shape.position(input)?]);
+        let inputs = Vec::from_iter(needs.inputs.iter().filter_map(|input| column(input)));
+        let triggers = Vec::from_iter(needs.triggers.iter().copied().filter_map(column));
+        let devices = self.held.entry(needs.key.to_owned()).or_default();
+        let turns = self.turns.entry(needs.key.to_owned()).or_default();
+        let has = |columns: &[&Column], row| needs.inputs.is_empty() || columns.iter().any(|of| of.is_present(row));
+        for run in events.runs.iter().filter(|run| run.rows().any(is_accepted)) {
             let device = batch.device(run);
             let held = devices.entry(device.to_owned()).or_default();
             let device_type = type_of(device);
             let attributes = &plant.description(device).attributes;
             for row in run.rows().filter(|row| is_accepted(*row) && has(&inputs, *row)) {
                 let event = EventView { batch, row, device, device_type, time: batch.times[row] };
-                let is_complete = inputs.iter().filter(|input| input.is_present(row)).count() == output.inputs.len();
-                if output.inputs.len() > 1 && changes_results(output, held, event.time, is_complete) {
+                let is_complete = inputs.iter().filter(|input| input.is_present(row)).count() == needs.inputs.len();
+                if needs.inputs.len() > 1 && changes_results(needs.inputs, held, event.time, is_complete) {
                     self.marks.add(Task::of_stream(&stream.name, Work::Events), device, Times::at(event.time));
                 }
                 let waits = if is_complete {
@@ -187,7 +215,7 @@ impl Computer {
                 } else {
                     let has_time =
                         |input: &str| event.value(input).is_some() || held.time_of(input) == Some(event.time);
-                    let has_all = output.inputs.iter().all(|input| has_time(input));
+                    let has_all = needs.inputs.iter().all(|input| has_time(input));
                     turns.entry(device.to_owned()).or_default().waits(event.time, has_all)
                 };
                 let last = |input: &str| match input.strip_prefix(ATTRIBUTES).filter(|_| !stream.is_computed_metric()) {
@@ -195,26 +223,42 @@ impl Computer {
                     None => held.at(input, event.time, plant.meaning(device, input).gap_max).map(Outcome::value),
                 };
                 if !waits && has(&triggers, row) {
-                    let passed = passes(stream.condition.as_ref().zip(of_condition.as_ref()), &event, &last);
-                    match passed
-                        .and_then(|passed| if passed { output.value(&event, &binding, &last) } else { Ok(None) })
-                    {
-                        Ok(result) => results.extend(result.map(|result| (row, result))),
-                        Err(error) => _ = self.errors.entry(stream.name.clone()).or_insert(error.message),
-                    }
+                    compute(&event, &last);
                 }
-                for expr in stream.condition.iter().chain([&output.expr]) {
-                    held.take(expr, &event, batch.quality_of(row) == Quality::Bad, true);
-                }
+                let metrics = needs.inputs.iter().map(|input| &**input);
+                held.take(metrics, &event, batch.quality_of(row) == Quality::Bad, true);
             }
         }
-        results
     }
 }
 
+/// What one result reads of the events of a device.
+pub(super) struct Needs<'a> {
+    /// The name under which the last values are held.
+    pub key: &'a str,
+    /// Without repetitions.
+    pub inputs: &'a [Box<str>],
+    /// An event gets the result if it has one of these.
+    pub triggers: Vec<&'a str>,
+}
+
+impl Needs<'_> {
+    pub fn concern(&self, batch: &Batch) -> bool {
+        self.inputs.is_empty() || self.inputs.iter().any(|input| batch.shape.position(input).is_some())
+    }
+}
+
+/// The events of a batch that a stream reads.
+pub(super) struct Events<'a, 't> {
+    pub batch: &'a Batch,
+    pub runs: Vec<&'a Run>,
+    pub is_accepted: &'a dyn Fn(usize) -> bool,
+    pub type_of: &'a dyn Fn(&str) -> &'t str,
+}
+
 /// Whether an event is older than one that was computed without it, or lacks inputs that later ones have replaced.
-fn changes_results(output: &Output, held: &Held, time: Timestamp, is_complete: bool) -> bool {
-    let times = || output.inputs.iter().map(|input| held.time_of(input));
+fn changes_results(inputs: &[Box<str>], held: &Held, time: Timestamp, is_complete: bool) -> bool {
+    let times = || inputs.iter().map(|input| held.time_of(input));
     let newest = times().max().flatten();
     newest > Some(time) && (!is_complete || times().any(|of| of != newest))
 }

@@ -1,6 +1,9 @@
 //! Computes the results of events that are stored.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use super::{Foreign, History, Lookup, Lookups, Output, Stream, foreign};
 use crate::{
@@ -197,26 +200,34 @@ impl Stream {
 
     /// The closed panes of its window as events of their keys.
     pub fn events_of(&self, panes: &[Pane]) -> Vec<Batch> {
-        let inputs = std::collections::BTreeSet::from_iter(self.inputs());
-        let mut builder = BatchBuilder::default();
-        for pane in panes.iter().filter(|pane| !pane.open && !pane.is_retraction()) {
-            builder.begin(&pane.key);
-            builder.time(Stream::time_of_pane(pane.end));
-            for input in &inputs {
-                let value = input.rsplit_once('.').and_then(|(metric, aggregate)| pane.aggregate(metric, aggregate));
-                if let Some(value) = value {
-                    builder.cell(input, Value::F64(value));
-                }
-            }
-            builder.end();
-        }
-        builder.finish()
+        events_of_panes(&self.inputs().collect(), panes, |pane| Stream::time_of_pane(pane.end))
     }
 
     /// The time of the result of a pane. It is in the pane, so that a longer window has the right ones.
     pub fn time_of_pane(end: Timestamp) -> Timestamp {
         end.saturating_sub(Span::from_millis(1))
     }
+}
+
+/// Closed panes as events of their keys, with inputs such as `pieces.sum`.
+pub(super) fn events_of_panes<'a>(
+    inputs: &BTreeSet<&str>,
+    panes: impl IntoIterator<Item = &'a Pane>,
+    time_of: fn(&Pane) -> Timestamp,
+) -> Vec<Batch> {
+    let mut builder = BatchBuilder::default();
+    for pane in panes.into_iter().filter(|pane| !pane.open && !pane.is_retraction()) {
+        builder.begin(&pane.key);
+        builder.time(time_of(pane));
+        for input in inputs {
+            let value = input.rsplit_once('.').and_then(|(metric, aggregate)| pane.aggregate(metric, aggregate));
+            if let Some(value) = value {
+                builder.cell(input, Value::F64(value));
+            }
+        }
+        builder.end();
+    }
+    builder.finish()
 }
 
 /// Whether an event meets a condition, if there is one.

@@ -45,6 +45,10 @@ pub struct StreamSpec {
     /// Also computes the results from this day or time on, such as `2027-03-01`. Default: unset, which means from now on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Since>,
+    /// Stores nothing. The site counts how its results differ from those of the stream of the same name without the suffix `--shadow`.
+    /// `millpond apply` adds that suffix, and retains the stream that it may replace. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shadow: bool,
 }
 
 /// What a stream reads. A device must fit each key that is set.

@@ -9,7 +9,7 @@ use millpond_api::{
     configuration::{SECRET, hide_secrets},
     rollouts::{
         self as api, Base, CloudDefinition, DefinitionSet, DefinitionSets, Event, NewRollout, Planned, RolloutApi,
-        RolloutAtSite, ShadowRule,
+        RolloutAtSite, ShadowRule, ShadowStream,
     },
 };
 use millpond_core::time::Span;
@@ -211,11 +211,16 @@ fn shown(State { rollouts, heads, .. }: &State, one: &Rollout) -> api::Rollout {
         contents.push(format!("+{}", texts.len() - CONTENTS_MAX));
     }
     let shadow = |shadow: Shadow| {
-        let Shadow { rule, fired_old, fired_new, only_old, only_new } = shadow;
+        let Shadow { rule, fired_old, fired_new, only_old, only_new, .. } = shadow;
         ShadowRule { rule, fired_old, fired_new, only_old, only_new }
+    };
+    let shadow_stream = |shadow: Shadow| {
+        let Shadow { rule, fired_old, fired_new, only_old, only_new, .. } = shadow;
+        ShadowStream { stream: rule, results_old: fired_old, results_new: fired_new, only_old, only_new }
     };
     let site = |site: &str| {
         let at = rollouts.at(site, one.number).unwrap_or_default();
+        let (of_streams, of_rules): (Vec<_>, Vec<_>) = at.shadow.into_iter().partition(|shadow| shadow.is_stream);
         let state = rollouts.state_at(site, one);
         RolloutAtSite {
             site: site.to_owned(),
@@ -227,7 +232,8 @@ fn shown(State { rollouts, heads, .. }: &State, one: &Rollout) -> api::Rollout {
             starts: at.starts,
             problems: if let StateAtSite::Undoing(problems) = state { problems } else { at.problems },
             replaced: at.replaced,
-            shadow: at.shadow.into_iter().map(shadow).collect(),
+            shadow: of_rules.into_iter().map(shadow).collect(),
+            shadow_streams: of_streams.into_iter().map(shadow_stream).collect(),
         }
     };
     api::Rollout {

@@ -59,11 +59,21 @@ pub enum State {
     Rejected,
 }
 
-/// Compares a shadow rule with the rule that it may replace.
+impl Shadow {
+    pub fn new(name: &str, is_stream: bool, compared: millpond_core::rule::Compared) -> Shadow {
+        let millpond_core::rule::Compared { old, new, only_old, only_new } = compared;
+        Shadow { rule: name.to_owned(), is_stream, fired_old: old, fired_new: new, only_old, only_new }
+    }
+}
+
+/// Compares a shadow rule with the rule that it may replace, or a shadow stream with its stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shadow {
     /// The name of the rule that raises alerts.
     pub rule: String,
+    /// Then `rule` names a stream, and the numbers count results.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stream: bool,
     pub fired_old: u64,
     pub fired_new: u64,
     /// Alerts of one rule during which the other one did not fire.

@@ -64,9 +64,10 @@ pub(super) async fn forget(corrector: &Corrector, device: &str) -> Result<Forgot
     Ok(ForgottenDevice { device: device.to_owned(), names, until: until.as_millis(), not_reached })
 }
 
-/// The result devices of streams that can have values of these devices.
+/// The result devices of streams and models that can have values of these devices.
 async fn results_of(corrector: &Corrector, stones: &[Tombstone]) -> Result<Vec<String>, ApiError> {
-    let lineages = corrector.node.plane.lineages();
+    let mut lineages = corrector.node.plane.lineages();
+    lineages.extend(corrector.node.configuration.models.lock().iter().map(|model| model.stream().lineage()));
     if lineages.iter().all(|lineage| lineage.prefix.is_empty()) {
         return Ok(Vec::new());
     }

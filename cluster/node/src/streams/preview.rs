@@ -11,6 +11,7 @@ use millpond_core::{
     definitions,
     plant::Plant,
     revision::Times,
+    rule::SHADOW,
     stream::{self, Stream, StreamSpec},
     time::{Span, Timestamp},
 };
@@ -103,7 +104,8 @@ impl Combined {
             keys.entry("name").or_insert_with(|| "preview".into());
         }
         let spec: StreamSpec = serde_json::from_value(value).map_err(|error| ApiError::Invalid(error.to_string()))?;
-        let name = spec.name.clone();
+        let name = spec.name.strip_suffix(SHADOW).unwrap_or(&spec.name).to_owned();
+        let spec = StreamSpec { name: name.clone(), shadow: false, ..spec };
         let settings = self.plane.settings.now();
         let plant = settings.plant.now().with_stream(spec);
         let own = format!("streams[{}].", plant.spec.streams.len() - 1);

@@ -1,5 +1,5 @@
 //! Creates a definition set from an operator's definitions. Definitions with the same meaning get the same text. Shadow
-//! rules are added beside the rules that they may replace. Everything is checked together.
+//! rules and streams are added beside those that they may replace. Everything is checked together.
 
 use millpond_core::{
     definitions::{DefinitionKind, DefinitionSet, Named},
@@ -22,11 +22,11 @@ pub fn definition_set(texts: Vec<Text>, base: &[Text]) -> Result<Vec<Text>, Vec<
         }
     }
     let mut kept = Vec::new();
-    for text in head.iter().filter(|text| text.kind == "rules") {
-        if let Some(old) = text.name.strip_suffix(SHADOW)
-            && !head.iter().any(|other| other.kind == "rules" && other.name == old)
-        {
-            kept.extend(base.iter().filter(|other| other.kind == "rules" && other.name == old).cloned());
+    for text in head.iter().filter(|text| has_shadows(text)) {
+        let Some(old) = text.name.strip_suffix(SHADOW) else { continue };
+        let is_old = |other: &&Text| other.kind == text.kind && other.name == old;
+        if !head.iter().any(|other| is_old(&other)) {
+            kept.extend(base.iter().filter(is_old).cloned());
         }
     }
     head.extend(kept);
@@ -48,11 +48,15 @@ pub fn definition_set(texts: Vec<Text>, base: &[Text]) -> Result<Vec<Text>, Vec<
     if problems.is_empty() { Ok(order.texts) } else { Err(problems) }
 }
 
-/// The normalized text of a definition: sorted keys, no comments. A shadow rule gets its name.
+fn has_shadows(text: &Text) -> bool {
+    ["rules", "streams"].contains(&text.kind.as_str())
+}
+
+/// The normalized text of a definition: sorted keys, no comments. A shadow gets its name.
 fn plain(text: &Text) -> Result<Text, String> {
     let mut value: Json = millpond_core::definitions::parse(&text.text)?;
     let mut name = text.name.clone();
-    if text.kind == "rules" && value["shadow"] == true && !name.ends_with(SHADOW) {
+    if has_shadows(text) && value["shadow"] == true && !name.ends_with(SHADOW) {
         if value.get("name").is_some_and(|said| *said != *name) {
             return Err(format!("the definition is called `{name}`, but its text has the name {}", value["name"]));
         }

@@ -235,7 +235,7 @@ impl Site {
 
 impl At {
     fn add(&mut self, more: &Shadow) {
-        match self.shadow.iter_mut().find(|known| known.rule == more.rule) {
+        match self.shadow.iter_mut().find(|known| known.rule == more.rule && known.is_stream == more.is_stream) {
             Some(known) => {
                 known.fired_old = known.fired_old.saturating_add(more.fired_old);
                 known.fired_new = known.fired_new.saturating_add(more.fired_new);
