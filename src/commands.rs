@@ -19,6 +19,7 @@ pub mod config;
 pub mod correct;
 pub mod dead_letter;
 pub mod demo;
+pub mod description;
 pub mod device;
 pub mod devices;
 pub mod doctor;

@@ -15,6 +15,7 @@ pub mod mirrors;
 pub mod names;
 pub mod of_cloud;
 pub mod positions;
+pub mod requests;
 pub mod revisions;
 pub mod rows;
 pub mod shelves;

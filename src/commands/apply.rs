@@ -1,27 +1,35 @@
 //! `millpond apply`.
 
 mod diff;
-mod files;
+pub mod files;
 
 use std::{io::IsTerminal, path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
-use millpond_api::rollouts::{CloudDefinition, NewRollout, Planned};
-use millpond_core::time::Span;
+use millpond_api::{
+    configuration::{Applied, Changes},
+    rollouts::{CloudDefinition, NewRollout, Planned},
+};
+use millpond_core::{definitions, time::Span};
 use serde_json::Value;
 
 use crate::{
     commands::{
-        out,
+        description, entries, out,
         remote::{Remote, typed},
     },
     config,
     exit::{self, UserError},
+    world::os,
 };
 
-/// Roll out definitions to the sites of a cloud, starting with a canary
+/// Make a site, or the sites of a cloud, what a directory describes
 ///
-/// The directory holds the complete definition set of these sites. Every `*.toml` in it and in its subdirectories can contain [[schemas]],
+/// At a site, the directory has all entries, as `millpond config export` prints them. The command shows the difference and its consequences,
+/// and then makes one change set, which also removes what the directory lacks. Trust stays unless the directory has some. A secret is
+/// `${env:NAME}` for a variable of the environment, or `(secret)` for the one that the site has.
+///
+/// At a cloud, the directory holds the complete definition set of its sites. Every `*.toml` in it and in its subdirectories can contain [[schemas]],
 /// [[device_types]], [[windows]] and [[rules]], in the form of a configuration file. The sites remove definitions that an earlier apply delivered and
 /// that the directory no longer contains. They retain their own definitions, except those that have the same kind and name.
 ///
@@ -35,14 +43,21 @@ use crate::{
 /// A stream with it stores nothing, and the sites count how its results differ.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  millpond apply -f definitions --dry-run --data cloud-data
-  millpond apply -f definitions --canary plant-7 --watch 30m --max-alert-rate 2/min --yes
-  millpond apply -f definitions --tenant acme --sites 'eu-*,plant-9' --canary 5%
+  millpond apply plant --check      exit with 1 if the site differs from the directory
+  millpond apply plant --yes
+  millpond apply definitions --canary plant-7 --watch 30m --max-alert-rate 2/min --yes
+  millpond apply definitions --tenant acme --sites 'eu-*,plant-9' --canary 5%
   millpond rollout show             show its progress, and the reason if it was rolled back")]
 pub struct Args {
-    /// Directory with the definitions, or a single file
-    #[arg(short, long, value_name = "DIR")]
-    file: PathBuf,
+    /// Directory with the entries, or a single file
+    #[arg(value_name = "DIR", required_unless_present = "file")]
+    directory: Option<PathBuf>,
+    /// The same, but only for a cloud
+    #[arg(short, long, value_name = "DIR", conflicts_with = "directory")]
+    file: Option<PathBuf>,
+    /// Show what would change, and exit with 1 if there is any
+    #[arg(long)]
+    check: bool,
     /// Tenant that owns the sites. Default: the user's tenant, or `default`
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
@@ -80,14 +95,58 @@ fn rate(text: &str) -> Result<f64, String> {
 }
 
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let files = if args.file.is_dir() { files::definitions(&args.file)? } else { vec![args.file.clone()] };
-    let definitions = config::load_definitions(&files)?;
-    let texts = definitions.into_iter().map(|one| CloudDefinition { kind: one.kind, name: one.name, text: one.text });
+    let files = description::files_of(args.directory.as_ref().or(args.file.as_ref()).context("name a directory")?)?;
+    if args.file.is_some() || args.remote.get("/v1/session").await?["node"]["is_cloud"] == true {
+        roll_out(&files, args).await
+    } else {
+        apply_to_site(&files, &args).await
+    }
+}
+
+impl Args {
+    fn is_preview(&self) -> bool {
+        self.check || self.dry_run
+    }
+
+    /// The exit code after a preview.
+    fn exit(&self, differs: bool) -> ExitCode {
+        if self.check && differs { exit::FAILED } else { exit::OK }
+    }
+}
+
+async fn apply_to_site(files: &[PathBuf], args: &Args) -> anyhow::Result<ExitCode> {
+    if args.tenant.is_some() || args.canary.is_some() || args.sites != ["*"] {
+        let told = UserError::new("--tenant, --sites and --canary are for a cloud, and this node belongs to a site");
+        return Err(told.hint("name the cloud with --url").into());
+    }
+    let changes = Changes { changes: description::changes(files)?, prune: true, dry_run: true, ..Changes::default() };
+    let mut response = entries::send(&args.remote, &changes).await?;
+    let Applied { added, changed, removed, base, .. } = typed(&response)?;
+    let differs = [added, changed, removed].iter().any(|names| !names.is_empty());
+    if differs && !args.is_preview() {
+        if !args.yes && !agreed("Make these changes?")? {
+            return Err(UserError::new("nothing was changed").hint("confirm with `y`, or add --yes").into());
+        }
+        response = entries::send(&args.remote, &Changes { dry_run: false, base, ..changes }).await?;
+    }
+    if args.remote.json {
+        out(format!("{response}\n"))?;
+    }
+    Ok(args.exit(differs))
+}
+
+async fn roll_out(files: &[PathBuf], args: Args) -> anyhow::Result<ExitCode> {
+    let mut texts = Vec::new();
+    for config::Definition { kind, name, text } in config::load_definitions(files)? {
+        let mut value = definitions::parse(&text).map_err(anyhow::Error::msg)?;
+        description::fill(&mut value, &os::var)?;
+        texts.push(CloudDefinition { kind, name, text: entries::toml_of(value)? });
+    }
     let mut wanted = NewRollout {
-        tenant: args.tenant,
-        sites: args.sites,
-        texts: texts.collect(),
-        canary: args.canary,
+        tenant: args.tenant.clone(),
+        sites: args.sites.clone(),
+        texts,
+        canary: args.canary.clone(),
         watch: args.watch,
         patience: args.patience,
         max_alert_rate: args.max_alert_rate,
@@ -97,9 +156,9 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let plan: Planned = typed(&response)?;
     let changes = diff::of(&plan.before, &plan.texts);
     if args.remote.json {
-        if args.dry_run || plan.unchanged {
+        if args.is_preview() || plan.unchanged {
             out(format!("{response}\n"))?;
-            return Ok(exit::OK);
+            return Ok(args.exit(!plan.unchanged));
         }
     } else {
         out(&changes)?;
@@ -120,10 +179,10 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         if meant == 1 { "is" } else { "are" }
     );
     print_covers(&plan);
-    if args.dry_run {
-        return Ok(exit::OK);
+    if args.is_preview() {
+        return Ok(args.exit(true));
     }
-    if !args.yes && !agreed()? {
+    if !args.yes && !agreed("Roll out these definitions?")? {
         return Err(UserError::new("nothing was rolled out").hint("confirm with `y`, or add --yes").into());
     }
     wanted.dry_run = false;
@@ -153,12 +212,12 @@ async fn ask(remote: &Remote, wanted: &NewRollout) -> anyhow::Result<Value> {
     remote.ask("PUT", "/v1/cloud/heads", Some(serde_json::to_string(wanted)?)).await
 }
 
-fn agreed() -> anyhow::Result<bool> {
+fn agreed(question: &str) -> anyhow::Result<bool> {
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
         return Ok(false);
     }
-    eprint!("Roll out these definitions? [y/N] ");
+    eprint!("{question} [y/N] ");
     let mut answer = String::new();
     stdin.read_line(&mut answer)?;
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))

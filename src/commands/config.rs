@@ -25,6 +25,7 @@ use crate::{
   millpond config make-type press-1 press
   millpond config machines presses.xlsx --type press --dry-run
   millpond config history machines press-1
+  millpond config rename machines press-1 press-a --dry-run
   millpond config set ingest.time_zone Europe/Berlin
   millpond config reference")]
 pub struct Args {
@@ -51,7 +52,7 @@ enum What {
     Apply {
         /// A configuration file; keys that configure a single node are skipped
         file: PathBuf,
-        /// Also remove the entries of the site that the file does not have
+        /// Also remove the entries of the site that the file does not have; trust stays unless it has some
         #[arg(long)]
         prune: bool,
         /// Only check the file, and show what would change
@@ -76,6 +77,20 @@ enum What {
     History(history::Entry),
     /// Make an entry what it was after an edit of its history
     Restore(history::Restore),
+    /// Show the last change sets
+    Changes {
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Take a whole change set back; later edits stay
+    Undo(history::Undo),
+    /// Show the deleted entries, which `restore --before` brings back
+    Deleted {
+        #[command(flatten)]
+        remote: Remote,
+    },
+    /// Rename a machine, place, device type, role or format, with its history and in all entries that name it
+    Rename(history::Rename),
     /// Change a setting of the site
     Set {
         /// `ingest.time_zone`, `site.address` or `site.authorities`
@@ -118,13 +133,17 @@ pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
         What::List { remote } => entries::list(&remote, None).await?,
         What::Export { files, remote } => site::export(&remote, files).await?,
         What::Apply { file, prune, dry_run, covers_past, remote } => {
-            site::apply(&remote, &file, Changes { changes: Vec::new(), prune, dry_run, covers_past }).await?;
+            site::apply(&remote, &file, Changes { prune, dry_run, covers_past, ..Changes::default() }).await?;
         }
         What::MakeType(args) => machines::make_type(args).await?,
         What::Machines(args) => machines::import(args).await?,
         What::Trials { remote } => machines::trials(&remote).await?,
         What::History(args) => history::show(args).await?,
         What::Restore(args) => history::restore(args).await?,
+        What::Changes { remote } => history::changes(&remote).await?,
+        What::Undo(args) => history::undo(args).await?,
+        What::Deleted { remote } => history::deleted(&remote).await?,
+        What::Rename(args) => history::rename(args).await?,
         What::Set { key, value, remote } => site::set(&remote, key, Some(&value)).await?,
         What::Unset { key, remote } => site::set(&remote, key, None).await?,
         What::Reference => out(config::reference_page())?,

@@ -129,7 +129,7 @@ pub fn places(args: &Args) -> (Option<PathBuf>, Option<PathBuf>, Remote) {
 fn remote(args: &Args, subject: &Subject) -> Remote {
     let given = &args.remote;
     let url = match &subject.config {
-        Some(config) if !given.is_named() => format!("http://{}", local(config.http.listen)),
+        Some(config) if !given.is_named() => Some(format!("http://{}", local(config.http.listen))),
         _ => given.url.clone(),
     };
     let data = subject.data.clone().unwrap_or_else(|| given.data.clone());

@@ -13,7 +13,7 @@ use millpond_node::{Addresses, must_restart};
 use millpond_query::ApiError;
 
 use crate::{
-    commands::{node::invitation::Invitation, out, styled},
+    commands::{doctor, node::invitation::Invitation, out, remote, styled},
     config::{self, Config, Launch, Loaded},
     exit::{self, Failure, UserError},
     priority::{Priority, complain},
@@ -128,6 +128,10 @@ pub async fn serve(loaded: Loaded, source: Source, role: Role, invites: bool) ->
             edge => edge?,
         },
     };
+    let url = format!("http://{}\n", doctor::local(edge.addresses.http));
+    if let Err(error) = os::write(&config.node.data.join(remote::URL_FILE), url.as_bytes()) {
+        tracing::warn!(%error, "commands need --url, because the address cannot be saved");
+    }
     if let Err(error) = out(edge::ready_line(&edge, &config) + "\n") {
         tracing::warn!(%error, "standard output cannot be written");
     }

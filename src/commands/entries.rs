@@ -12,7 +12,7 @@ use std::{
 
 use hyper::StatusCode;
 pub use login::Login;
-use millpond_api::configuration::{Applied, Change, Changes, Entries, Entry, Provenance};
+use millpond_api::configuration::{Applied, Change, Changes, Consequence, Entries, Entry, Provenance};
 use millpond_client::http::{HttpError, escape};
 use millpond_core::definitions;
 pub use schema_files::SchemaFiles;
@@ -128,7 +128,7 @@ pub async fn run<O: Options>(noun: &str, args: Args<O>) -> anyhow::Result<ExitCo
             write(&remote, Change::new(kind.clone(), name, Some(value)), &secrets).await?;
         }
         What::Set { name, keys, unset, options, remote } => {
-            let mut value = one(&remote, kind, &name).await?.value;
+            let Entry { mut value, secret_version, .. } = one(&remote, kind, &name).await?;
             let before = value.clone();
             unset.iter().try_for_each(|key| keys::remove(&mut value, key))?;
             keys::assign(&mut value, &keys)?;
@@ -136,7 +136,8 @@ pub async fn run<O: Options>(noun: &str, args: Args<O>) -> anyhow::Result<ExitCo
             if value == before {
                 eprintln!("Nothing has changed.");
             } else {
-                write(&remote, Change::new(kind.clone(), name, Some(value)), &secrets).await?;
+                let change = Change { base: Some(before), secret_version, ..Change::new(kind, name, Some(value)) };
+                write(&remote, change, &secrets).await?;
             }
         }
         What::List { remote } => list(&remote, Some(kind)).await?,
@@ -259,7 +260,9 @@ pub async fn post(remote: &Remote, route: &str, request: &Value, is_dry_run: boo
 
 /// Prints what changes did.
 pub fn tell(answer: &Value, is_dry_run: bool) -> anyhow::Result<()> {
-    let Applied { added, changed, removed, mut affected, warnings, .. } = serde_json::from_value(answer.clone())?;
+    let Applied { change_set, added, changed, removed, edits, consequences, mut affected, warnings, .. } =
+        serde_json::from_value(answer.clone())?;
+    let is_several = added.len() + changed.len() + removed.len() > 1;
     let verbs =
         if is_dry_run { ["would add", "would change", "would remove"] } else { ["added", "changed", "removed"] };
     affected.retain(|one| {
@@ -270,12 +273,22 @@ pub fn tell(answer: &Value, is_dry_run: bool) -> anyhow::Result<()> {
         eprintln!("Nothing has changed.");
     }
     for (verb, names) in verbs.into_iter().zip([added, changed, removed]) {
-        names.into_iter().for_each(|name| eprintln!("{verb} {}", table::show(&name.into())));
+        for name in names {
+            eprintln!("{verb} {}", table::show(&name.as_str().into()));
+            let own = edits.iter().filter(|edit| is_dry_run && edit.entry == name).flat_map(|edit| &edit.changes);
+            own.for_each(|words| eprintln!("  {}", table::show(&words.as_str().into())));
+        }
     }
     for one in affected {
         let overrides = one.overrides.iter().map(|key| format!("keeps its own {key}"));
         let words = Vec::from_iter(one.changes.into_iter().chain(overrides)).join("; ");
         eprintln!("  {}", table::show(&format!("{}: {words}", one.machine).into()));
+    }
+    for Consequence { message, is_question, .. } in consequences {
+        eprintln!("{} {}", if is_question { "intended?" } else { "so:" }, table::show(&message.into()));
+    }
+    if let Some(id) = change_set.filter(|_| is_several) {
+        eprintln!("`millpond config undo {id}` takes all of it back.");
     }
     warnings.iter().for_each(|warning| warn(&warning.message));
     Ok(())

@@ -23,9 +23,9 @@ use crate::{
 pub struct Remote {
     /// Address of the node's HTTP listener: http://HOST:PORT or https://HOST:PORT
     ///
-    /// Default: the environment variable MILLPOND_URL, or else http://127.0.0.1:8080.
-    #[arg(long, default_value_t = default_url(), hide_default_value = true, value_name = "URL", help_heading = "Node")]
-    pub url: String,
+    /// Default: the environment variable MILLPOND_URL, or else the address of the node in the data directory, or else http://127.0.0.1:8080.
+    #[arg(long, value_name = "URL", help_heading = "Node")]
+    pub url: Option<String>,
     /// File with the authority of the node's certificate, for https://
     ///
     /// Default: the environment variable MILLPOND_AUTHORITY, or else the site's authority from the data directory. Public authorities are always trusted.
@@ -36,7 +36,7 @@ pub struct Remote {
     /// Default: the environment variable MILLPOND_TOKEN, or else the administrator's token from the data directory.
     #[arg(long, value_name = "TOKEN", help_heading = "Node")]
     pub token: Option<String>,
-    /// Data directory of a node on this machine, which contains the administrator's token
+    /// Data directory of a node on this machine, which has its address and the administrator's token
     ///
     /// If it has none, the command looks in the directories that `millpond setup` uses.
     #[arg(long, default_value = "millpond-data", value_name = "DIR", help_heading = "Node")]
@@ -49,9 +49,8 @@ pub struct Remote {
 /// The address of a node with the default configuration.
 const DEFAULT_URL: &str = "http://127.0.0.1:8080";
 
-fn default_url() -> String {
-    os::var("MILLPOND_URL").unwrap_or_else(|| DEFAULT_URL.to_owned())
-}
+/// In a data directory: the address at which this machine reaches the node, since its last start.
+pub const URL_FILE: &str = "node.url";
 
 /// Warns the user that the output may be incomplete.
 pub fn warn(message: &str) {
@@ -67,7 +66,16 @@ pub fn typed<T: DeserializeOwned>(response: &Value) -> anyhow::Result<T> {
 impl Remote {
     /// Whether the user has named a node.
     pub fn is_named(&self) -> bool {
-        self.url != DEFAULT_URL
+        self.named_url().is_some_and(|url| url != DEFAULT_URL)
+    }
+
+    fn named_url(&self) -> Option<String> {
+        self.url.clone().or_else(|| os::var("MILLPOND_URL"))
+    }
+
+    pub fn url(&self) -> String {
+        let of_data = || Some(String::from_utf8(Places::read_data(&self.data, URL_FILE)?).ok()?.trim().to_owned());
+        self.named_url().or_else(of_data).filter(|url| !url.is_empty()).unwrap_or_else(|| DEFAULT_URL.to_owned())
     }
 
     pub fn client(&self) -> anyhow::Result<HttpClient> {
@@ -83,7 +91,7 @@ impl Remote {
             Some(authority.certificate.into_bytes())
         };
         let authorities = file.map(read).transpose()?.or_else(of_site);
-        HttpClient::trusting(World::client(), &self.url, token.as_deref(), authorities.as_deref()).map_err(|error| {
+        HttpClient::trusting(World::client(), &self.url(), token.as_deref(), authorities.as_deref()).map_err(|error| {
             let hint = match error {
                 HttpError::BadTrust(_) => "pass a certificate in PEM format, for example --authority millpond.crt",
                 _ => "for example --url http://127.0.0.1:8080",
@@ -94,7 +102,7 @@ impl Remote {
 
     /// Converts an error into a message and an exit code.
     pub fn told(&self, error: HttpError) -> anyhow::Error {
-        let told = UserError::new(format!("the request to {} failed", self.url));
+        let told = UserError::new(format!("the request to {} failed", self.url()));
         let told = match &error {
             HttpError::Connect { .. } | HttpError::TimedOut(_) | HttpError::Broken(_) => told
                 .failure(Failure::Unavailable)

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use crate::{
-    commands::{out, styled},
+    commands::{description, out, styled},
     config,
     exit::{self, Failure},
 };
@@ -17,9 +17,10 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   millpond validate edge.toml
+  millpond validate plant/
   millpond validate edge.toml --set mqtt.listen=0.0.0.0:1883")]
 pub struct Args {
-    /// Files to check; each is a complete configuration
+    /// Files to check; each is a complete configuration. A directory, or an export, is checked as the entries of a site
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Override a key as `edge --set` would
@@ -33,6 +34,16 @@ pub struct Args {
 pub async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let mut failed = false;
     for file in &args.files {
+        if file.is_dir() || description::is_only_for_a_site(file) {
+            match description::files_of(file).and_then(|files| description::check(&files)) {
+                Ok(()) => out(format!("{}: valid, as the entries of a site\n", file.display()))?,
+                Err(error) => {
+                    failed = true;
+                    eprintln!("{}: {}", file.display(), error.to_string().replace("; ", "\n  "));
+                }
+            }
+            continue;
+        }
         let (problems, valid) = match config::validate_with_entries(file, &args.set) {
             Ok(loaded) => (loaded.warnings, true),
             Err(problems) => (problems, false),

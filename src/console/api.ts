@@ -1,6 +1,7 @@
 // Requests to the node. Every answer also shows whether the node can be reached and whether the login is still valid.
 
 import { signal } from '@preact/signals';
+import { keyFor } from './repeats';
 import { route } from './router';
 import { t } from './texts';
 import { noteRefusal, noteWarnings } from './warnings';
@@ -35,8 +36,11 @@ export function path(segments: string[], params: Params = {}): string {
   return `/v1/${segments.map(encodeURIComponent).join('/')}${text && `?${text}`}`;
 }
 
-/** A node is unavailable for a moment while it applies an edit, so a read is repeated after these pauses. */
+/** A node is unavailable for a moment while it applies an edit, so a read is repeated after these pauses. So is a write
+ * whose response is lost. */
 const BUSY_PAUSES_MS = [300, 1000, 2000];
+
+const wait = (ms: number) => new Promise((resume) => setTimeout(resume, ms));
 
 /** Sends a request. An object becomes JSON, and text is TOML. */
 export async function request(
@@ -50,6 +54,8 @@ export async function request(
   // The link of a wall keeps its token, and leaves the login of the browser alone.
   const key = route.peek().path[0] === 'wall' && route.peek().params.get('key');
   if (key) headers.Authorization = `Bearer ${key}`;
+  const once = keyFor(method, url, body);
+  if (once) headers['Idempotency-Key'] = once;
   const init: RequestInit = { method, headers, credentials: 'same-origin', cache: 'no-store' };
   if (signal) init.signal = signal;
   if (body instanceof Blob) init.body = body;
@@ -60,10 +66,16 @@ export async function request(
   }
   let response: Response;
   try {
-    response = await fetch(url, init);
+    let sent = fetch(url, init);
+    for (const pause of once ? BUSY_PAUSES_MS : []) {
+      sent = sent.catch((error) =>
+        signal?.aborted ? Promise.reject(error) : wait(pause).then(() => fetch(url, init)),
+      );
+    }
+    response = await sent;
     for (const pause of method === 'GET' ? BUSY_PAUSES_MS : []) {
       if (response.status !== 503) break;
-      await new Promise((resume) => setTimeout(resume, pause));
+      await wait(pause);
       response = await fetch(url, init);
     }
   } catch (error) {

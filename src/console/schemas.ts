@@ -129,7 +129,11 @@ export type Alerts = {
 export type Applied = {
   added: string[];
   affected?: AffectedMachine[];
+  base?: string;
+  change_set?: string;
   changed: string[];
+  consequences?: Consequence[];
+  edits?: EntryEdit[];
   removed: string[];
   undated?: string[];
   warnings?: Warnings;
@@ -158,6 +162,7 @@ export type AuditRecord = {
   address: string;
   after: Json;
   before: Json;
+  change_set?: string;
   count: number;
   id?: string;
   kind?: string;
@@ -212,7 +217,15 @@ export type Change = {
   base?: Json;
   kind: string;
   name: string;
+  secret_version?: string;
   value?: Json;
+}
+export type ChangeSetUndo = {
+  dry_run?: boolean;
+}
+export type ChangeSets = {
+  change_sets: PastChangeSet[];
+  warnings?: Warnings;
 }
 export type Changed = {
   head: string;
@@ -229,6 +242,7 @@ export type ChangedFigure = {
   name: string;
 }
 export type Changes = {
+  base?: string;
   changes?: Change[];
   covers_past?: boolean;
   dry_run?: boolean;
@@ -381,6 +395,12 @@ export type Conflict = {
 export type Conflicts = {
   conflicts: Conflict[];
 }
+export type Consequence = {
+  about: ConsequenceSubject;
+  is_question: boolean;
+  message: string;
+}
+export type ConsequenceSubject = 'alarms' | 'logins' | 'metrics' | 'messages' | 'figures' | 'addresses';
 export type Consoles = {
   others: string[];
   pass: string | null;
@@ -513,6 +533,17 @@ export type Definitions = {
 export type Deleted = {
   deleted: boolean;
   device_id: string;
+}
+export type DeletedEntries = {
+  entries: DeletedEntry[];
+  warnings?: Warnings;
+}
+export type DeletedEntry = {
+  id: string;
+  kind: string;
+  login: string;
+  name: string;
+  time: number;
 }
 export type DescribedDevice = {
   clock_guesses?: ClockGuess[];
@@ -686,7 +717,12 @@ export type Entry = {
   name: string;
   nodes: string[];
   problem: string | null;
+  secret_version?: string;
   value: Json;
+}
+export type EntryEdit = {
+  changes: string[];
+  entry: string;
 }
 export type EntryHistory = {
   edits: PastEdit[];
@@ -700,10 +736,15 @@ export type EntryQuestion = {
 export type EntryQuestions = {
   questions: EntryQuestion[];
 }
+export type EntryRename = {
+  dry_run?: boolean;
+  to: string;
+}
 export type EntryRestore = {
   before?: boolean;
   dry_run?: boolean;
   id: string;
+  seen?: string;
 }
 export type EntryTemplate = {
   [k: string]: Json;
@@ -1500,7 +1541,14 @@ export type Panes = {
   warnings?: Warnings;
   window: string;
 }
+export type PastChangeSet = {
+  edits: EntryEdit[];
+  id: string;
+  login: string;
+  time: number;
+}
 export type PastEdit = {
+  change_set: string;
   changes: string[];
   id: string;
   login: string;
@@ -1521,6 +1569,7 @@ export type PlaceSpec = {
   attributes?: {
     [k: string]: string | number | boolean;
   };
+  formerly?: string[];
   from?: string;
   kind: PlaceKind;
   label?: string;

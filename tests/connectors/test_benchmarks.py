@@ -46,6 +46,9 @@ class Benchmarks(Case):
         self.assertEqual(first_cells(output)[2:], ["Millpond"] * 2 + ["nats-server"] * 2)
         self.assertEqual(output.count("20 changes seen at all three nodes"), 2)
 
+    def test_edits(self):
+        self.assertIn("100 machines", script("connectors/edits.py", "--machines=10", "--edits=3"))
+
     def test_streams(self):
         output = script("connectors/streams.py", "--hertz=10", "--seconds=2", "--alarms=1")
         self.assertIn("1 alarms on a join", output)

@@ -27,6 +27,33 @@ function chromium() {
   throw new Error(`none of ${names.join(', ')} is on PATH`);
 }
 
+/**
+ * Runs in the page. It loses the first response to each write that the node has carried out. The console must send the request
+ * again, and get that response instead of a second effect. `losesResponses` says how many tries of a request are lost.
+ */
+function loseResponses(writes) {
+  const fetchOnce = window.fetch;
+  const tries = new Map();
+  window.losesResponses = 1;
+  window.fetch = async (url, init) => {
+    const response = await fetchOnce(url, init);
+    const request = `${init?.method} ${String(url).split('?')[0]}`;
+    const isDryRun = /dry_run(=|":)true/.test(`${url} ${init?.body}`);
+    // The end of a login cannot be repeated with it.
+    if (!response.ok || isDryRun || !new RegExp(writes).test(request) || request.includes('/v1/session'))
+      return response;
+    const key = init.headers['Idempotency-Key'];
+    const before = tries.get(key) ?? 0;
+    tries.set(key, before + 1);
+    if (!key || (before > 0 && !response.headers.has('Idempotent-Replayed'))) console.error(`not once: ${request}`);
+    if (before < window.losesResponses) throw new TypeError('the response is lost');
+    return response;
+  };
+}
+
+/** The requests that may write: all but those that only read with POST. */
+const WRITES = '^(POST|PUT|PATCH|DELETE) /v1/(?!scan$|sql$|setup/|.*/(preview|check)$)';
+
 /** An error on any of its pages fails the script, unless the script expects it: see errors.mjs. */
 export async function launch() {
   const browser = await playwright.chromium.launch({ executablePath: chromium(), args: FLAGS });
@@ -35,6 +62,7 @@ export async function launch() {
   browser.newContext = async (options) => {
     const context = await newContext(options);
     await watch(context);
+    await context.addInitScript(loseResponses, WRITES);
     return context;
   };
   return browser;

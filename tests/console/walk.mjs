@@ -155,6 +155,23 @@ const steps = {
     await link('New rule').waitFor();
     await link(RULE).waitFor({ state: 'detached' });
   },
+  'a sequence with a command is saved, and opens as it was typed': async () => {
+    const fields = { First: 'closed', Then: 'clamped', Within: '45s', Command: 'stop' };
+    const field = (name) => page.getByLabel(name, { exact: true });
+    await link('New rule').click();
+    await field('Name').fill(RULE);
+    await page.getByLabel('Alarm when').selectOption('then_no');
+    for (const [name, text] of Object.entries(fields)) await field(name).fill(text);
+    await button('Save').click();
+    await page.getByText('closed, then not clamped within').waitFor();
+    await link(RULE).click();
+    for (const [name, text] of Object.entries(fields))
+      expect((await field(name).inputValue()) === text, `${name} is not ${text}`);
+    await button('Delete').click();
+    await page.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
+    await link('New rule').waitFor();
+    await link(RULE).waitFor({ state: 'detached' });
+  },
   'a device with HTML as its name is text': async () => {
     await open('Devices');
     await page.getByRole('searchbox').fill('onerror');

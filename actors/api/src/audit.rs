@@ -79,6 +79,9 @@ pub struct AuditRecord {
     pub operation: String,
     /// What the operation concerns, such as `devices/press-1` or `rules/hot`.
     pub object: String,
+    /// For an edit of the site's configuration: the change set that it belongs to.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub change_set: String,
     pub outcome: AuditOutcome,
     /// Why it was refused, or has failed.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -133,6 +136,7 @@ pub struct AuditQuery {
     /// A part of the operation, in lower case.
     pub operation: Option<String>,
     pub object: Option<Pattern>,
+    pub change_set: Option<String>,
     pub outcome: Option<AuditOutcome>,
     pub site: Option<String>,
     pub tenant: Option<String>,
@@ -166,6 +170,7 @@ impl AuditQuery {
         fits(&self.login, &record.author.login)
             && fits(&self.address, &record.author.address)
             && fits(&self.object, &record.object)
+            && self.change_set.as_ref().is_none_or(|id| *id == record.change_set)
             && self.outcome.is_none_or(|outcome| outcome == record.outcome)
             && self.operation.as_ref().is_none_or(|part| record.operation.to_lowercase().contains(part))
             && (self.tenant.is_none() || self.tenant == record.author.tenant)

@@ -59,6 +59,9 @@ pub struct Entry {
     pub value: Value,
     /// Why it is not in effect.
     pub problem: Option<String>,
+    /// For a user of the site: changes with its password or token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_version: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -68,12 +71,16 @@ pub enum Provenance {
     File,
 }
 
-/// Changes of the site's configuration, which are made together or not at all.
+/// A change set: edits of the site's configuration that are checked, made, recorded and undone together.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Changes {
     pub changes: Vec<Change>,
-    /// Also removes all entries of the site that `changes` does not have. Default: false.
+    /// The `base` of its preview. The change set is refused if any entry has changed since then. Default: unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base: Option<String>,
+    /// Also removes all entries of the site that `changes` does not have. Trust, trusted servers and quarantine stay unless it has
+    /// an entry of that kind. Default: false.
     pub prune: bool,
     /// Only checks the changes. Default: false.
     pub dry_run: bool,
@@ -81,6 +88,30 @@ pub struct Changes {
     /// key `from`. Default: unset, which only warns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub covers_past: Option<bool>,
+    #[serde(skip)]
+    pub purpose: Purpose,
+}
+
+/// Why a node makes a change set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// The node adds what belongs to the edits, such as the removal of a deleted machine's source.
+    #[default]
+    Edit,
+    /// The same for the route of one entry, which writes the audit record of that entry itself.
+    OneEntry,
+    /// It returns to earlier versions, and has all that belongs to them.
+    Undo,
+    /// A cloud gives the entries to many sites, so they may name places that this one lacks.
+    Rollout,
+    Rename(Renaming),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renaming {
+    pub kind: String,
+    pub from: String,
+    pub to: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -94,12 +125,15 @@ pub struct Change {
     /// they have changed the same key. Default: unset, which replaces the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<Value>,
+    /// That of the user when it was read. A new password or token is refused if another one was set since then. Default: unset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_version: Option<String>,
 }
 
 impl Change {
     /// It replaces whatever the entry has.
     pub fn new(kind: impl Into<String>, name: impl Into<String>, value: Option<Value>) -> Change {
-        Change { kind: kind.into(), name: name.into(), value, base: None }
+        Change { kind: kind.into(), name: name.into(), value, base: None, secret_version: None }
     }
 }
 
@@ -127,6 +161,9 @@ pub struct History {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PastEdit {
     pub id: String,
+    /// The change set that it belongs to.
+    #[serde(default)]
+    pub change_set: String,
     /// In epoch milliseconds.
     pub time: i64,
     pub login: String,
@@ -143,17 +180,117 @@ pub struct Restore {
     /// Takes what it was before that edit. Default: false.
     #[serde(default)]
     pub before: bool,
+    /// The newest edit that the user has seen. Later edits are kept, and the request is refused if they have changed the same key.
+    /// Default: unset, which replaces the entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen: Option<String>,
     /// Only checks the change. Default: false.
     #[serde(default)]
     pub dry_run: bool,
 }
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "EntryRename")]
+pub struct Rename {
+    /// The new name.
+    pub to: String,
+    /// Only checks the change. Default: false.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+#[schemars(rename = "ChangeSetUndo")]
+pub struct Undo {
+    /// Only checks the change. Default: false.
+    pub dry_run: bool,
+}
+
+/// The latest change sets that the audit trail has, the newest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeSets {
+    pub change_sets: Vec<PastChangeSet>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PastChangeSet {
+    pub id: String,
+    /// In epoch milliseconds.
+    pub time: i64,
+    pub login: String,
+    pub edits: Vec<EntryEdit>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EntryEdit {
+    /// As `KIND/NAME`.
+    pub entry: String,
+    /// In words.
+    pub changes: Vec<String>,
+}
+
+/// The entries that were deleted and can be restored, the latest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedEntries {
+    pub entries: Vec<DeletedEntry>,
+    #[serde(default, skip_serializing_if = "Warnings::is_empty")]
+    pub warnings: Warnings,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedEntry {
+    pub kind: String,
+    pub name: String,
+    /// The edit that has deleted it.
+    pub id: String,
+    /// In epoch milliseconds.
+    pub time: i64,
+    pub login: String,
+}
+
+/// What a change set does to the plant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Consequence {
+    pub about: Subject,
+    pub message: String,
+    /// It may not be intended, so the console asks before it saves.
+    pub is_question: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "ConsequenceSubject")]
+pub enum Subject {
+    Alarms,
+    Logins,
+    Metrics,
+    Messages,
+    Figures,
+    Addresses,
+}
+
 /// Entries as `KIND/NAME`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Applied {
+    /// The id by which it can be undone. Missing for a dry run, and when nothing has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change_set: Option<String>,
+    /// For a dry run: stands for all entries as they are now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<String>,
     pub added: Vec<String>,
     pub changed: Vec<String>,
     pub removed: Vec<String>,
+    /// What differs in each of the `changed` entries.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub edits: Vec<EntryEdit>,
+    /// Only a dry run tries recent messages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub consequences: Vec<Consequence>,
     /// The machines that change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub affected: Vec<Affected>,
@@ -195,10 +332,6 @@ pub trait ConfigurationApi: Send + Sync {
     /// Returns when the changes are on disk, and in effect at this node. With `by`, each gets a record in the audit trail.
     async fn change(&self, changes: Changes, by: Option<Author>) -> Result<Applied, ApiError>;
 
-    async fn history(&self, kind: &str, name: &str) -> Result<History, ApiError>;
-
-    async fn restore(&self, kind: &str, name: &str, wanted: Restore, by: Author) -> Result<Applied, ApiError>;
-
     /// Reads the configuration file again.
     async fn reload(&self, by: Author) -> Result<Reloaded, ApiError>;
 
@@ -212,4 +345,22 @@ pub trait ConfigurationApi: Send + Sync {
     async fn address_of(&self, _letter: &DeadLetter, _origin: &MessageOrigin) -> Option<Arc<Address>> {
         None
     }
+}
+
+/// The change sets of the past, and the ways back.
+#[boxed_async]
+pub trait ChangeSetApi: Send + Sync {
+    async fn history(&self, kind: &str, name: &str) -> Result<History, ApiError>;
+
+    async fn change_sets(&self) -> Result<ChangeSets, ApiError>;
+
+    async fn deleted(&self, kind: Option<&str>) -> Result<DeletedEntries, ApiError>;
+
+    async fn restore(&self, kind: &str, name: &str, wanted: Restore, by: Author) -> Result<Applied, ApiError>;
+
+    /// Keeps the edits that were made since, or refuses.
+    async fn undo(&self, id: &str, wanted: Undo, by: Author) -> Result<Applied, ApiError>;
+
+    /// Also changes the entries that name it.
+    async fn rename(&self, kind: &str, name: &str, wanted: Rename, by: Author) -> Result<Applied, ApiError>;
 }

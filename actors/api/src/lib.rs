@@ -32,6 +32,7 @@ pub mod peers;
 pub mod plant;
 pub mod precondition;
 pub mod queries;
+pub mod requests;
 pub mod rollouts;
 pub mod rules;
 pub mod setup;
@@ -67,6 +68,8 @@ pub struct Services {
 
     pub definitions: Arc<dyn definitions::DefinitionApi>,
     pub configuration: Arc<dyn configuration::ConfigurationApi>,
+    pub change_sets: Arc<dyn configuration::ChangeSetApi>,
+    pub requests: Arc<dyn requests::RequestApi>,
     pub audit: Arc<dyn audit::AuditApi>,
     pub backups: Arc<dyn backup::BackupApi>,
     pub firmware: Arc<dyn firmware::FirmwareApi>,

@@ -29,6 +29,7 @@ pub struct HttpClient {
     /// Scheme, host and port.
     origin: String,
     token: Option<String>,
+    idempotency_key: Option<String>,
 }
 
 impl HttpClient {
@@ -48,7 +49,13 @@ impl HttpClient {
         let server = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rsplit('@').next());
         let origin = format!("{}://{}", scheme.to_lowercase(), server.unwrap_or_default());
         let trust = Target::parse(&origin)?.secure.then(|| Trust::new(&env, authorities)).transpose()?;
-        Ok(HttpClient { client: Client { env, trust, timeout: TIMEOUT }, origin, token: token.map(str::to_owned) })
+        let client = Client { env, trust, timeout: TIMEOUT };
+        Ok(HttpClient { client, origin, token: token.map(str::to_owned), idempotency_key: None })
+    }
+
+    /// For one request that writes, which can then be repeated.
+    pub fn with_idempotency_key(self, key: Option<String>) -> HttpClient {
+        HttpClient { idempotency_key: key, ..self }
     }
 
     /// For requests that take the node longer than usual.
@@ -103,6 +110,7 @@ impl HttpClient {
     ) -> Result<Response<Body>, HttpError> {
         let mut headers = Vec::from_iter(body.is_some().then(|| ("content-type".into(), content_type.into())));
         headers.extend(self.token.iter().map(|token| ("authorization".into(), format!("Bearer {token}"))));
+        headers.extend(self.idempotency_key.iter().map(|key| ("idempotency-key".into(), key.clone())));
         let call = Call { method, url: format!("{}{path}", self.origin), headers, body: body.unwrap_or_default() };
         let response = self.client.open(&call).await?;
         if response.status.is_success() {

@@ -92,6 +92,8 @@ impl Level {
             "rules" if value.get("streams").is_some() => "`streams` of a rule",
             "rules" if value["when"]["type"] == "sequence" => "a sequence",
             "streams" => "a stream",
+            "places" if value.get("formerly").is_some() => "the rename of a place",
+            "machines" if value["source"].to_string().contains("\"omit\":") => "`omit`",
             "windows" if value.get("streams").or(value.get("since")).is_some() => "`streams` or `since` of a window",
             "device_types" if value.get("streams").is_some() => "a stream",
             "device_types" => return value["rules"].as_array()?.iter().find_map(|rule| self.refusal_of("rules", rule)),

@@ -54,6 +54,7 @@ pub(crate) use self::{
 use crate::{
     mqtt::{MqttSettings, TopicSettings, Topics},
     refused::Refused,
+    samples::Samples,
     untaken::Untaken,
     untimed::{Untimed, UntimedTopic},
 };
@@ -70,6 +71,7 @@ pub struct Broker {
     topic_changes: AtomicU64,
     /// Messages that match no subscription and no entry of `[[mqtt.topics]]`.
     pub untaken: Untaken,
+    pub samples: Samples,
     pub(crate) untimed: Untimed,
     pub refused: Refused,
     /// The budgets of the node. The listeners find theirs here, too.
@@ -106,6 +108,7 @@ impl Broker {
             topics: RwLock::default(),
             topic_changes: AtomicU64::new(0),
             untaken: Untaken::default(),
+            samples: Samples::default(),
             untimed: Untimed::default(),
             refused: Refused::default(),
             budgets: Arc::new(budgets),

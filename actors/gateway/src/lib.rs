@@ -6,6 +6,7 @@ pub mod broker;
 pub mod listeners;
 pub mod mqtt;
 pub mod refused;
+pub mod samples;
 #[cfg(debug_assertions)]
 pub mod testing;
 pub mod untaken;

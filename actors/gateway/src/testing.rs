@@ -34,6 +34,7 @@ use millpond_api::{
         ComputedPreview, PlantApi, ProductChoice, Report, ReportQuery, ScrapEntry, StopReason, Timeline, production,
     },
     queries::QueryApi,
+    requests::{Claim, KeyedRequest, RequestApi},
     rules::Preview,
     setup::{self, Acceptance, Neighbor, Policy, SetupApi},
     sinks::{RefusedItem, Sink, SinkAction, SinkApi},
@@ -81,6 +82,8 @@ pub fn services(ingest: Arc<dyn IngestApi>) -> Services {
         status: none(),
         definitions: none(),
         configuration: none(),
+        change_sets: none(),
+        requests: none(),
         audit: none(),
         backups: none(),
         firmware: none(),
@@ -552,14 +555,6 @@ impl ConfigurationApi for Unavailable {
         Err(ApiError::Unavailable)
     }
 
-    async fn history(&self, _: &str, _: &str) -> Result<configuration::History, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn restore(&self, _: &str, _: &str, _: configuration::Restore, _: Author) -> Result<Applied, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
     async fn check_definition(&self, _: &str, _: &str, _: Option<&str>) -> Result<(), ApiError> {
         Ok(())
     }
@@ -567,6 +562,42 @@ impl ConfigurationApi for Unavailable {
     fn definition_problems(&self, _: &str, _: &str, _: &str) -> Vec<String> {
         Vec::new()
     }
+}
+
+#[boxed_async]
+impl configuration::ChangeSetApi for Unavailable {
+    async fn history(&self, _: &str, _: &str) -> Result<configuration::History, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn change_sets(&self) -> Result<configuration::ChangeSets, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn deleted(&self, _: Option<&str>) -> Result<configuration::DeletedEntries, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn restore(&self, _: &str, _: &str, _: configuration::Restore, _: Author) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn undo(&self, _: &str, _: configuration::Undo, _: Author) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+
+    async fn rename(&self, _: &str, _: &str, _: configuration::Rename, _: Author) -> Result<Applied, ApiError> {
+        Err(ApiError::Unavailable)
+    }
+}
+
+#[boxed_async]
+impl RequestApi for Unavailable {
+    async fn begin(&self, _: &KeyedRequest) -> Claim {
+        Claim::Won
+    }
+
+    async fn end(&self, _: &KeyedRequest, _: Option<Vec<u8>>) {}
 }
 
 #[boxed_async]

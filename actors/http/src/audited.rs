@@ -60,7 +60,7 @@ pub(crate) struct Recording {
 }
 
 impl Route {
-    /// Requests only read, or carry what devices report of themselves. The audit trail omits them.
+    /// Requests only read. The audit trail omits them.
     pub fn changes_nothing(self) -> Route {
         Route { recording: None, ..self }
     }
@@ -119,7 +119,7 @@ struct Identified(Arc<OnceLock<Login>>);
 
 /// Marks a response whose request has a record.
 #[derive(Clone)]
-struct IsRecorded;
+pub(super) struct IsRecorded;
 
 /// Keeps changes of one object at this node apart, so that each record has its own values.
 #[derive(Default)]
@@ -224,6 +224,7 @@ impl Audited {
         if record.outcome == AuditOutcome::Done {
             record.object = self.object(path.as_ref(), &[&answer, &record.request]);
             record.author.tenant = record.author.tenant.or(tenant);
+            record.change_set = answer["change_set"].as_str().unwrap_or_default().to_owned();
             if self.is_open {
                 // Its handler has checked a secret, and names the login or the device.
                 record.author = author(response.extensions().get(), address);

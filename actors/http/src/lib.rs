@@ -24,6 +24,7 @@ pub mod problem;
 mod prometheus;
 mod query;
 mod reference;
+mod repeats;
 mod routes;
 mod scope;
 mod screens;

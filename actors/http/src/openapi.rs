@@ -146,6 +146,10 @@ fn operation(route: &Route, types: &mut Types) -> Value {
             "schema": {"type": kind},
         })
     }));
+    parameters.extend(route.remembers().map(|_| {
+        let about = "A random text. A repetition with the same key has no further effect, and gets the first response.";
+        json!({"name": crate::repeats::KEY, "in": "header", "required": false, "description": about, "schema": {"type": "string"}})
+    }));
     let content = match route.answer {
         Answer::Type(schema) => without_true(json!({"application/json": {"schema": schema(&mut types.of_responses)}})),
         Answer::Schema(name) => {

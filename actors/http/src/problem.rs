@@ -39,6 +39,7 @@ pub enum Code {
     NeedsTooMuch,
     LostSite,
     Outdated,
+    KeyTaken,
 }
 
 /// One problem. Its title is also the title of its page in `docs/errors/`.
@@ -185,6 +186,12 @@ impl Code {
             Code::Outdated => {
                 ("MP0226", 412, "the version has changed", "read it again, and send the change with its new `ETag`")
             }
+            Code::KeyTaken => (
+                "MP0227",
+                409,
+                "the Idempotency-Key belongs to an earlier request",
+                "look at what is in effect now; a new request needs a new key",
+            ),
         };
         Entry { code, status, title, hint }
     }

@@ -62,6 +62,7 @@ use crate::{
     login::{Access, Gate, admit},
     problem::{Code, Problem},
     prometheus, query,
+    repeats::{self, Repeatable},
     scope::Sites,
     session, status, tap, telemetry, websocket,
 };
@@ -87,6 +88,8 @@ pub(crate) struct Route {
     pub sites: Sites,
     /// `None`: the audit trail omits the route.
     pub recording: Option<Recording>,
+    /// It writes, although the audit trail omits it.
+    pub takes_reports: bool,
 }
 
 /// The content of a successful response.
@@ -118,7 +121,7 @@ pub(crate) const SITE: Param =
 
 pub(super) fn routes() -> Vec<Route> {
     let mut routes = data();
-    routes.extend(influx().into_iter().map(Route::changes_nothing));
+    routes.extend(influx());
     let subjects = [
         dead_letters::routes,
         clients::routes,
@@ -188,6 +191,7 @@ fn influx() -> Vec<Route> {
             "text/plain",
         )
         .params(WRITE)
+        .of_reports()
     };
     let query = |method, handler| {
         route(
@@ -199,6 +203,7 @@ fn influx() -> Vec<Route> {
             "Influx",
         )
         .params(const { &[param("q", "The query.")] })
+        .changes_nothing()
     };
     vec![
         write("/write"),
@@ -227,7 +232,8 @@ fn data() -> Vec<Route> {
             post(telemetry::post),
             "Stores events. Responds when they are on disk.",
             "Receipt",
-        ).changes_nothing()
+        )
+        .of_reports()
         .params(
             const {
                 &[
@@ -466,6 +472,7 @@ impl Route {
             sites: Sites::None,
             of_places,
             recording,
+            takes_reports: false,
         }
     }
 
@@ -510,10 +517,15 @@ pub(super) fn router(server: Arc<Server>) -> Router {
             sites: route.sites,
         };
         let audited = Audited::of(&server, &route);
+        let is_open = route.access == Access::Open;
+        let repeatable = route.remembers().map(|memory| Repeatable { server: server.clone(), memory, is_open });
         let mut handler = route.handler;
         // Each layer is around those before it.
         if let Some(audited) = audited.clone() {
             handler = handler.route_layer(from_fn_with_state(audited, audited::changes));
+        }
+        if let Some(repeatable) = repeatable {
+            handler = handler.route_layer(from_fn_with_state(Arc::new(repeatable), repeats::once));
         }
         handler = handler.route_layer(from_fn(compress)).route_layer(from_fn_with_state(gate, admit));
         if let Some(audited) = audited {

@@ -4,6 +4,8 @@
 //! edit holds from when it was made. An entry's `from` replaces both. All that is decided when versions are read, so it
 //! does no harm when several nodes write the same one.
 
+mod renames;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use millpond_core::{
@@ -159,6 +161,29 @@ impl Versions {
     }
 }
 
+/// The keys of a machine on which its figures depend.
+pub fn essence_of(machine: &MachineSpec) -> MachineSpec {
+    let meaning = |(name, look): (&String, &MetricLook)| {
+        let MetricLook { kind, from, max_gap, max_rate, .. } = *look;
+        let meaning = MetricLook { kind, from, max_gap, max_rate, ..MetricLook::default() };
+        let matters = meaning != MetricLook::default() && machine.inputs().any(|input| input == name);
+        matters.then(|| (name.clone(), meaning))
+    };
+    MachineSpec {
+        name: String::new(),
+        label: None,
+        device_type: None,
+        parameters: BTreeMap::new(),
+        source: None,
+        location: None,
+        attributes: BTreeMap::new(),
+        contacts: Vec::new(),
+        scrap_reasons: Vec::new(),
+        metrics: machine.metrics.iter().filter_map(meaning).collect(),
+        ..machine.clone()
+    }
+}
+
 /// What figures depend on. A new label is no new version, except where stored shifts have it.
 fn texts(plant: &Plant) -> BTreeMap<(List, String), String> {
     fn entry(list: List, name: &str, spec: &impl Serialize) -> ((List, String), String) {
@@ -167,30 +192,16 @@ fn texts(plant: &Plant) -> BTreeMap<(List, String), String> {
     let spec = &plant.spec;
     let mut all = BTreeMap::new();
     for machine in spec.machines.iter().filter(|machine| machine.has_figures()) {
-        let meaning = |(name, look): (&String, &MetricLook)| {
-            let MetricLook { kind, from, max_gap, max_rate, .. } = *look;
-            let meaning = MetricLook { kind, from, max_gap, max_rate, ..MetricLook::default() };
-            let matters = meaning != MetricLook::default() && machine.inputs().any(|input| input == name);
-            matters.then(|| (name.clone(), meaning))
-        };
-        let metrics = machine.metrics.iter().filter_map(meaning).collect();
-        let essence = MachineSpec {
-            name: String::new(),
-            label: None,
-            device_type: None,
-            parameters: BTreeMap::new(),
-            source: None,
-            location: None,
-            attributes: BTreeMap::new(),
-            contacts: Vec::new(),
-            scrap_reasons: Vec::new(),
-            metrics,
-            ..machine.clone()
-        };
-        all.extend([entry(List::Machines, &machine.name, &essence)]);
+        all.extend([entry(List::Machines, &machine.name, &essence_of(machine))]);
     }
     for place in &spec.places {
-        let essence = PlaceSpec { label: None, location: None, attributes: BTreeMap::new(), ..place.clone() };
+        let essence = PlaceSpec {
+            label: None,
+            location: None,
+            attributes: BTreeMap::new(),
+            formerly: Vec::new(),
+            ..place.clone()
+        };
         all.extend([entry(List::Places, &place.name, &essence)]);
     }
     all.extend(spec.shifts.iter().map(|of| entry(List::Shifts, &of.name, of)));
@@ -282,8 +293,9 @@ impl History {
         unwritten.retain(|key, _| !versions.0.contains_key(key));
         let first = |((list, name), text)| Version { list, name, order: 0, at: now, file_of: None, text: Some(text) };
         let unwritten = Vec::from_iter(unwritten.into_iter().map(first));
+        let all = renames::with_present_names(versions.0.values().flat_map(BTreeMap::values).chain(&unwritten), plant);
         let mut entries = BTreeMap::<(List, &str), Vec<&Version>>::new();
-        for version in versions.0.values().flat_map(BTreeMap::values).chain(&unwritten) {
+        for version in &all {
             entries.entry((version.list, &version.name)).or_default().push(version);
         }
         for machine in plant.spec.machines.iter().filter(|machine| machine.has_figures()) {
@@ -365,7 +377,25 @@ impl History {
             }
             machine.eras.push((since, era));
         }
+        self.keep_last_shifts(&mut machine);
         Some(machine)
+    }
+
+    /// A machine that is removed keeps the shift in which that happens.
+    fn keep_last_shifts(&self, machine: &mut Machine<'_>) {
+        for at in 1..machine.eras.len() {
+            let ((begun, earlier), (since, era)) = (&machine.eras[at - 1], &machine.eras[at]);
+            if era.is_some() {
+                continue;
+            }
+            let mut until = *since.max(begun);
+            if earlier.is_some() {
+                let shifts = self.shifts(&machine.calendar, self.dates(*since, *since));
+                until = shifts.iter().find(|shift| (shift.start..shift.end).contains(since)).map_or(until, |of| of.end);
+            }
+            let next = machine.eras[at..].iter().find(|(_, era)| era.is_some()).map(|(since, _)| *since);
+            machine.eras[at].0 = next.map_or(until, |next| until.min(next));
+        }
     }
 
     /// The different calendars of the machines that are in some places at a time. `None`: the site.

@@ -80,3 +80,47 @@ fn marks_of(event: &Json) -> Marks {
     let marks = Marks::from(quality);
     if event.get("repeated").is_some() { marks.repeated() } else { marks }
 }
+
+/// Puts the computed metrics that stand alone into the event of their time. `events` are in the order of time.
+pub fn unite(events: &mut Vec<(f64, Json)>, is_computed: impl Fn(&str) -> bool) {
+    let is_alone =
+        |event: &Json| event["metrics"].as_object().is_some_and(|metrics| metrics.keys().all(|name| is_computed(name)));
+    events.dedup_by(|(later_ms, later), (earlier_ms, earlier)| {
+        if later_ms != earlier_ms || time_of(later) != time_of(earlier) {
+            return false;
+        }
+        let Some((more, known)) = later["metrics"].as_object().zip(earlier["metrics"].as_object()) else {
+            return false;
+        };
+        if more.keys().any(|name| known.contains_key(name)) {
+            return false;
+        }
+        if is_alone(earlier) {
+            std::mem::swap(earlier, later);
+        } else if !is_alone(later) {
+            return false;
+        }
+        for (name, value) in later["metrics"].as_object().into_iter().flatten() {
+            earlier["metrics"][name] = value.clone();
+        }
+        true
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revised_metric_joins_its_event_in_either_order() {
+        let event = (1.0, serde_json::json!({"time_ns": 1_000_000, "seq": 4, "metrics": {"force": 2.0}}));
+        let revised = (1.0, serde_json::json!({"time_ns": 1_000_000, "metrics": {"load": 3.0}}));
+        let whole = (1.0, serde_json::json!({"time_ns": 1_000_000, "seq": 4, "metrics": {"force": 2.0, "load": 3.0}}));
+        for mut events in [vec![event.clone(), revised.clone()], vec![revised, event]] {
+            unite(&mut events, |_| false);
+            assert_eq!(events.len(), 2);
+            unite(&mut events, |metric| metric == "load");
+            assert_eq!(events, std::slice::from_ref(&whole));
+        }
+    }
+}

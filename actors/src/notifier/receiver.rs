@@ -1,9 +1,10 @@
 //! Receivers of notifications, and how a notification gets to one.
 
+use millpond_core::plant::Plant;
 use std::sync::Arc;
 
 use millpond_core::{
-    alert::{self, Alert, Audience, LocalTime, Notification, NotificationKind},
+    alert::{self, Audience, LocalTime, Notification, NotificationKind},
     language::Language,
     losses::LossKind,
     time::Span,
@@ -93,17 +94,21 @@ impl Receiver {
     /// Whether it wants this notification. Waiting is left to the notifier.
     pub fn wants(&self, notification: &Notification, settings: &Settings) -> bool {
         let plant = settings.plant.now();
-        let contacts = |alert: &Alert| &plant.description(&alert.key).contacts;
-        if notification.alerts.iter().any(|alert| contacts(alert).contains(&self.name)) {
-            return self.audience.wants_of_any_device(notification);
-        }
+        let is_selected = match &notification.alerts[..] {
+            [] => self.audience.has_all_devices(),
+            alerts => alerts.iter().any(|alert| self.is_for(&alert.key, &plant, &settings.webhooks)),
+        };
+        is_selected && self.audience.wants_of_any_device(notification)
+    }
+
+    /// Whether it gets the alerts of a device, as far as it wants their rules. `all` are the receivers of the site.
+    pub fn is_for(&self, device: &str, plant: &Plant, all: &[Receiver]) -> bool {
+        let contacts = &plant.description(device).contacts;
         // Contacts that do not exist must not silence a device.
-        let has_others = |alert: &Alert| settings.webhooks.iter().any(|other| contacts(alert).contains(&other.name));
-        let is_for_others = !notification.alerts.is_empty() && notification.alerts.iter().all(has_others);
-        let places = &self.audience.places;
-        (self.audience.every_device || !is_for_others)
-            && (places.is_empty() || notification.alerts.iter().any(|alert| plant.is_in(&alert.key, places)))
-            && self.audience.wants(notification, |device| Some(plant.type_of(device)?.name.as_str()))
+        let is_for_others = all.iter().any(|other| contacts.contains(&other.name));
+        let is_selected = plant.selects(device, &self.audience.places)
+            && self.audience.has_device(device, plant.type_of(device).map(|of| of.name.as_str()));
+        contacts.contains(&self.name) || is_selected && (self.audience.every_device || !is_for_others)
     }
 
     /// `webhook` or `mail`.

@@ -35,6 +35,7 @@ use super::{
     names,
     of_cloud::{ReportRow, SinkRow},
     positions::SourcePosition,
+    requests::RequestRow,
 };
 use crate::notifier::mutes::Mute;
 
@@ -240,6 +241,12 @@ pub const fn declaration(kind: Kind) -> Declaration {
             since: Level::REVISIONS,
             ..of_peers(RowKind::Revision, join::<revision::Row>, Erased::ByOwner)
         },
+        // Only a repetition of the request can decrypt its response.
+        Kind::Request => Declaration {
+            since: Level::SHARED_STATE,
+            limited: Limited::Until(|value| Some(record::decode::<RequestRow>(value).ok()?.until)),
+            ..of_peers(RowKind::Request, join::<RequestRow>, Erased::Never)
+        },
         Kind::Device => Declaration {
             stored_as: RowKind::SharedDevice,
             since: Level::SHARED_STATE,
@@ -372,6 +379,8 @@ impl Joinable for Note {}
 impl Joinable for Sealed {}
 
 impl Joinable for OpenLosses {}
+
+impl Joinable for RequestRow {}
 
 impl Joinable for ReportRow {}
 

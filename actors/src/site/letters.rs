@@ -24,6 +24,7 @@ use crate::{
 };
 
 const LOOK_EVERY: Span = Span::from_secs(1);
+const EXPIRE_EVERY: Span = Span::from_secs(600);
 /// One commit adopts or copies about so much.
 const ROUND_BYTES: usize = 4 << 20;
 
@@ -182,12 +183,16 @@ impl Round {
 }
 
 impl DataPlaneHandle {
-    /// Keeps an owner and a copy for each dead letter and each loss, as long as the node runs.
+    /// Keeps an owner and a copy for each dead letter and each loss, and deletes expired requests, as long as the node runs.
     pub async fn keep_copies(self) {
         // What the last comparison that found nothing was made for.
         let mut compared = None;
+        let mut expire_at = self.env.now();
         loop {
             self.env.sleep(LOOK_EVERY).await;
+            if self.env.now() >= expire_at && self.delete_expired_requests().await.is_ok() {
+                expire_at = self.env.now().after(EXPIRE_EVERY);
+            }
             let view = self.site.view();
             if !self.site.makes_copies() || !self.site.knows_level() || !view.is_current() {
                 continue;

@@ -69,6 +69,8 @@ pub enum RowKind {
     Loss,
     /// The copy of the open losses of any node of the site.
     LossCopy,
+    /// What has become of a request with an `Idempotency-Key`.
+    Request,
     /// The periods in which a wrong clock has dated readings.
     Misdated,
     /// That a notification has left the outbox.
@@ -165,6 +167,7 @@ impl RowKind {
             RowKind::Note => (Table::Meta, b"logbook/"),
             RowKind::Notification => (Table::Outbox, b""),
             RowKind::Overdue => (Table::Meta, b"overdue"),
+            RowKind::Request => (Table::Meta, b"keyed request/"),
             RowKind::Plant => (Table::Meta, b"plant/"),
             RowKind::Poison => (Table::Meta, b"poison/"),
             RowKind::Promise => (Table::Meta, b"promise/"),

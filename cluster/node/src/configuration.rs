@@ -9,25 +9,31 @@
 //!    ▲                  ├─ sources, sinks, models ── connectors
 //!    │                  ├─ the site's address ────── address
 //!    │                  └─ trusted servers ───────── opcua
-//!    └─ change ── routes, carried
+//!    └─ making ── routes, carried
 //! ```
 //!
 //! The mesh applies definitions and trust itself. Device types also [make](made) entries for their machines.
 
 mod addresses;
 mod affected;
+pub(crate) mod belonging;
 mod binding;
 mod change;
+mod consequences;
+mod described;
 mod descriptions;
 mod edits;
 mod formats;
 mod history;
 mod logins;
 pub(crate) mod made;
+mod making;
 mod meanings;
 mod merged;
+mod misfits;
 mod parsed;
 pub(crate) mod read;
+mod references;
 mod reload;
 mod trial;
 mod versions;
@@ -39,9 +45,9 @@ use std::{
 
 use millpond_actors::DataPlaneHandle;
 use millpond_api::{
-    audit::{APPLY, AuditApi, AuditRecord, Author},
+    audit::{AuditApi, Author},
     calls::{Call, Handlers},
-    configuration::{self as api, Applied, Change, Changes, ConfigurationApi, History, Provenance, Reloaded, Restore},
+    configuration::{self as api, Applied, Change, Changes, ConfigurationApi, Provenance, Reloaded},
     definitions::DefinitionApi,
     ingest::IngestApi,
     peers::PeerApi,
@@ -60,27 +66,22 @@ use millpond_mesh::{
     shared::{self, QUARANTINE},
 };
 use millpond_payload::{Address, MessageOrigin};
-use millpond_query::{
-    ApiError,
-    warnings::{Missing, Warning},
-};
+use millpond_query::ApiError;
 use serde_json::Value;
 use tokio::sync::{Mutex, mpsc};
 use tokio_util::sync::CancellationToken;
 
 #[cfg(test)]
 pub(crate) use self::merged::tests::site as site_of;
-pub use self::trial::entries_without_effect;
+use self::read::{DEVICE_TYPES, MACHINES, Read};
 pub(crate) use self::{
     change::Site,
     formats::Formats,
     merged::{Merged, problems_of_made},
+    misfits::MISFITS,
     parsed::Parsed,
 };
-use self::{
-    change::{Checked, Present},
-    read::{DEVICE_TYPES, MACHINES, Read},
-};
+pub use self::{described::check_description, trial::entries_without_effect};
 use crate::{
     ReadConfig,
     address::SiteAddress,
@@ -98,6 +99,7 @@ pub(crate) const FILES: Call<(), Vec<api::Entry>> = Call::json("question/entries
 pub fn handlers() -> Handlers<Arc<Configuration>> {
     Handlers::<Arc<Configuration>>::default()
         .on(FILES, async |configuration, _, ()| Ok(configuration.entries_of_file().await))
+        .on(MISFITS, async |configuration, _, texts| configuration.misfits_here(texts).await)
 }
 
 const DEFINED_WITHIN: Span = Span::from_secs(5);
@@ -118,6 +120,8 @@ pub struct Configuration {
     pub described: parking_lot::Mutex<descriptions::Described>,
     /// Why entries are not in effect, for health.
     pub problems: parking_lot::Mutex<Vec<String>>,
+    /// Set once the node has them.
+    pub services: std::sync::OnceLock<std::sync::Weak<millpond_api::Services>>,
     /// Those in force.
     pub models: parking_lot::Mutex<Vec<millpond_connectors::models::ModelSettings>>,
 }
@@ -371,7 +375,9 @@ impl State {
         if entry.kind == shared::USERS && self.withdrawals.users.contains(&entry.name) {
             problem = Some(logins::IS_WITHDRAWN.to_owned());
         }
-        api::Entry { kind: entry.kind.clone(), name: entry.name.clone(), from, nodes, value: entry.shown(), problem }
+        let secret_version = logins::secret_version(&entry).filter(|_| from == Provenance::Site);
+        let (kind, name) = entry.key();
+        api::Entry { kind, name, from, nodes, value: entry.shown(), problem, secret_version }
     }
 }
 
@@ -425,75 +431,8 @@ impl ConfigurationApi for Configuration {
             .ok_or_else(|| change::not_found(kind, name, all.map(|(entry, _)| entry)))
     }
 
-    async fn change(&self, mut changes: Changes, by: Option<Author>) -> Result<Applied, ApiError> {
-        let (mut state, is_dry_run) = (self.state.lock().await, changes.dry_run);
-        let before = self.site().await?;
-        let with_secrets = logins::with_secrets(&changes);
-        binding::follow_ports(&mut changes, &before, &self.mesh.entries());
-        let present = Present {
-            file: &state.file,
-            applied: &state.merged,
-            site: &before,
-            plant: &self.plane.settings.now().plant.now(),
-            level: self.plane.site.level(),
-            now: self.plane.env.wall(),
-        };
-        let Checked { site: after, merged, undated } = change::checked(&present, changes)?;
-        let mut applied =
-            Applied { affected: affected::between(&state.merged, &merged), undated, ..Applied::default() };
-        drop(merged);
-        let mut records = Vec::new();
-        let (mut entries, mut definitions) = (shared::Entries::new(), DefinitionEdits::new());
-        for key @ (kind, name) in change::differences(&before, &after) {
-            let object = format!("{kind}/{name}");
-            let versions = [&before, &after].map(|site| site.get(key).map(|entry| entry.entry()));
-            let [old, new] = versions.each_ref().map(Option::as_deref);
-            match (old.map(Entry::named_value), new.map(Entry::named_value)) {
-                (old, new) if old == new => continue,
-                (None, _) => applied.added.push(object.clone()),
-                (_, None) => applied.removed.push(object.clone()),
-                _ => applied.changed.push(object.clone()),
-            }
-            match DefinitionKind::named(kind) {
-                Some(kind) => drop(definitions.insert((kind, name.clone()), new.map(Entry::text))),
-                None => drop(entries.insert(key.clone(), new.map(Entry::text))),
-            }
-            let [before, after] = [old, new].map(|entry| entry.map_or(Value::Null, Entry::shown));
-            records.extend(by.clone().map(|by| AuditRecord { before, after, ..AuditRecord::new(by, APPLY, object) }));
-        }
-        self.mesh.check_size(entries.clone(), definitions.clone()).await?;
-        entries.extend(binding::marks(&entries, &after));
-        entries.extend(formats::unused_schemas(&self.mesh.entries(), &entries));
-        let of_file = &state.file.auth.users;
-        entries.extend(logins::of_change(&self.mesh.entries(), of_file, [&before, &after], &entries, &with_secrets)?);
-        if !is_dry_run {
-            let has_types = definitions.keys().any(|(kind, _)| *kind == DefinitionKind::DeviceTypes);
-            self.mesh.share(entries, definitions).await?;
-            if has_types {
-                self.await_device_types().await;
-            }
-            self.apply(&mut state, false).await;
-            let edited = applied.added.iter().chain(&applied.changed).chain(&applied.removed);
-            let affected = applied.affected.iter().map(|one| format!("{MACHINES}/{}", one.machine));
-            let edited = BTreeSet::from_iter(edited.cloned().chain(affected));
-            if let Err(error) = self.write_versions(|object| edited.contains(object)).await {
-                tracing::warn!(%error, "an edit of the plant is not dated yet; the site will retry");
-            }
-            records.into_iter().for_each(|record| drop(self.audit.record(record, None)));
-        }
-        let mut warnings = self.mesh.lagging_members().await?;
-        if !applied.undated.is_empty() {
-            warnings.add([Warning::new(String::new(), Missing::Events, meanings::warning(&applied.undated))]);
-        }
-        Ok(Applied { warnings, ..applied })
-    }
-
-    async fn history(&self, kind: &str, name: &str) -> Result<History, ApiError> {
-        self.history_of(kind, name).await
-    }
-
-    async fn restore(&self, kind: &str, name: &str, wanted: Restore, by: Author) -> Result<Applied, ApiError> {
-        self.restore_to(kind, name, wanted, by).await
+    async fn change(&self, changes: Changes, by: Option<Author>) -> Result<Applied, ApiError> {
+        self.make(changes, by).await
     }
 
     async fn check_definition(&self, kind: &str, name: &str, text: Option<&str>) -> Result<(), ApiError> {
@@ -509,6 +448,12 @@ impl ConfigurationApi for Configuration {
         }
         let is_described = |value: &Value| definitions::concerns_machines(kind, value);
         let stored = self.site().await?.remove(&(kind.to_owned(), name.to_owned()));
+        if let Some(value) = value.clone() {
+            let entry = Entry { kind: kind.to_owned(), name: name.to_owned(), value };
+            let merged = self.state.lock().await.merged.clone();
+            let earlier = stored.as_ref().map(|stored| stored.entry());
+            self.check_places_of(&entry, earlier.as_deref(), &merged, &[]).await?;
+        }
         let plant = self.plane.settings.now().plant.now();
         let has_members =
             kind == DEVICE_TYPES && plant.device_types().iter().any(|of| of.name == name && !of.members.is_empty());

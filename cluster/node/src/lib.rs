@@ -79,7 +79,11 @@ use self::{
     standing::{Found, Standing},
     status::{Examination, Status},
 };
-pub use self::{configuration::entries_without_effect, listeners::Addresses, status::Examiner};
+pub use self::{
+    configuration::{check_description, entries_without_effect},
+    listeners::Addresses,
+    status::Examiner,
+};
 use crate::{backup::Backups, broker_store::BrokerStore, config::Config};
 
 /// What a node is for.
@@ -435,6 +439,7 @@ impl Parts {
             state: configuration::State::new(file, merged, carried).into(),
             problems: Default::default(),
             models: Default::default(),
+            services: Default::default(),
         });
         let renewal = Arc::new(Renewal::new(plane.ages.clone(), configuration.address.certificates.clone()));
         let (config, of_connectors) = configuration.start(&tasks).await;
@@ -576,7 +581,7 @@ impl Parts {
             journal: own,
             status: status.clone(),
             machines,
-            configuration,
+            configuration: configuration.clone(),
             backups: Arc::new(backups.api()),
             definitions: site.clone(),
             duties: site.clone(),
@@ -590,10 +595,13 @@ impl Parts {
             site: site.clone(),
             instructions: cloud.clone().map(|cloud| Arc::new(cloud) as _),
             cloud: cloud.map(|cloud| Arc::new(cloud) as _),
+            change_sets: configuration.clone(),
+            requests: Arc::new(millpond_actors::site::requests::Requests::new(plane)),
             audit,
             firmware: rollouts.firmware(),
             updates: rollouts.updates(),
         });
+        configuration.services.get_or_init(|| Arc::downgrade(&services));
 
         mesh.start_links(services.clone(), intake);
         let (listeners, addresses) = OpenListeners::open(plane, &config, &services, &broker, &auth, certifiers).await?;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millpond_api::{
     Services,
     audit::Author,
-    configuration::{Change, Changes},
+    configuration::{Change, Changes, Purpose},
 };
 use millpond_core::{
     definitions::{self, DefinitionKind},
@@ -145,7 +145,8 @@ pub(super) async fn apply(
     }
     // Entries can name the order's device types, which can name its schemas.
     let is_new = async |text: &Text| node.definitions.definition(&text.kind, &text.name).await.is_err();
-    let mut trial = Changes { changes: changes.clone(), dry_run: true, ..Changes::default() };
+    let of_rollout = Changes { purpose: Purpose::Rollout, ..Changes::default() };
+    let mut trial = Changes { changes: changes.clone(), dry_run: true, ..of_rollout.clone() };
     for text in order.texts.iter().filter(|text| DefinitionKind::named(&text.kind).is_some()) {
         let may_be_named = ["schemas", "device_types"].contains(&&*text.kind);
         if has_descriptions || may_be_named && is_new(text).await {
@@ -158,7 +159,7 @@ pub(super) async fn apply(
     let mut given = Given { entries: before.into_iter().collect(), written: None, users_of_files };
     given.save(sites, &cloud.site, Entries::new()).await?;
     let author = Author { login: cloud.site.clone(), via: "cloud".into(), ..Author::default() };
-    node.configuration.change(Changes { changes, ..Changes::default() }, Some(author)).await?;
+    node.configuration.change(Changes { changes, ..of_rollout }, Some(author)).await?;
     let after = entries(sites).await?;
     let ended_withdrawals = given.follow_users_of_files(&site, &after);
     given.entries.retain(|(key, _)| is_wanted(key));

@@ -148,7 +148,12 @@ impl Clerk {
             return false;
         }
         let question = spec.question().filled(&times(&self.env, self.duration));
+        let client = client.with_idempotency_key(spec.key.clone());
         let response = kept.ask(&client, &question, spec.keep.as_ref()).await;
+        // A node that forgets the key then differs from the oracle, which gets the request once.
+        if spec.key.is_some() && matches!(response, Response::Given(_)) {
+            question.ask(&client).await;
+        }
         let at = true_time(&self.env);
         self.floor.with_witness(|witness| {
             if Effect::of(&response) == Effect::Refused {

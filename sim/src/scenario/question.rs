@@ -24,6 +24,9 @@ pub struct RequestSpec {
     pub find: Option<Find>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<Keep>,
+    /// Its `Idempotency-Key`. With one, the request is sent twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 /// A question, and what its answer must be when all faults have ended.

@@ -21,12 +21,12 @@ pub async fn check(remote: &Remote, subject: &Subject, report: &mut Report) {
     let overview = match remote.get_typed::<Overview>("/v1/overview").await {
         Ok(overview) => overview,
         Err(error) if lacks_login(&error) => {
-            let what = format!("the node at {} runs, but this command has no login for it", remote.url);
+            let what = format!("the node at {} runs, but this command has no login for it", remote.url());
             let why = "Its health, peers and uplinks were not checked.";
             return report.find("login", what, why, "millpond doctor --token TOKEN");
         }
         Err(error) => {
-            let what = format!("no response from {}: {}", remote.url, error.root_cause());
+            let what = format!("no response from {}: {}", remote.url(), error.root_cause());
             return match subject.is_running {
                 true => {
                     let why = "A process uses the data directory, but this command cannot ask it anything.";

@@ -75,7 +75,8 @@ impl Move {
 impl Replace {
     pub async fn run(self) -> anyhow::Result<()> {
         let Replace { site, mut addresses, expires, remote } = self;
-        let is_here = ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| remote.url.contains(&format!("//{host}:")));
+        let is_here =
+            ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| remote.url().contains(&format!("//{host}:")));
         if let Some(data) = data_of(&remote.data).filter(|_| addresses.is_empty() && is_here) {
             addresses = invitation::own_addresses(&World::new(&data)?)?;
         }

@@ -2,10 +2,11 @@
 import { useState } from 'preact/hooks';
 import { ApiError, get, type Params, path, send } from '../api';
 import { count } from '../format';
-import { Dialog, Field } from '../parts/action';
+import { Dialog, Field, useAction } from '../parts/action';
+import { Problem } from '../parts/basics';
 import { can } from '../session';
 import { t } from '../texts';
-import type { Alert, FoundAlerts } from '../types';
+import type { FoundAlerts } from '../types';
 import { isWaiting } from './words';
 
 const PAGE_ALERTS = 10_000;
@@ -21,42 +22,42 @@ interface Props {
 }
 
 export function AcknowledgeAll({ of, waiting, onChange }: Props) {
-  const [isOpen, setOpen] = useState(false);
+  /** Those that were waiting when the dialog opened. One that comes later has not been seen. */
+  const [shown, setShown] = useState<string[]>();
   const [note, setNote] = useState('');
-  if (!can('acknowledge') || (waiting < 2 && !isOpen)) return null;
+  const opening = useAction();
+  if (!can('acknowledge') || (waiting < 2 && !shown)) return null;
+  const open = async () => {
+    const { alerts } = await get<FoundAlerts>(path(['alerts'], { ...of, limit: PAGE_ALERTS }));
+    // The alerts of an offline site stay in the list of a cloud.
+    setShown(alerts.filter((alert) => !isWaiting(alert, 'acknowledge')).map(({ id }) => id));
+  };
   const acknowledgeOne = (id: string) =>
     send('POST', path(['alerts', id, 'acknowledge']), note.trim() ? { note: note.trim() } : {}).catch((error) => {
       // An alert may leave the list before its turn.
       if (!(error instanceof ApiError && error.status === 404)) throw error;
     });
-  const acknowledge = async () => {
-    const url = path(['alerts'], { ...of, limit: PAGE_ALERTS });
+  const acknowledge = async (ids: string[]) => {
     try {
-      let found: FoundAlerts;
-      let unseen: Alert[];
-      do {
-        found = await get<FoundAlerts>(url);
-        // The alerts of an offline site stay in the list of a cloud.
-        unseen = found.alerts.filter((alert) => !isWaiting(alert, 'acknowledge'));
-        for (let at = 0; at < unseen.length; at += TOGETHER) {
-          await Promise.all(unseen.slice(at, at + TOGETHER).map(({ id }) => acknowledgeOne(id)));
-        }
-      } while (unseen.length > 0 && found.total > found.alerts.length);
+      for (let at = 0; at < ids.length; at += TOGETHER) {
+        await Promise.all(ids.slice(at, at + TOGETHER).map(acknowledgeOne));
+      }
     } finally {
       onChange();
     }
   };
   return (
     <>
-      <button type="button" onClick={() => setOpen(true)}>
+      <button type="button" disabled={opening.isBusy} onClick={() => opening.run(open)}>
         {t.alerts.acknowledgeAll(count(waiting))}
       </button>
-      {isOpen && (
+      <Problem error={opening.error} />
+      {shown && (
         <Dialog
-          title={t.alerts.acknowledgeAll(count(waiting))}
+          title={t.alerts.acknowledgeAll(count(shown.length))}
           verb={t.alerts.acknowledge}
-          action={acknowledge}
-          onClose={() => setOpen(false)}
+          action={() => acknowledge(shown)}
+          onClose={() => setShown(undefined)}
         >
           <Field label={t.alerts.note} hint={t.alerts.acknowledgeHelp}>
             <input value={note} maxLength={500} onInput={(event) => setNote(event.currentTarget.value)} />

@@ -83,7 +83,7 @@ export function AddMachines({ type, entries }: { type: Entry; entries: Entry[] }
       {pending && (
         <ConfirmChange
           verb={t.types.add}
-          affected={pending.applied.affected}
+          applied={{ ...pending.applied, undated: [] }}
           action={() => save(pending.body)}
           onClose={() => setPending(undefined)}
         >

@@ -1,12 +1,13 @@
 // Makes or changes one definition, in a form or as text.
 
 import { useState } from 'preact/hooks';
+import { stringify } from 'smol-toml';
 import { ApiError, get, path, send } from '../api';
 import { Records } from '../audit/records';
 import type { Editing } from '../definitions/fields';
 import { EMPTY, FORM_FIELDS, hasForm, RuleForm, WindowForm } from '../definitions/forms';
 import { Preview, preview } from '../definitions/preview';
-import { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, written } from '../definitions/text';
+import { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue } from '../definitions/text';
 import { HelpLink } from '../help/link';
 import { ofForm } from '../help/topics';
 import { useLoaded } from '../loaded';
@@ -15,7 +16,7 @@ import { Choice, Dialog, Field, useAction } from '../parts/action';
 import { Card, Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
 import { go, href, useUnsaved } from '../router';
-import type { AffectedMachine } from '../schemas';
+import type { Applied } from '../schemas';
 import { can } from '../session';
 import { ConfirmChange } from '../setup/affected';
 import { change } from '../setup/entries';
@@ -34,7 +35,7 @@ export function Definition({ kind, name }: { kind: string; name: string | undefi
   const known = Object.hasOwn(EMPTY, kind) ? (kind as DefinitionKind) : 'rules';
   const saved = data && everyDefinition(data).find((one) => one.name === name);
   const isConfigured = saved !== undefined && !data?.texts.includes(saved);
-  const text = name === undefined ? written(EMPTY[known]) : saved?.text;
+  const text = name === undefined ? stringify(EMPTY[known]) : saved?.text;
   const beginAgain = async () => {
     await reload();
     setRestores(restores + 1);
@@ -87,7 +88,7 @@ interface EditorProps {
 
 function Editor({ kind, name, loaded, isConfigured }: EditorProps) {
   const [saved] = useState(loaded);
-  const [affected, setAffected] = useState<AffectedMachine[]>();
+  const [trial, setTrial] = useState<Applied>();
   const [text, setText] = useState(saved);
   const [isText, setIsText] = useState(() => inForm(kind, saved) === undefined);
   const [newName, setNewName] = useState('');
@@ -103,33 +104,43 @@ function Editor({ kind, name, loaded, isConfigured }: EditorProps) {
   const editing: Editing | undefined = definition && {
     definition,
     problems,
-    onChange: (next) => setText(written(next)),
+    onChange: (next) => setText(stringify(next)),
   };
 
+  const isTypeOfAdmin = kind === 'device_types' && name !== undefined && can('configure');
+  const changeType = (value: JsonObject | null, isTrial: boolean, coversPast?: boolean) =>
+    change(kind, own, value, { name: own, ...parsedDefinition(saved) }, { isTrial, coversPast });
+
+  /** A type that makes sources or topics is a change set. The other route keeps the comments of a text. */
+  const write = async (method: 'PUT' | 'DELETE', coversPast?: boolean) => {
+    const value = isTypeOfAdmin ? parsedDefinition(method === 'PUT' ? text : saved) : {};
+    if (value.source || value.topic || coversPast !== undefined) {
+      await changeType(method === 'PUT' ? { name: own, ...value } : null, false, coversPast);
+    } else {
+      await writeText(method);
+    }
+    release();
+    go(['rules'], { kind });
+  };
   /** Writes or deletes the definition, unless another user has done so meanwhile. */
-  const write = async (method: 'PUT' | 'DELETE') => {
+  const writeText = async (method: 'PUT' | 'DELETE') => {
     const present = everyDefinition(await get(path(['site', 'definitions', kind]))).find((one) => one.name === own);
     if (name === undefined && present) throw new Error(t.setup.taken(own));
     if (name !== undefined && present?.text !== saved) throw new Error(t.types.changedMeanwhile);
     await send(method, urlOf(kind, own), method === 'PUT' ? text : undefined);
-    release();
-    go(['rules'], { kind });
   };
-  const isTypeOfAdmin = kind === 'device_types' && name !== undefined && can('configure');
   const save = (event: Event) => {
     event.preventDefault();
     void run(async () => {
-      const trial = isTypeOfAdmin
-        ? await change(kind, own, parsedDefinition(text), undefined, { isTrial: true })
-        : undefined;
-      if (trial?.affected) setAffected(trial.affected);
+      const applied = isTypeOfAdmin ? await changeType(parsedDefinition(text), true) : undefined;
+      if (applied?.affected || applied?.consequences) setTrial(applied);
       else await write('PUT');
     });
   };
   const tryOut = () =>
     run(async () => {
       const rule = withValue(parsedDefinition(text), 'name', own || 'preview');
-      setTried({ result: await preview(written(rule)), rule });
+      setTried({ result: await preview(stringify(rule)), rule });
     });
   return (
     <>
@@ -215,12 +226,12 @@ function Editor({ kind, name, loaded, isConfigured }: EditorProps) {
       </form>
       {isBusy && <Loading />}
       {tried && !isBusy && <Preview {...tried} />}
-      {affected && (
+      {trial && (
         <ConfirmChange
           verb={t.save}
-          affected={affected}
-          action={() => write('PUT')}
-          onClose={() => setAffected(undefined)}
+          applied={trial}
+          action={(coversPast) => write('PUT', coversPast)}
+          onClose={() => setTrial(undefined)}
         />
       )}
       {isDeleting && name !== undefined && (

@@ -17,6 +17,10 @@ export function Definitions() {
   const kind = (route.value.params.get('kind') ?? 'rules') as DefinitionKind;
   const { data, error } = useLoaded<Answer>(`/v1/site/definitions/${encodeURIComponent(kind)}`, 10_000);
   const all = data ? everyDefinition(data) : [];
+  const types = useLoaded<Answer>(kind === 'rules' ? '/v1/site/definitions/device_types' : null, 10_000);
+  const ofTypes = (kind === 'rules' && types.data ? everyDefinition(types.data) : []).flatMap(({ name, text }) =>
+    [readable(text).rules ?? []].flat().map((rule) => ({ type: name, rule: rule as JsonObject })),
+  );
   return (
     <>
       <h1>{t.pages.rules}</h1>
@@ -37,19 +41,22 @@ export function Definitions() {
           </a>
         )}
       </div>
-      <Problem error={error} />
+      <Problem error={error ?? types.error} />
       {data?.definitions?.problems.map((problem) => (
         <Problem key={problem} error={new Error(problem)} />
       ))}
       {!data && !error && <Loading />}
       {data && (
         <section class="card" aria-label={t.definitions.kinds[kind]}>
-          {all.length === 0 ? (
+          {all.length + ofTypes.length === 0 ? (
             <Empty title={t.definitions.none}>{t.definitions.help[kind]}</Empty>
           ) : (
             <ul class="rows">
               {all.map((one) => (
                 <Row key={one.name} kind={kind} {...one} isConfigured={!data.texts.includes(one)} />
+              ))}
+              {ofTypes.map((one) => (
+                <RuleOfType key={`${one.type} ${one.rule.name}`} {...one} />
               ))}
             </ul>
           )}
@@ -79,6 +86,19 @@ function Row({ kind, name, text, isConfigured }: RowProps) {
     </li>
   );
 }
+
+const RuleOfType = ({ type, rule }: { type: string; rule: JsonObject }) => (
+  <li>
+    <a href={href([can('configure') ? 'setup' : 'rules', 'device_types', type])}>
+      <Severe severity={(rule.severity ?? 'warning') as Severity} />
+      <span class="what">
+        <Name text={String(rule.name)} />
+        <small>{summary('rules', rule)}</small>
+      </span>
+      <small class="end">{t.types.ruleOfType(type)}</small>
+    </a>
+  </li>
+);
 
 function readable(text: string): JsonObject {
   try {

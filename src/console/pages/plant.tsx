@@ -8,11 +8,11 @@ import { canOperate } from '../operate/places';
 import { Dialog, Field, useAction } from '../parts/action';
 import { Empty, Loading, Problem } from '../parts/basics';
 import { Icon } from '../parts/icon';
+import { WithTileDialog } from '../parts/later';
 import { Board } from '../plant/board';
 import { SITE, savedBoard, useBoard } from '../plant/boards';
 import { valuesError } from '../plant/live';
 import { around, labelOf, machineOf, partOf, parts, plant, plantError } from '../plant/model';
-import { TileDialog } from '../plant/tile-dialog';
 import type { Dashboard } from '../plant/types';
 import { WallLink } from '../plant/wall-link';
 import { go, href, useUnsaved } from '../router';
@@ -200,10 +200,14 @@ function Editing({ draft, base, onChange }: EditingProps) {
       </p>
       <Problem error={error} />
       {open === 'tile' && (
-        <TileDialog
-          onDone={(tile) => onChange({ ...draft, tiles: [...draft.tiles, tile] })}
-          onClose={() => setOpen('')}
-        />
+        <WithTileDialog>
+          {({ TileDialog }) => (
+            <TileDialog
+              onDone={(tile) => onChange({ ...draft, tiles: [...draft.tiles, tile] })}
+              onClose={() => setOpen('')}
+            />
+          )}
+        </WithTileDialog>
       )}
       {open === 'delete' && (
         <Dialog

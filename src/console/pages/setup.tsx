@@ -15,6 +15,7 @@ import { href, route } from '../router';
 import { Editor } from '../setup/editor';
 import { type Entry, GROUPS } from '../setup/entries';
 import { Neighbors } from '../setup/neighbors';
+import { Deleted, LastChanges } from '../setup/past';
 import type { Root } from '../setup/schema';
 import { Joining, type SettingsProps, SiteAddress, Zone } from '../setup/site';
 import { Untimed } from '../setup/untimed';
@@ -115,6 +116,7 @@ export function Setup({ kind, name }: { kind: string | undefined; name: string |
               </ul>
             )}
           </section>
+          <Deleted kind={kind} onChange={reload} />
           {kind === 'topics' && <Untimed onChange={reload} />}
           {kind === 'topics' && <NotUnderstood letters={0} topics={overview.value?.unread_topics ?? 0} />}
         </>
@@ -167,6 +169,7 @@ const Kinds = ({ entries, onChange }: SettingsProps) => (
       <SiteAddress entries={entries} onChange={onChange} />
       <Joining />
       {!isCloud() && <Neighbors />}
+      <LastChanges onChange={onChange} />
     </div>
   </>
 );

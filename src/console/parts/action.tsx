@@ -2,25 +2,34 @@
 
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { ApiError } from '../api';
 import { HelpLink } from '../help/link';
+import { Intent } from '../repeats';
 import { t } from '../texts';
 import { Problem } from './basics';
 import { Icon, type IconName } from './icon';
 
-/** Runs one action at a time, and keeps its error. */
+const KEY_TAKEN = 'MP0227';
+
+/** Runs one action at a time, and keeps its error. After a failure, the next one does not repeat what is in effect. */
 export function useAction(): {
   run: (action: () => Promise<unknown>) => Promise<boolean>;
   isBusy: boolean;
   error?: Error;
 } {
   const [state, setState] = useState<{ isBusy: boolean; error?: Error }>({ isBusy: false });
+  const [intent] = useState(() => new Intent());
   const run = async (action: () => Promise<unknown>) => {
     setState({ isBusy: true });
     try {
-      await action();
+      await intent.try(action);
+      intent.end();
       setState({ isBusy: false });
       return true;
     } catch (error) {
+      // Only a refusal says that the request has had no effect.
+      if (error instanceof ApiError && error.status >= 400 && error.status < 500 && error.code !== KEY_TAKEN)
+        intent.end();
       setState({ isBusy: false, error: error instanceof Error ? error : new Error(String(error)) });
       return false;
     }
@@ -33,6 +42,8 @@ interface DialogProps {
   /** The word on the button that carries out the action. */
   verb: string;
   isDangerous?: boolean;
+  /** The action cannot be carried out yet. */
+  isWaiting?: boolean;
   /** Its section of the manual. */
   help?: string | undefined;
   action: () => Promise<unknown>;
@@ -41,7 +52,7 @@ interface DialogProps {
 }
 
 /** Asks before an action, with fields in `children`. It closes when the action has succeeded. */
-export function Dialog({ title, verb, isDangerous, help, action, onClose, children }: DialogProps) {
+export function Dialog({ title, verb, isDangerous, isWaiting, help, action, onClose, children }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null);
   const { run, isBusy, error } = useAction();
   // At once, so that no further click reaches the page behind it.
@@ -65,7 +76,7 @@ export function Dialog({ title, verb, isDangerous, help, action, onClose, childr
           <button type="button" onClick={onClose}>
             {t.cancel}
           </button>
-          <button type="submit" class={isDangerous ? 'danger' : 'primary'} disabled={isBusy}>
+          <button type="submit" class={isDangerous ? 'danger' : 'primary'} disabled={isBusy || isWaiting}>
             {verb}
           </button>
         </footer>

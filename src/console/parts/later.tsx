@@ -26,3 +26,4 @@ function later<Pages>(load: () => Promise<Pages>) {
 export const WithEditors = later(() => import('../pages/editors'));
 export const WithTools = later(() => import('../pages/tools'));
 export const WithEntries = later(() => import('../production/editing'));
+export const WithTileDialog = later(() => import('../plant/tile-dialog'));

@@ -4,8 +4,8 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { isWall } from '../node';
 import { IconButton } from '../parts/action';
 import { Icon } from '../parts/icon';
+import { WithTileDialog } from '../parts/later';
 import { t } from '../texts';
-import { TileDialog } from './tile-dialog';
 import { Content, titleOf } from './tiles';
 import { Turns } from './turns';
 import type { Dashboard, Tile } from './types';
@@ -104,7 +104,13 @@ export function Grid({
           </section>
         );
       })}
-      {chosen && <TileDialog tile={chosen} onDone={(tile) => put(open, tile)} onClose={() => setOpen(-1)} />}
+      {chosen && (
+        <WithTileDialog>
+          {({ TileDialog }) => (
+            <TileDialog tile={chosen} onDone={(tile) => put(open, tile)} onClose={() => setOpen(-1)} />
+          )}
+        </WithTileDialog>
+      )}
     </div>
   );
 }

@@ -19,20 +19,21 @@ import {
   sourceOf,
   typeOf,
 } from '../machines/types';
-import { Choice, Dialog, Field, useAction } from '../parts/action';
+import { Choice, Field, useAction } from '../parts/action';
 import { Copyable, Loading, Problem } from '../parts/basics';
 import { everyPart } from '../plant/model';
 import { go, href, route, useUnsaved } from '../router';
 import type * as Api from '../schemas';
 import { t } from '../texts';
 import type { JsonObject } from '../types';
-import { Affected, ConfirmChange } from './affected';
+import { ConfirmChange, Outcome, Previewed } from './affected';
 import { Certificates } from './certificates';
-import { baseOf, change, type Entry, nameOf, storedValue } from './entries';
+import { baseOf, change, type Entry, nameOf } from './entries';
 import { Browse, ImportRegisters } from './equipment';
 import { Form } from './form';
 import { FormatFiles } from './format-files';
 import { History } from './history';
+import { Rename } from './rename';
 import { hintOf, type Root, variantsOf } from './schema';
 import { Suggestions } from './suggestions';
 import { tidy, withAddress, withName, withUntouched } from './tidy';
@@ -50,9 +51,6 @@ interface Props {
   /** Also begins the form again. */
   onRestored: () => Promise<void>;
 }
-
-/** An edit of these can change machines, or the meaning of a tag. */
-const PREVIEWED = ['device_types', 'places', 'machines'];
 
 /** They have expressions, and a preview of their results. */
 const COMPUTING = ['computed', 'streams'];
@@ -90,7 +88,8 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
   const [stored, setStored] = useState(typed);
   const [base, setBase] = useState(entry ? baseOf(entries, kind, entry.name) : {});
   const [saves, setSaves] = useState(0);
-  const [pending, setPending] = useState<{ whole: JsonObject; applied: Api.Applied }>();
+  const [pending, setPending] = useState<{ applied: Api.Applied; save: (coversPast?: boolean) => Promise<void> }>();
+  const [secretVersion, setSecretVersion] = useState(entry?.secret_version);
   const [isSaved, setSaved] = useState(entry !== undefined);
   const [password, setPassword] = useState('');
   const [result, setResult] = useState<ComponentChildren>();
@@ -135,7 +134,9 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
   };
   /** The form stays open. The node may have merged the edit with others. */
   const continueEditing = async () => {
-    const saved = await storedValue(kind, name);
+    const { entries } = await get<{ entries: Entry[] }>(path(['site', 'config', kind]));
+    const saved = baseOf(entries, kind, name);
+    setSecretVersion(entries.find((one) => one.name === name)?.secret_version);
     setSaved(true);
     setBase(saved);
     setTyped(saved);
@@ -144,19 +145,20 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
     setSaves(saves + 1);
     await onSaved();
   };
-  const needsConsent = ({ affected = [], undated = [] }: Api.Applied) => {
+  const needsConsent = ({ affected = [], undated = [], consequences = [] }: Api.Applied) => {
     // The patterns of a new type are listed too, but change no machine by themselves.
     const own = kind === 'machines' ? name : isSaved ? undefined : [value.devices].flat().join(', ');
-    return undated.length > 0 || affected.some(({ machine }) => machine !== own);
+    const hasQuestion = undated.length > 0 || consequences.some(({ is_question }) => is_question);
+    return hasQuestion || affected.some(({ machine }) => machine !== own);
   };
   const check = async (whole: JsonObject) => {
-    const { affected } = await change(kind, name, whole, base, { isTrial: true });
+    const applied = await change(kind, name, whole, base, { isTrial: true });
     if (kind === 'computed') return preview(value);
     if (kind === 'streams') return previewOfStream(value);
     return (
       <>
         <p role="status">{t.setup.valid}</p>
-        {affected && <Affected affected={affected} />}
+        {(applied.affected || applied.consequences) && <Outcome applied={applied} />}
       </>
     );
   };
@@ -167,26 +169,22 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
     void run(async () => {
       const { whole, token } = await completed();
       if (verb === 'check') return setResult(await check(whole));
-      if (PREVIEWED.includes(kind)) {
-        const applied = await change(kind, name, whole, base, { isTrial: true });
-        if (needsConsent(applied)) return setPending({ whole, applied });
-      }
-      await change(kind, name, whole, base);
-      if (verb !== 'test' && !token) return leave();
-      if (token)
-        setResult(
-          <>
-            <p>{t.setup.token}</p>
-            <Copyable text={token} />
-          </>,
-        );
-      await continueEditing();
-      if (verb === 'test') setResult(await test?.(name));
+      const save = async (coversPast?: boolean) => {
+        await change(kind, name, whole, base, { coversPast, secretVersion });
+        if (verb !== 'test' && !token) return leave();
+        if (token)
+          setResult(
+            <>
+              <p>{t.setup.token}</p>
+              <Copyable text={token} />
+            </>,
+          );
+        await continueEditing();
+        if (verb === 'test') setResult(await test?.(name));
+      };
+      const applied = await change(kind, name, whole, base, { isTrial: true });
+      return needsConsent(applied) ? setPending({ applied, save }) : save();
     });
-  };
-  const remove = async () => {
-    await change(kind, name, null, base);
-    leave();
   };
   return (
     <>
@@ -197,6 +195,7 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
         {(kind === 'machines' || (kind === 'sources' && isSaved)) && (
           <MakeType name={nameOf(stored, kind)} entries={entries} isChanged={isChanged} />
         )}
+        {isSaved && entry?.from !== 'file' && <Rename kind={kind} name={name} isChanged={isChanged} />}
       </div>
       {isSaved && isType && <Members type={name} entries={entries} />}
       {isSaved && (isType || kind === 'schemas') && <TrialCounts of={isType ? 'type' : 'schema'} name={name} />}
@@ -292,22 +291,22 @@ export function Editor({ root, kind, entries, entry, first, onSaved, onRestored 
       {pending && (
         <ConfirmChange
           verb={t.save}
-          affected={pending.applied.affected}
-          undated={pending.applied.undated}
-          action={(coversPast) => change(kind, name, pending.whole, base, { coversPast }).then(leave)}
+          applied={pending.applied}
+          action={pending.save}
           onClose={() => setPending(undefined)}
         />
       )}
       {isDeleting && (
-        <Dialog
+        <Previewed
           title={t.definitions.deleteTitle(name)}
           verb={t.delete}
           isDangerous
-          action={remove}
+          post={(isTrial) => change(kind, name, null, base, { isTrial })}
+          onMade={leave}
           onClose={() => setDeleting(false)}
         >
           <p>{t.definitions.deleteHelp}</p>
-        </Dialog>
+        </Previewed>
       )}
     </>
   );

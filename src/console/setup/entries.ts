@@ -65,6 +65,13 @@ export async function storedValue(kind: string, name: string): Promise<JsonObjec
   return baseOf(entries, kind, name);
 }
 
+interface Options {
+  isTrial?: boolean;
+  coversPast?: boolean | undefined;
+  /** That of the user when it was loaded. */
+  secretVersion?: string | null | undefined;
+}
+
 /**
  * `null` removes the entry. `base` is the entry as it was loaded, and empty for a new one. The node keeps what other users have
  * changed since then, or refuses. Without a base, the value replaces any other.
@@ -74,9 +81,9 @@ export async function change(
   name: string,
   value: object | null,
   base: JsonObject | undefined,
-  { isTrial = false, coversPast }: { isTrial?: boolean; coversPast?: boolean | undefined } = {},
+  { isTrial = false, coversPast, secretVersion }: Options = {},
 ): Promise<Api.Applied> {
-  const changes = [{ kind, name, value, base }];
+  const changes = [{ kind, name, value, base, secret_version: secretVersion }];
   const applied = await send<Api.Applied>('POST', '/v1/site/config', {
     changes,
     dry_run: isTrial,

@@ -4,13 +4,12 @@ import { useState } from 'preact/hooks';
 import { path, send } from '../api';
 import { fullTime } from '../format';
 import { useLoaded } from '../loaded';
-import { Dialog, useAction } from '../parts/action';
 import { Card, Problem, Time } from '../parts/basics';
 import { LeftOut } from '../parts/left-out';
 import { reloadPlant } from '../plant/model';
 import type * as Api from '../schemas';
 import { t } from '../texts';
-import { Affected } from './affected';
+import { Previewed } from './affected';
 
 /** The node lists at most this many. The audit trail has the others. */
 const EDITS_MAX = 100;
@@ -26,27 +25,30 @@ interface Props {
 interface Wanted {
   edit: Api.PastEdit;
   before: boolean;
+  /** It takes back the whole change set of the edit. */
+  isUndo?: boolean;
 }
+
+export const undo = (id: string, isTrial: boolean) =>
+  send<Api.Applied>('POST', path(['site', 'changes', id, 'undo']), { dry_run: isTrial });
 
 export function History({ kind, name, exists, onRestored }: Props) {
   const entry = ['site', 'config', kind, name];
   const { data, error, reload } = useLoaded<Api.EntryHistory>(path([...entry, 'history']));
-  const [pending, setPending] = useState<Wanted & Pick<Api.Applied, 'affected'>>();
-  const trial = useAction();
+  const [pending, setPending] = useState<Wanted>();
   const edits = data?.edits ?? [];
   if (!exists && edits.length === 0) return null;
-  const post = ({ edit, before }: Wanted, isTrial: boolean) =>
-    send<Api.Applied>('POST', path([...entry, 'restore']), { id: edit.id, before, dry_run: isTrial });
-  const restore = async (wanted: Wanted) => {
-    await post(wanted, false);
-    await Promise.all([reload(), reloadPlant(), onRestored()]);
-  };
+  const post = ({ edit, before, isUndo }: Wanted, isTrial: boolean) =>
+    isUndo
+      ? undo(edit.change_set, isTrial)
+      : send<Api.Applied>('POST', path([...entry, 'restore']), {
+          id: edit.id,
+          before,
+          seen: edits[0]?.id,
+          dry_run: isTrial,
+        });
   const button = (text: string, wanted: Wanted) => (
-    <button
-      type="button"
-      disabled={trial.isBusy}
-      onClick={() => trial.run(async () => setPending({ ...wanted, ...(await post(wanted, true)) }))}
-    >
+    <button type="button" onClick={() => setPending(wanted)}>
       {text}
     </button>
   );
@@ -54,11 +56,11 @@ export function History({ kind, name, exists, onRestored }: Props) {
     const words = edit.changes.join();
     if (words === 'removed') return button(t.types.restore, { edit, before: true });
     if (!isNewest) return button(t.types.restore, { edit, before: false });
-    return words !== 'added' && button(t.types.undo, { edit, before: true });
+    return !/^(added$|renamed it)/.test(words) && button(t.types.undo, { edit, before: true, isUndo: true });
   };
   return (
     <Card title={t.audit.history}>
-      <Problem error={error ?? trial.error} />
+      <Problem error={error} />
       {data && edits.length === 0 && <p>{t.types.noEdits}</p>}
       <ul class="rows history" aria-label={t.audit.history}>
         {edits.map((edit, at) => (
@@ -78,18 +80,18 @@ export function History({ kind, name, exists, onRestored }: Props) {
       </ul>
       {edits.length >= EDITS_MAX && <LeftOut shown={edits.length} />}
       {pending && (
-        <Dialog
+        <Previewed
           title={`${t.types.restore}: ${name}`}
           verb={t.types.restore}
-          action={() => restore(pending)}
+          post={(isTrial) => post(pending, isTrial)}
+          onMade={() => Promise.all([reload(), reloadPlant(), onRestored()])}
           onClose={() => setPending(undefined)}
         >
           <p>
             {(pending.before ? t.types.restoreBefore : t.types.restoreAfter)(name, fullTime(pending.edit.time))}{' '}
             {t.types.restoreHelp}
           </p>
-          {pending.affected && <Affected affected={pending.affected} />}
-        </Dialog>
+        </Previewed>
       )}
     </Card>
   );

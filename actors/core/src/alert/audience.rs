@@ -18,7 +18,7 @@ pub struct Audience {
     pub rules: Vec<String>,
     pub devices: Vec<Pattern>,
     pub device_types: Vec<String>,
-    /// Of the plant, which the caller of [`wants`](Self::wants) checks.
+    /// Of the plant, which the receiver checks.
     pub places: Vec<String>,
     /// It also gets the alerts of devices whose contacts are others.
     pub every_device: bool,
@@ -49,18 +49,17 @@ pub struct Standing {
 }
 
 impl Audience {
-    /// Whether the notification is for this receiver. `type_of` returns the type of a device.
-    pub fn wants<'a>(&self, notification: &Notification, type_of: impl Fn(&str) -> Option<&'a str>) -> bool {
-        let is_selected = |alert: &Alert| {
-            let is_device = self.devices.is_empty() || self.devices.iter().any(|pattern| pattern.matches(&alert.key));
-            let is_type = |device_type: &str| self.device_types.iter().any(|wanted| wanted == device_type);
-            is_device && (self.device_types.is_empty() || type_of(&alert.key).is_some_and(is_type))
-        };
-        let selects_all = self.devices.is_empty() && self.device_types.is_empty();
-        self.wants_of_any_device(notification) && (selects_all || notification.alerts.iter().any(is_selected))
+    /// Whether a device fits `devices` and `device_types`.
+    pub fn has_device(&self, device: &str, device_type: Option<&str>) -> bool {
+        let is_device = self.devices.is_empty() || self.devices.iter().any(|pattern| pattern.matches(device));
+        is_device && (self.device_types.is_empty() || self.device_types.iter().any(|of| Some(&**of) == device_type))
     }
 
-    /// The same without regard to its devices.
+    pub fn has_all_devices(&self) -> bool {
+        self.devices.is_empty() && self.device_types.is_empty() && self.places.is_empty()
+    }
+
+    /// Whether it wants the severity and the rule of a notification.
     pub fn wants_of_any_device(&self, notification: &Notification) -> bool {
         self.min_severity.is_none_or(|least| notification.severity >= least)
             && (self.rules.is_empty() || self.rules.iter().any(|rule| **rule == *notification.rule))
@@ -151,7 +150,8 @@ mod tests {
     fn everyone_gets_what_concerns_them() {
         let type_of = |device: &str| device.starts_with("oven").then_some("oven");
         let check = |audience: Audience, device: &str, expected: bool| {
-            let wants = audience.wants(&notification(NotificationKind::Firing, device), type_of);
+            let wants = audience.wants_of_any_device(&notification(NotificationKind::Firing, device))
+                && audience.has_device(device, type_of(device));
             assert_eq!(wants, expected, "{audience:?}: {device}");
         };
         let least = |severity| Audience { min_severity: Some(severity), ..Audience::default() };

@@ -68,6 +68,9 @@ pub struct PlaceSpec {
     /// which means from the present shift on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
+    /// Its earlier names, whose figures it keeps. A rename sets it. Default: empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub formerly: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -96,7 +99,8 @@ pub struct MachineSpec {
     /// The values of the placeholders in its type, such as `address`. Default: empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parameters: BTreeMap<String, Scalar>,
-    /// The keys in which its source differs from that of its type. Default: unset.
+    /// The keys in which its source differs from that of its type. An item of a list such as `registers` replaces the one with its
+    /// name, and `{ name = "oil", omit = true }` leaves that out. Default: unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Template>,
     /// Where it stands. Default: the location of its place.

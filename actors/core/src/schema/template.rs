@@ -188,14 +188,18 @@ impl DeviceTypeSpec {
         machine
     }
 
-    /// The keys of a machine's source. Those that the machine sets replace the type's.
+    /// The keys of a machine's source. Those that the machine sets replace the type's, and in a list such as `registers` the items
+    /// with the same name.
     ///
     /// # Errors
     /// When a placeholder has no value.
     pub fn source_of(&self, machine: &MachineSpec) -> Result<Option<Value>, MissingParameter> {
         let Some(source) = &self.source else { return Ok(None) };
         let mut keys = Map::clone(&source.0);
-        keys.extend(machine.source.iter().flat_map(|own| Map::clone(&own.0)));
+        for (key, own) in machine.source.iter().flat_map(|own| own.0.iter()) {
+            let merged = keys.get(key).and_then(|common| merged_by_name(common, own));
+            keys.insert(key.clone(), merged.unwrap_or_else(|| own.clone()));
+        }
         keys.insert("name".into(), NAME.into());
         self.filled(keys.into(), machine).map(Some)
     }
@@ -234,6 +238,22 @@ impl DeviceTypeSpec {
         fill(&mut value, &value_of)?;
         Ok(value)
     }
+}
+
+/// The items of a type's list with those of a machine in their places, without those that say `omit = true`. `None` unless both
+/// are lists of items with names.
+fn merged_by_name(common: &Value, own: &Value) -> Option<Value> {
+    let (common, own) = (common.as_array()?, own.as_array()?);
+    common.iter().chain(own).all(|item| item["name"].is_string()).then_some(())?;
+    let mut merged = common.clone();
+    for item in own {
+        match merged.iter_mut().find(|known| known["name"] == item["name"]) {
+            Some(known) => known.clone_from(item),
+            None => merged.push(item.clone()),
+        }
+    }
+    merged.retain(|item| item["omit"] != true);
+    Some(merged.into())
 }
 
 /// A text that is only a placeholder becomes the parameter itself, which can be a number.

@@ -443,6 +443,7 @@ impl Connection {
             received: self.server.env.wall(),
             conventions: &self.server.node.ingest.conventions(),
             untimed: &self.server.broker.untimed,
+            samples: &self.server.broker.samples,
         };
         self.ingest.submission(&self.chunk.held, arrival)
     }

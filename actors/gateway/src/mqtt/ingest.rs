@@ -17,7 +17,10 @@ use millpond_payload::{
 use tokio::sync::oneshot;
 
 use super::topics::Address;
-use crate::untimed::Untimed;
+use crate::{
+    samples::{Offers, Samples},
+    untimed::Untimed,
+};
 
 /// Begins the topics on which clients change shared state. No filter that begins with a wildcard matches them.
 pub(crate) const STATE_CHANGES: &str = "$state/";
@@ -106,6 +109,7 @@ pub(super) struct Ingest {
     decoder: Option<Box<PayloadDecoder>>,
     /// Number of payloads that became dead letters since this was last read.
     pub malformed: u64,
+    offers: Offers,
 }
 
 /// What the payloads of a chunk have in common.
@@ -117,6 +121,7 @@ pub(super) struct Arrival<'a> {
     pub received: Timestamp,
     pub conventions: &'a Conventions,
     pub untimed: &'a Untimed,
+    pub samples: &'a Samples,
 }
 
 /// What a chunk waits for before it is decoded again.
@@ -144,7 +149,7 @@ impl Ingest {
     pub(super) fn submission(
         &mut self,
         held: &[Held],
-        Arrival { source, client, keeper, received, conventions, untimed }: Arrival<'_>,
+        Arrival { source, client, keeper, received, conventions, untimed, samples }: Arrival<'_>,
     ) -> Result<(Submission, oneshot::Receiver<Receipt>), Needs> {
         let decoder = self.decoder.get_or_insert_with(|| Box::new(PayloadDecoder::new()));
         let (mut dead_letters, mut traces) = (Vec::new(), Vec::new());
@@ -170,6 +175,9 @@ impl Ingest {
             };
             if decoded.unfetched.is_none() {
                 conventions.streaks().decoded(topic, delivery.device, &decoded, received);
+            }
+            if decoded.rows > 0 && self.offers.has_room(received) {
+                samples.offer(topic, (&source.login, client.unwrap_or_default()), payload, received);
             }
             needs.names.extend(decoded.undecided);
             needs.schemas.extend(decoded.unfetched);

@@ -251,14 +251,14 @@ impl Server {
         let mut ingest = Ingest::default();
         let (received, conventions) = (self.env.wall(), self.node.ingest.conventions());
         let (submission, receipt) = loop {
-            let untimed = &self.broker.untimed;
             let arrival = Arrival {
                 source: source.clone(),
                 client: None,
                 keeper: None,
                 received,
                 conventions: &conventions,
-                untimed,
+                untimed: &self.broker.untimed,
+                samples: &self.broker.samples,
             };
             match ingest.submission(&held, arrival) {
                 Ok(decoded) => break decoded,

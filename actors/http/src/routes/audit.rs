@@ -40,6 +40,7 @@ async fn list(call: Call) -> Result<AuditPage, Problem> {
         address: pattern(asked.address),
         operation: asked.operation.map(|part| part.to_lowercase()),
         object: pattern(asked.object),
+        change_set: None,
         outcome,
         site: call.scope.site.clone(),
         tenant: call.scope.tenant.clone(),

@@ -130,7 +130,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Ends a command with the response of its device. Only for the device itself.",
             answer,
         )
-        .changes_nothing(),
+        .of_reports(),
         endpoint("get", "/v1/devices/{device}/commands/{command}", Viewer, "Returns the status of a command.", status)
             .params(const { &[AT_SITE] }),
     ]

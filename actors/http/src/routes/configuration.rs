@@ -1,13 +1,21 @@
 //! Routes: the configuration of the site, and reading the node's file again.
 
-use millpond_api::configuration::{Applied, Change, Changes};
+use millpond_api::configuration::{Applied, Change, Changes, Purpose};
 use millpond_core::definitions;
 use millpond_query::ApiError;
 use serde_json::Value;
 
-use crate::{Access::Admin, Call, DefinitionBody, JsonBody, Problem, Route, endpoint, endpoint_with_body};
+use crate::{
+    Access::Admin, Call, DefinitionBody, JsonBody, OptionalBody, Problem, Route, endpoint, endpoint_with_body, param,
+};
 
 const ONE: &str = "/v1/site/config/{kind}/{name}";
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OfKind {
+    kind: Option<String>,
+}
 
 /// The entry without its secrets, for the audit trail.
 async fn value(call: Call, _: Value) -> Result<Value, ApiError> {
@@ -16,7 +24,8 @@ async fn value(call: Call, _: Value) -> Result<Value, ApiError> {
 
 async fn change(call: Call, value: Option<Value>) -> Result<Applied, Problem> {
     let change = Change::new(call.path("kind"), call.path("name"), value);
-    Ok(call.node().configuration.change(Changes { changes: vec![change], ..Changes::default() }, None).await?)
+    let changes = Changes { changes: vec![change], purpose: Purpose::OneEntry, ..Changes::default() };
+    Ok(call.node().configuration.change(changes, Some(call.author())).await?)
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -69,7 +78,7 @@ pub(super) fn routes() -> Vec<Route> {
             "/v1/site/config/{kind}/{name}/history",
             Admin,
             "Lists the last 100 edits of an entry or a definition in words, as far as the audit trail has them.",
-            |call| async move { Ok(call.node().configuration.history(call.path("kind"), call.path("name")).await?) },
+            |call| async move { Ok(call.node().change_sets.history(call.path("kind"), call.path("name")).await?) },
         ),
         endpoint_with_body(
             "post",
@@ -79,12 +88,46 @@ pub(super) fn routes() -> Vec<Route> {
             |call, JsonBody(wanted)| async move {
                 Ok(call
                     .node()
-                    .configuration
+                    .change_sets
                     .restore(call.path("kind"), call.path("name"), wanted, call.author())
                     .await?)
             },
         )
         .object("configuration"),
+        endpoint_with_body(
+            "post",
+            "/v1/site/config/{kind}/{name}/rename",
+            Admin,
+            "Renames a machine, a place, a device type, a role or a format, with its history and in all entries that name it.",
+            |call, JsonBody(wanted)| async move {
+                Ok(call.node().change_sets.rename(call.path("kind"), call.path("name"), wanted, call.author()).await?)
+            },
+        )
+        .object("configuration"),
+        endpoint("get", "/v1/site/changes", Admin, "Lists the last 100 change sets, in words.", |call| async move {
+            Ok(call.node().change_sets.change_sets().await?)
+        }),
+        endpoint_with_body(
+            "post",
+            "/v1/site/changes/{id}/undo",
+            Admin,
+            "Undoes a whole change set. Later edits are kept; it is refused if one has changed the same key.",
+            |call, OptionalBody(wanted)| async move {
+                Ok(call.node().change_sets.undo(call.path("id"), wanted, call.author()).await?)
+            },
+        )
+        .object("configuration"),
+        endpoint(
+            "get",
+            "/v1/site/deleted",
+            Admin,
+            "Lists the deleted entries that the audit trail can restore.",
+            |call| async move {
+                let OfKind { kind } = call.params()?;
+                Ok(call.node().change_sets.deleted(kind.as_deref()).await?)
+            },
+        )
+        .params(const { &[param("kind", "Only entries of this kind.")] }),
         endpoint(
             "post",
             "/v1/reload",

@@ -84,7 +84,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Ok(call.node().firmware.report(device, report, wait).await?)
             },
         )
-        .changes_nothing()
+        .of_reports()
         .params(const { &[param("wait", "How long to wait for an offer, up to 5m. Default: 0s.")] }),
         download::route(),
     ]

@@ -108,7 +108,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Ok(call.site().report_state(call.who.login.id(), call.path("device"), patch.into()).await?)
             },
         )
-        .changes_nothing(),
+        .of_reports(),
     ]
 }
 

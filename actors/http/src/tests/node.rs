@@ -7,7 +7,7 @@ use millpond_api::{
     actors::ActorState,
     alerts::{Alert, AlertAction, AlertApi, AlertOrder, AlertQuery, Alerts},
     audit::Author,
-    configuration::{self, Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
+    configuration::{Applied, Changes, ConfigurationApi, Entries, Entry, Reloaded},
     dead_letters::{DeadLetter, DeadLetterApi, DeadLetterQuery, Replay, Replayed},
     devices::{Deleted, Device, DeviceApi, DeviceQuery},
     ingest::{Claimant, IngestApi, Receipt, Refusal, Submission},
@@ -428,14 +428,6 @@ impl ConfigurationApi for MemoryBackend {
     }
 
     async fn reload(&self, _: Author) -> Result<Reloaded, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn history(&self, _: &str, _: &str) -> Result<configuration::History, ApiError> {
-        Err(ApiError::Unavailable)
-    }
-
-    async fn restore(&self, _: &str, _: &str, _: configuration::Restore, _: Author) -> Result<Applied, ApiError> {
         Err(ApiError::Unavailable)
     }
 

@@ -1,5 +1,6 @@
 //! Every kind of shared row has a lawful join, and does what the table of kinds declares. Values come from small ranges, so that ties are frequent.
 
+use crate::site::requests::{RequestRow, Stage};
 use std::fmt::Debug;
 
 use millpond_core::{
@@ -103,6 +104,7 @@ fn every_join_is_commutative_associative_and_idempotent() {
             Kind::SinkProgress => check(sink()),
             Kind::Losses => check(open_losses()),
             Kind::Device => check(device()),
+            Kind::Request => check(request()),
             Kind::Revision => check(claim()),
             // A dead letter never changes, and a mirrored row has the join of its own kind.
             Kind::Letter | Kind::Mirror => {}
@@ -169,6 +171,7 @@ fn versions(kind: Kind) -> BoxedStrategy<Version> {
         Kind::SinkProgress => keyed(sink(), |_| b"out".into()),
         Kind::Losses => keyed(open_losses(), |_| vec![1; 24]),
         Kind::Revision => keyed(claim(), |_| b"claim/minute".into()),
+        Kind::Request => keyed(request(), |_| vec![1; 32]),
         Kind::Device => keyed(device(), |_| b"press".into()),
         Kind::Mirror => {
             let of_mill =
@@ -409,6 +412,16 @@ fn sink() -> impl Strategy<Value = SinkRow> {
 
 fn open_losses() -> impl Strategy<Value = OpenLosses> {
     (0..3u64, word()).prop_map(|(revision, node)| OpenLosses { revision, node, open: Vec::new() })
+}
+
+fn request() -> impl Strategy<Value = RequestRow> {
+    let stage = prop_oneof![Just(Stage::Begun), Just(Stage::Free), word().prop_map(|text| Stage::Done(text.into()))];
+    (0..3u32, 0..2u8, stage).prop_map(|(attempt, request, stage)| RequestRow {
+        attempt,
+        request: [request; 8],
+        stage,
+        until: Timestamp::MAX,
+    })
 }
 
 fn device() -> impl Strategy<Value = DeviceRow> {

@@ -53,6 +53,8 @@ pub enum Kind {
     Device = 28,
     /// The marks and claims of results that are computed again.
     Revision = 29,
+    /// What has become of a request with an `Idempotency-Key`.
+    Request = 30,
 }
 
 impl Kind {

@@ -16,15 +16,14 @@ use crate::config::entries::SOURCES;
 const NOT_DIRECT: [&str; 7] = ["name", "devices", "source", "topic", "parameters", "machine", "dashboard"];
 
 /// The configuration before or after the change.
-struct Side<'a> {
-    merged: &'a Merged,
-    machines: BTreeMap<&'a str, &'a MachineSpec>,
+pub struct Side<'a> {
+    pub merged: &'a Merged,
+    pub machines: BTreeMap<&'a str, &'a MachineSpec>,
     index: TypeIndex,
 }
 
-pub fn between(before: &Merged, after: &Merged) -> Vec<Affected> {
-    let sides = [before, after].map(Side::new);
-    let [old, new] = &sides;
+pub fn between([old, new]: &[Side<'_>; 2]) -> Vec<Affected> {
+    let (before, after) = (old.merged, new.merged);
     let changed_types =
         Vec::from_iter(after.config.device_types.iter().filter(|spec| old.named(&spec.name) != Some(spec)));
     let has_other_places = before.config.plant.places != after.config.plant.places;
@@ -65,7 +64,7 @@ pub fn between(before: &Merged, after: &Merged) -> Vec<Affected> {
 }
 
 impl<'a> Side<'a> {
-    fn new(merged: &'a Merged) -> Side<'a> {
+    pub fn new(merged: &'a Merged) -> Side<'a> {
         let plant = &merged.config.plant;
         Side {
             merged,
@@ -83,7 +82,7 @@ impl<'a> Side<'a> {
     }
 
     /// It has only these machines.
-    fn plant_of(&self, names: &BTreeSet<&str>) -> Plant {
+    pub fn plant_of(&self, names: &BTreeSet<&str>) -> Plant {
         let config = &self.merged.config;
         let machines = names.iter().filter_map(|name| self.machines.get(name).copied().cloned()).collect();
         let spec = PlantSpec { places: config.plant.places.clone(), machines, ..PlantSpec::default() };
@@ -164,13 +163,15 @@ mod tests {
     fn a_type_reaches_the_machines_that_do_not_override_the_key() {
         let mut faster = press();
         faster["machine"]["cycle"] = "8s".into();
-        let found = between(&merged(press(), json!({})), &merged(faster, json!({})));
+        let found = between(&[&merged(press(), json!({})), &merged(faster, json!({}))].map(Side::new));
         assert_eq!(shown(found), [r#"p1 ["changed cycle from 10s to 8s"] []"#, r#"p2 [] ["cycle"]"#]);
     }
 
     #[test]
     fn a_place_reaches_the_machines_in_it() {
-        let found = between(&merged(press(), json!({})), &merged(press(), json!({"attributes": {"cost": 7}})));
+        let found = between(
+            &[&merged(press(), json!({})), &merged(press(), json!({"attributes": {"cost": 7}}))].map(Side::new),
+        );
         assert_eq!(shown(found), [r#"oven ["set attributes.cost to 7"] []"#]);
     }
 }

@@ -18,7 +18,7 @@ use millpond_query::ApiError;
 use serde_json::{Value, json};
 
 use super::{
-    edits, formats, made, meanings,
+    edits, formats, logins, made, meanings,
     merged::Merged,
     read::{DEVICE_TYPES, Key, MACHINES, Read},
 };
@@ -27,6 +27,8 @@ use crate::config::{
     entries::{self, Entry, SETTINGS, SOURCES},
     schema::problems_of,
 };
+
+const AGAIN: &str = "(hint: load it again, and repeat your edit)";
 
 /// All entries of the site, also its definitions.
 pub type Site = BTreeMap<Key, Arc<Read>>;
@@ -79,16 +81,25 @@ pub fn checked(
     let mut written = Vec::new();
     let mut undated = Vec::new();
     if prune {
-        // Folders and the console trust servers too. A file that names none does not withdraw that.
-        let names_servers = changes.iter().any(|change| change.kind == TRUSTED_SERVERS);
-        after.retain(|(kind, _), _| kind == TRUSTED_SERVERS && !names_servers);
+        // Tickets, commands and the console make these. A description that has none of a kind does not withdraw them.
+        let mut kept = vec![TRUST, TRUSTED_SERVERS, QUARANTINE];
+        kept.retain(|kind| changes.iter().all(|change| change.kind != *kind));
+        after.retain(|(kind, _), _| kept.contains(&kind.as_str()));
     }
-    for Change { kind, name, mut value, base } in changes {
+    for Change { kind, name, mut value, base, secret_version } in changes {
         known_kind(&kind)?;
         let key = (kind.clone(), name.clone());
         let stored = before.get(&key).or_else(|| applied.file().get(&key)).map(|stored| stored.entry());
         if !named.insert(key.clone()) {
             problems.push(format!("{kind} {name}: two entries have this name"));
+        }
+        let sets_secret = value.as_ref().is_some_and(logins::has_secret);
+        if sets_secret
+            && secret_version.is_some()
+            && secret_version != stored.as_deref().and_then(logins::secret_version)
+        {
+            let why = "another user has set its password or token since you loaded it";
+            return Err(ApiError::Invalid(format!("{kind} {name}: {why} {AGAIN}")));
         }
         if let Some(base) = base {
             let on_top = on_top(&base, value, stored.as_deref());
@@ -152,7 +163,6 @@ fn listed(mut problems: Vec<String>) -> String {
 
 /// An edit of `base`, with what others have changed since then.
 fn on_top(base: &Value, value: Option<Value>, stored: Option<&Entry>) -> Result<Option<Value>, String> {
-    const AGAIN: &str = "(hint: load it again, and repeat your edit)";
     let is_new = base.as_object().is_some_and(serde_json::Map::is_empty);
     let Some(stored) = stored.map(Entry::shown) else {
         return if is_new || value.is_none() {

@@ -56,6 +56,12 @@ pub fn in_words(before: &Value, after: &Value) -> Vec<String> {
     words
 }
 
+/// The same for two versions that differ, and do not show their secrets.
+pub fn of_entry(before: &Value, after: &Value) -> Vec<String> {
+    let words = in_words(before, after);
+    if words.is_empty() { vec!["changed a secret".to_owned()] } else { words }
+}
+
 fn compare(before: &Value, after: &Value, path: &str, words: &mut Vec<String>) {
     if is_same(before, after) {
         return;

@@ -84,12 +84,19 @@ pub fn withdrawn_users(users: &[UserSettings], entries: &Entries) -> BTreeSet<St
 
 /// The users whose request has their secret itself.
 pub fn with_secrets(changes: &Changes) -> BTreeSet<String> {
-    let keeps = |user: &Value| user["password_hash"] == SECRET || user["token_hash"] == SECRET;
     let users = changes.changes.iter().filter(|change| change.kind == USERS);
-    users
-        .filter(|change| change.value.as_ref().is_some_and(|user| !keeps(user)))
-        .map(|change| change.name.clone())
-        .collect()
+    users.filter(|change| change.value.as_ref().is_some_and(has_secret)).map(|change| change.name.clone()).collect()
+}
+
+/// Whether the keys of a user do not keep its present secret.
+pub fn has_secret(user: &Value) -> bool {
+    user["password_hash"] != SECRET && user["token_hash"] != SECRET
+}
+
+/// Changes with the password or the token of a user. Those are hashes of salted or random values, so this tells nothing about them.
+pub fn secret_version(entry: &Entry) -> Option<String> {
+    let hashes = format!("{}{}", entry.value["password_hash"], entry.value["token_hash"]);
+    (entry.kind == USERS).then(|| blake3::hash(hashes.as_bytes()).to_hex()[..8].to_owned())
 }
 
 /// The entries to write together with a change of the site's users.

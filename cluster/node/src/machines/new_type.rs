@@ -10,12 +10,14 @@ use crate::{
     config::entries::{SOURCES, TOPICS},
     configuration::{
         Site,
+        belonging::is_of_machine,
         made::OF_ONE_DEVICE,
         read::{DASHBOARDS, DEVICE_TYPES, MACHINES, Read},
     },
 };
 
-const COMMON: [&str; 21] = [
+/// The keys that move to the type. Contacts, places, attributes and addresses belong to one machine.
+const COMMON: [&str; 20] = [
     "metrics",
     "state",
     "states",
@@ -36,7 +38,6 @@ const COMMON: [&str; 21] = [
     "short_stop",
     "target",
     "max_gap",
-    "contacts",
 ];
 const OF_MACHINES: [&str; 3] = ["source", "topic", "machine"];
 
@@ -108,6 +109,12 @@ impl Moving<'_> {
             self.machine["parameters"]["unit"] = take(&mut source, "unit_id").unwrap_or(1.into());
             source["unit_id"] = "${unit}".into();
         }
+        // Other machines may be in the networks of other nodes.
+        if !modbus::is_serial(&url)
+            && let Some(nodes) = take(&mut source, "nodes")
+        {
+            self.machine["source"]["nodes"] = nodes;
+        }
         self.of_type["source"] = source;
     }
 
@@ -123,24 +130,20 @@ impl Moving<'_> {
             return;
         }
         let mut keys = entry.entry().named_value();
-        let only_this = json!([self.name]);
+        if !is_of_machine(self.name, entry.kind(), &keys) {
+            return;
+        }
         match entry.kind() {
             SOURCES => {}
             DASHBOARDS => self.of_type["dashboard"] = self.for_any_machine(keys["tiles"].take()),
-            TOPICS
-                if keys["device"] == self.name
-                    && keys["pattern"].is_string()
-                    && self.of_type.get("topic").is_none() =>
-            {
-                self.move_topic(keys);
-            }
-            "computed" if keys["devices"] == only_this => {
+            TOPICS if keys["pattern"].is_string() && self.of_type.get("topic").is_none() => self.move_topic(keys),
+            "computed" => {
                 take(&mut keys, "devices");
                 keys["metric"] = take(&mut keys, "metric").unwrap_or(entry.name().into());
                 take(&mut keys, "name");
                 push(&mut self.of_type["computed"], keys);
             }
-            "rules" if keys["places"] == only_this => {
+            "rules" => {
                 take(&mut keys, "places");
                 take(&mut keys, "device_types");
                 push(&mut self.of_type["rules"], keys);

@@ -115,6 +115,9 @@ impl Source for Combined {
         let Listed { items, warnings } = self.search(&question).await?;
         let mut page = Page::of_sites(&question, items);
         page.warnings.add(warnings);
+        if question.form == Form::Events {
+            page.blocks.iter_mut().for_each(|block| self.unite_revised(&mut block.readings));
+        }
         Ok(page)
     }
 
@@ -177,7 +180,16 @@ impl Combined {
         }
         let mut answer = query::answer(question, query::join_sites(question, found)?);
         answer.warnings.add(warnings);
+        if question.form == Form::Events {
+            self.unite_revised(&mut answer);
+        }
         Ok(answer)
+    }
+
+    /// A revised metric is stored apart from its event. Readers of whole events get them together.
+    pub(super) fn unite_revised(&self, events: &mut QueryAnswer) {
+        let plant = self.plane.settings.now().plant.now();
+        query::events::unite(&mut events.points, |metric| plant.is_computed(&events.device_id, metric));
     }
 
     /// The corrected results, by site. A cloud corrects those of its sites while it searches, each with that site's book.

@@ -21,7 +21,7 @@ use millpond_query::{
     corrected::{self, View},
     events,
     read::{Pages, Source},
-    scan::{Block, Page},
+    scan::Page,
     scope::{Catalogue, Scope},
     series::Selection,
     warnings::{Warning, Warnings},
@@ -230,9 +230,7 @@ impl<'a> Run<'a> {
             let next = page.next;
             self.count += page.blocks.iter().map(|block| block.readings.points.len() as u64).sum::<u64>();
             if !page.blocks.is_empty() {
-                let plant = self.node.plane.settings.now().plant.now();
                 let fed = self.node.plane.env.unblock(move || {
-                    page.blocks.iter_mut().for_each(|block| unite_revised(&plant, block));
                     feed_page(&mut evaluator, &page);
                     evaluator
                 });
@@ -275,30 +273,10 @@ impl<'a> Run<'a> {
         let overlay = corrected::select(self.node.plane.site.rows.corrections().own(), "", &query).overlay;
         let query = Query { overlay, ..query };
         let read = move |own: &_| Ok(Page::of_sites(&query, vec![(String::new(), find(&[own], &query)?)]));
-        self.node.plane.read(read).await
+        let mut page = self.node.plane.read(read).await?;
+        page.blocks.iter_mut().for_each(|block| self.node.unite_revised(&mut block.readings));
+        Ok(page)
     }
-}
-
-/// A revised metric is stored apart from its event. Evaluators get them together, as the live ones did.
-fn unite_revised(plant: &Plant, block: &mut Block) {
-    let device = &block.readings.device_id;
-    let is_computed = |event: &Json| {
-        event["metrics"].as_object().is_some_and(|metrics| metrics.keys().all(|name| plant.is_computed(device, name)))
-    };
-    block.readings.points.dedup_by(|(later_ms, later), (earlier_ms, earlier)| {
-        if later_ms != earlier_ms || events::time_of(later) != events::time_of(earlier) {
-            return false;
-        }
-        let is_apart = is_computed(later) || is_computed(earlier);
-        let Some((more, known)) = later["metrics"].as_object_mut().zip(earlier["metrics"].as_object_mut()) else {
-            return false;
-        };
-        let unites = is_apart && more.keys().all(|name| !known.contains_key(name));
-        if unites {
-            known.append(more);
-        }
-        unites
-    });
 }
 
 fn feed_page(evaluator: &mut impl Evaluator, page: &Page) {

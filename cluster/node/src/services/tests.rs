@@ -287,6 +287,7 @@ fn every_call_has_its_released_bytes() {
     golden.check(crate::corrections::erasing::POSITION);
     golden.check(crate::corrections::erasing::ERASE);
     golden.check(crate::configuration::FILES);
+    golden.check(crate::configuration::MISFITS);
     golden.check(crate::status::HEALTH);
     golden.check(crate::status::DIAGNOSE);
     golden.check(crate::upgrade::COMPARE);

@@ -58,7 +58,9 @@ pub fn setting_for(topic: &str, payload: &[u8]) -> String {
     if let Some(preset) = Preset::ALL.iter().copied().find(|preset| preset.patterns().iter().any(takes)) {
         return format!("preset = {}", json!(preset));
     }
-    let is_single = !matches!(payload, [b'{' | b'[' | 0x80.., ..]) && topic.contains('/');
+    // A binary message, such as one in Protobuf, has its own names of metrics.
+    let is_whole = matches!(payload, [b'{' | b'[' | 0x80.., ..]) || millpond_payload::in_base64(payload).is_some();
+    let is_single = !is_whole && topic.contains('/');
     let levels = Levels::new(topic, is_single);
     let Paths { device: parts, time, rows, name, value } = Paths::proposed(payload);
     let mut entry = TopicSettings { time, rows, name, value, ..TopicSettings::default() };

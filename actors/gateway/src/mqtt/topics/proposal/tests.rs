@@ -96,3 +96,8 @@ fn the_paths_of_the_payload_stay_in_the_entry() {
         check(r#"{"at":1772439300,"n":1}"#, &[("a/press-1/data", "a-press-1"), ("b/press-1/data", "b-press-1")]);
     assert!(entries.iter().all(|entry| entry.ends_with("time = \"at\"\n")), "{entries:?}");
 }
+
+#[test]
+fn the_last_level_of_a_binary_message_is_no_metric() {
+    assert_eq!(setting_for("hall/press-1/data", b"\x08\x96\x01"), r#"pattern = "hall/{device}/data""#);
+}
