@@ -225,6 +225,7 @@ class Changes(Case):
         north.restart()
         self.assertEqual(keyed(north, "POST", "/v1/state/scrap", "one", add), (*first[:2], True))
         until("the link", lambda: north.metric("site_links"))
+        until("the row", lambda: keyed(south, "POST", "/v1/state/none", "one", {"ad": 1})[0] == 409)
         self.assertEqual(keyed(south, "POST", "/v1/state/scrap", "one", add), (*first[:2], True))
         self.assertEqual(south.call("/v1/state/scrap")["value"], 5)
 

@@ -51,6 +51,9 @@ function loseResponses(writes) {
   };
 }
 
+/** The console sends a write so often before it shows an error. */
+export const TRIES = 4;
+
 /** The requests that may write: all but those that only read with POST. */
 const WRITES = '^(POST|PUT|PATCH|DELETE) /v1/(?!scan$|sql$|setup/|.*/(preview|check)$)';
 

@@ -18,7 +18,7 @@ const open = (hash) => page.goto(`${address}/#/${hash}`);
 const card = (title) => page.locator('.card', { has: page.getByRole('heading', { name: title }) });
 
 async function confirm(verb, text) {
-  await dialog.getByText(text).first().waitFor();
+  await dialog.getByText(text).first().waitFor({ state: 'attached' });
   await press(verb, dialog);
   await dialog.waitFor({ state: 'detached' });
 }

@@ -222,7 +222,6 @@ async function concurrent() {
   await sees('another user has changed `cycle` to 7s');
   assert.equal(await field('Ideal cycle time').inputValue(), '9s');
   await button('Delete').click();
-  await button('Delete', dialog).click();
   await sees('another user has changed cycle from 8s to 7s', dialog);
 
   await put('windows', 'minute', { size: '1m' });

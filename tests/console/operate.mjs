@@ -2,6 +2,7 @@
 //
 //   node operate.mjs ADDRESS ADMIN:PASSWORD FOLDER
 import assert from 'node:assert/strict';
+import { TRIES } from './browser.mjs';
 import { expectErrors, OFFLINE } from './errors.mjs';
 import { check, client, FILLER, MINUTE, ODD, REASONS, setUp, today } from './line.mjs';
 
@@ -145,7 +146,7 @@ await check({ address, login: `olaf:${token}`, folder, screen }, ({ page, dialog
       await hasLargeTargets('scrap');
       expectErrors(...OFFLINE, /^shown: The node has not confirmed this entry/);
       const lose = (route) => route.fetch().then(() => route.abort());
-      await page.route('**/scrap', lose, { times: 1 });
+      await page.route('**/scrap', lose, { times: TRIES });
       await button('Save', dialog).tap();
       await dialog.getByText('The node has not confirmed this entry').waitFor();
       await save();

@@ -1,7 +1,7 @@
 // Shared state at a site, or the alarm of a stopped site at its cloud: state.mjs site|cloud ADDRESS TOKEN FOLDER
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { launch } from './browser.mjs';
+import { launch, TRIES } from './browser.mjs';
 import { expectErrors } from './errors.mjs';
 
 const [part, address, token, folder] = process.argv.slice(2);
@@ -74,11 +74,12 @@ async function addOnceDespiteALostResponse() {
     await route.fetch();
     await route.abort();
   };
-  await page.route('**/v1/state/line-1/scrap', loseResponse, { times: 1 });
+  await page.route('**/v1/state/line-1/scrap', loseResponse, { times: TRIES });
   await button('Add', detail).click();
   await dialog.getByLabel('Amount').fill('5');
   await button('Add', dialog).click();
   await detail.locator('.figure').getByText('5').waitFor();
+  await dialog.getByText('cannot be reached').waitFor();
   await submit('Add');
   assert.equal((await read('line-1/scrap')).value, 5);
 }

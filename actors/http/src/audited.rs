@@ -62,6 +62,11 @@ pub(crate) struct Recording {
 impl Route {
     /// Requests only read. The audit trail omits them.
     pub fn changes_nothing(self) -> Route {
+        Route { memory: None, ..self.unaudited() }
+    }
+
+    /// Requests write, but too often for the audit trail.
+    pub fn unaudited(self) -> Route {
         Route { recording: None, ..self }
     }
 

@@ -146,7 +146,7 @@ fn operation(route: &Route, types: &mut Types) -> Value {
             "schema": {"type": kind},
         })
     }));
-    parameters.extend(route.remembers().map(|_| {
+    parameters.extend(route.memory.map(|_| {
         let about = "A random text. A repetition with the same key has no further effect, and gets the first response.";
         json!({"name": crate::repeats::KEY, "in": "header", "required": false, "description": about, "schema": {"type": "string"}})
     }));

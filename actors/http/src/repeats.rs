@@ -1,6 +1,6 @@
 //! Gives a request with an `Idempotency-Key` its effect once. A repetition gets the first response.
 //!
-//! Every route that [writes](Route::remembers) takes the header. A request that was refused has had no effect, and frees its key.
+//! Every route that [writes](Route::memory) takes the header. A request that was refused has had no effect, and frees its key.
 
 use std::sync::Arc;
 
@@ -60,20 +60,18 @@ struct Remembered {
     body: Bytes,
 }
 
-impl Route {
-    /// `None` for a route that only reads. Logging in and out changes nothing that another request could repeat.
-    pub fn remembers(&self) -> Option<Memory> {
-        match self.recording {
-            _ if self.path == "/v1/session" => None,
-            Some(_) if self.access != Access::Open => Some(Memory::Site),
-            Some(_) => Some(Memory::Node),
-            None => self.takes_reports.then_some(Memory::Node),
-        }
+impl Memory {
+    /// That of a route by default. Logging in and out changes nothing that another request could repeat.
+    pub fn of(method: &str, path: &str, access: Access) -> Option<Memory> {
+        let writes = method != "get" && path != "/v1/session";
+        writes.then_some(if access == Access::Open { Memory::Node } else { Memory::Site })
     }
+}
 
+impl Route {
     /// Requests carry what devices report of themselves. The audit trail omits them.
     pub fn of_reports(self) -> Route {
-        Route { takes_reports: true, ..self.changes_nothing() }
+        Route { memory: Some(Memory::Node), ..self.unaudited() }
     }
 }
 

@@ -62,7 +62,7 @@ use crate::{
     login::{Access, Gate, admit},
     problem::{Code, Problem},
     prometheus, query,
-    repeats::{self, Repeatable},
+    repeats::{self, Memory, Repeatable},
     scope::Sites,
     session, status, tap, telemetry, websocket,
 };
@@ -88,8 +88,8 @@ pub(crate) struct Route {
     pub sites: Sites,
     /// `None`: the audit trail omits the route.
     pub recording: Option<Recording>,
-    /// It writes, although the audit trail omits it.
-    pub takes_reports: bool,
+    /// Who remembers its requests with an `Idempotency-Key`. `None`: it only reads.
+    pub memory: Option<Memory>,
 }
 
 /// The content of a successful response.
@@ -472,7 +472,7 @@ impl Route {
             sites: Sites::None,
             of_places,
             recording,
-            takes_reports: false,
+            memory: Memory::of(method, path, access),
         }
     }
 
@@ -518,7 +518,7 @@ pub(super) fn router(server: Arc<Server>) -> Router {
         };
         let audited = Audited::of(&server, &route);
         let is_open = route.access == Access::Open;
-        let repeatable = route.remembers().map(|memory| Repeatable { server: server.clone(), memory, is_open });
+        let repeatable = route.memory.map(|memory| Repeatable { server: server.clone(), memory, is_open });
         let mut handler = route.handler;
         // Each layer is around those before it.
         if let Some(audited) = audited.clone() {

@@ -63,6 +63,9 @@ pub struct Version {
 #[derive(Clone, Debug, Default)]
 pub struct Versions(BTreeMap<(List, String), BTreeMap<i64, Version>>);
 
+/// The [`texts`] of a model, by entry.
+pub type Texts = BTreeMap<(List, String), String>;
+
 /// The node that compares its model with the versions.
 pub struct Writer<'a> {
     pub node: &'a str,
@@ -127,8 +130,7 @@ impl Versions {
 
     /// The versions that a node must write for its model. It answers for its own file, so nodes with different files do
     /// not take turns.
-    pub fn missing(&self, plant: &Plant, writer: &Writer<'_>) -> Vec<Version> {
-        let present = texts(plant);
+    pub fn missing(&self, present: &Texts, writer: &Writer<'_>) -> Vec<Version> {
         let mut missing = Vec::new();
         for key @ (list, name) in BTreeSet::from_iter(present.keys().chain(self.0.keys())) {
             let text = present.get(key);
@@ -185,7 +187,7 @@ pub fn essence_of(machine: &MachineSpec) -> MachineSpec {
 }
 
 /// What figures depend on. A new label is no new version, except where stored shifts have it.
-fn texts(plant: &Plant) -> BTreeMap<(List, String), String> {
+pub fn texts(plant: &Plant) -> Texts {
     fn entry(list: List, name: &str, spec: &impl Serialize) -> ((List, String), String) {
         ((list, name.to_owned()), serde_json::to_string(spec).expect("its keys are text"))
     }

@@ -50,7 +50,10 @@ pub fn history_of(edits: &[(Timestamp, &str)]) -> History {
     for (now, text) in edits {
         let writer = Writer { node: "north", now: *now, is_of_site: &|_, _| true, is_sure: &|_, _| true };
         assert_eq!(plant(text).spec.problems(&[], &[]), []);
-        versions.missing(&plant(text), &writer).into_iter().for_each(|version| versions.add(version));
+        versions
+            .missing(&crate::history::texts(&plant(text)), &writer)
+            .into_iter()
+            .for_each(|version| versions.add(version));
     }
     let (now, text) = edits[edits.len() - 1];
     History::new(&versions, &plant(text), &Book::default(), now)

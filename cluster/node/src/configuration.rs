@@ -118,6 +118,7 @@ pub struct Configuration {
     pub state: Mutex<State>,
     pub parsed: parking_lot::Mutex<Parsed>,
     pub described: parking_lot::Mutex<descriptions::Described>,
+    pub model_texts: parking_lot::Mutex<versions::ModelTexts>,
     /// Why entries are not in effect, for health.
     pub problems: parking_lot::Mutex<Vec<String>>,
     /// Set once the node has them.
@@ -132,6 +133,8 @@ pub struct State {
     merged: Arc<Merged>,
     /// The entries that `merged` has. `None` until the mesh has given any.
     merged_from: Option<Site>,
+    /// What the check of a change set has merged, until the node applies that.
+    checked: Option<(Site, Merged)>,
     carried: Carried,
     /// The entries about quarantine that the data plane has got.
     quarantine: BTreeMap<String, bool>,
@@ -145,6 +148,7 @@ impl State {
             file,
             merged: Arc::new(merged),
             merged_from: None,
+            checked: None,
             carried,
             quarantine: BTreeMap::new(),
             withdrawals: logins::Withdrawals::default(),
@@ -185,8 +189,12 @@ impl Configuration {
         let entries = self.mesh.entries();
         let Ok(site) = self.site().await else { return false };
         let is_known = state.merged_from.as_ref().is_some_and(|known| change::differences(known, &site).is_empty());
+        let checked =
+            state.checked.take().filter(|(of, merged)| merged.is_for_node() && change::has_texts_of(of, &site));
         let merged = if is_known && !is_reload {
             state.merged.clone()
+        } else if let Some((_, merged)) = checked.filter(|_| !is_reload) {
+            Arc::new(merged)
         } else {
             Arc::new(Merged::for_node(&state.file, &site, Some(&state.merged)))
         };

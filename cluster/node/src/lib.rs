@@ -436,6 +436,7 @@ impl Parts {
             connectors,
             parsed: parsed.into(),
             described: Default::default(),
+            model_texts: Default::default(),
             state: configuration::State::new(file, merged, carried).into(),
             problems: Default::default(),
             models: Default::default(),

@@ -125,5 +125,5 @@ pub(super) fn routes() -> Vec<Route> {
         }),
     ];
     let reading = reading.map(|route| route.of_other_sites().of_tenants());
-    reading.into_iter().chain(changing.map(Route::changes_nothing)).map(Route::of_places).collect()
+    reading.into_iter().chain(changing.map(Route::unaudited)).map(Route::of_places).collect()
 }

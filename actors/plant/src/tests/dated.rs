@@ -73,7 +73,7 @@ fn nodes_with_different_files_do_not_take_turns() {
     let mut versions = Versions::default();
     let mut write = |node: &str, text: &str| {
         let writer = Writer { node, now: day(1), is_of_site: &|_, _| false, is_sure: &|_, _| true };
-        let missing = versions.missing(&plant(text), &writer);
+        let missing = versions.missing(&crate::history::texts(&plant(text)), &writer);
         let texts = Vec::from_iter(missing.iter().map(|version| version.text.is_some()));
         missing.into_iter().for_each(|version| versions.add(version));
         texts

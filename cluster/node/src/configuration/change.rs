@@ -270,6 +270,10 @@ pub fn differences<'a>(before: &'a Site, after: &'a Site) -> BTreeSet<&'a Key> {
     changed.map(|(key, _)| key).chain(removed).collect()
 }
 
+pub fn has_texts_of(one: &Site, other: &Site) -> bool {
+    one.values().map(|entry| (&entry.key, &entry.text)).eq(other.values().map(|entry| (&entry.key, &entry.text)))
+}
+
 fn definitions_of(site: &Site) -> Texts {
     let definition =
         |entry: &Arc<Read>| Some(((DefinitionKind::named(entry.kind())?, entry.name().to_owned()), entry.text.clone()));

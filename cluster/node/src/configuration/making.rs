@@ -89,7 +89,6 @@ impl Configuration {
         };
         applied.consequences = comparison.consequences();
         drop(sides);
-        drop(merged);
 
         self.mesh.check_size(writes.entries.clone(), writes.definitions.clone()).await?;
         let (known, entries) = (self.mesh.entries(), &mut writes.entries);
@@ -98,7 +97,7 @@ impl Configuration {
         entries.extend(logins::of_change(&known, &state.file.auth.users, [&before, &after], entries, &with_secrets)?);
         if is_dry_run {
             // Peers need their own state to answer, and may be asking this node.
-            drop(state);
+            drop((state, merged));
             applied.base = Some(digest_of(&before));
             let text = |key: &&Key| ((*key).clone(), after.get(*key).map(|entry| entry.text.clone()));
             let (misfits, warnings) = self.misfits(Texts::from_iter(edited.iter().map(text))).await?;
@@ -106,7 +105,7 @@ impl Configuration {
             applied.warnings = warnings;
         } else {
             let versions = std::mem::take(&mut writes.versions);
-            self.write(&mut state, writes, &applied).await?;
+            self.write(&mut state, writes, (after, merged), &applied).await?;
             drop(state);
             if let Some(by) = by.filter(|_| !versions.is_empty()) {
                 applied.warnings = self.carry_past(renaming, &by).await;
@@ -120,12 +119,19 @@ impl Configuration {
         Ok(applied)
     }
 
-    async fn write(&self, state: &mut State, writes: Writes, applied: &Applied) -> Result<(), ApiError> {
+    async fn write(
+        &self,
+        state: &mut State,
+        writes: Writes,
+        checked: (Site, Merged),
+        applied: &Applied,
+    ) -> Result<(), ApiError> {
         let has_types = writes.definitions.keys().any(|(kind, _)| *kind == DefinitionKind::DeviceTypes);
         self.mesh.share(writes.entries, writes.definitions).await?;
         if has_types {
             self.await_device_types().await;
         }
+        state.checked = Some(checked);
         self.apply(state, false).await;
         let edited = applied.added.iter().chain(&applied.changed).chain(&applied.removed);
         let affected = applied.affected.iter().map(|one| format!("{MACHINES}/{}", one.machine));

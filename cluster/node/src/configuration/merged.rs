@@ -30,6 +30,7 @@ pub struct Merged {
     /// What the site and the file have written themselves.
     pub(super) written: BTreeSet<Key>,
     of_site: BTreeSet<Key>,
+    has_sources_of_others: bool,
     file: Arc<File>,
 }
 
@@ -81,17 +82,22 @@ impl Merged {
         Merged::new(file, site, Some(earlier), Purpose::Check)
     }
 
+    /// Whether one [for checks](Merged::for_site) is also what the node applies.
+    pub fn is_for_node(&self) -> bool {
+        self.problems.is_empty() && !self.has_sources_of_others
+    }
+
     fn new(config: &Config, site: &Site, earlier: Option<&Merged>, purpose: Purpose) -> Merged {
         let file = earlier.map(|earlier| &earlier.file).filter(|file| file.config == *config).cloned();
         let file = file.unwrap_or_else(|| {
             let entries = entries::of_tree(&json!(config)).into_iter().map(Read::new).map(Arc::new).collect();
             Arc::new(File { config: config.clone(), entries })
         });
-        let is_here = |entry: &Arc<Read>| {
+        let is_elsewhere = |entry: &Arc<Read>| {
             let nodes = entry.outline().and_then(|outline| outline.value["nodes"].as_array());
-            let is_elsewhere = nodes.is_some_and(|nodes| !nodes.contains(&json!(config.node.name)));
-            purpose == Purpose::Check || entry.kind() != SOURCES || !is_elsewhere
+            entry.kind() == SOURCES && nodes.is_some_and(|nodes| !nodes.contains(&json!(config.node.name)))
         };
+        let is_here = |entry: &Arc<Read>| purpose == Purpose::Check || !is_elsewhere(entry);
         let mut shared = Vec::from_iter(site.values().filter(|entry| is_merged(entry) && is_here(entry)).cloned());
         let mut merged = Merged {
             config: config.clone(),
@@ -99,6 +105,7 @@ impl Merged {
             made: BTreeMap::new(),
             written: site.keys().chain(file.entries.iter().map(|entry| &entry.key)).cloned().collect(),
             of_site: shared.iter().map(|entry| entry.key.clone()).collect(),
+            has_sources_of_others: false,
             file: file.clone(),
         };
         let types = file.types_with(site);
@@ -110,6 +117,7 @@ impl Merged {
             return merged;
         }
         shared.extend(merged.made_entries(site).into_iter().filter(is_here));
+        merged.has_sources_of_others = shared.iter().any(is_elsewhere);
         // The first topic that matches applies, so the most specific ones come first.
         let literal_levels =
             |entry: &Read| entry.name().split('/').filter(|level| !level.starts_with(['+', '#', '{'])).count();

@@ -1,10 +1,12 @@
 //! Writes the [versions](millpond_plant::history) of the plant's model.
 
-use millpond_core::time::Span;
+use std::sync::Arc;
+
+use millpond_core::{plant::Plant, time::Span};
 use millpond_floor::ModelEdits;
 use millpond_macros::boxed_async;
 use millpond_plant::{
-    history::{List, Version, Writer},
+    history::{self, List, Texts, Version, Writer},
     ledger::Row,
 };
 use millpond_query::ApiError;
@@ -13,6 +15,17 @@ use super::Configuration;
 
 /// A slow disk must not keep the node from starting.
 pub(super) const PATIENCE: Span = Span::from_secs(5);
+
+/// The texts of the present model, so that each check for missing versions does not write them again.
+#[derive(Default)]
+pub struct ModelTexts(Option<(Arc<Plant>, Arc<Texts>)>);
+
+impl ModelTexts {
+    fn of(&mut self, plant: Arc<Plant>) -> Arc<Texts> {
+        self.0.take_if(|(known, _)| !Arc::ptr_eq(known, &plant));
+        self.0.get_or_insert_with(|| (plant.clone(), Arc::new(history::texts(&plant)))).1.clone()
+    }
+}
 
 impl Configuration {
     /// `is_sure` says for which entries of the site, such as `machines/press`, this node knows that it has the newest.
@@ -26,7 +39,8 @@ impl Configuration {
             is_of_site: &|list, name| entries.get(&key(list, name)).is_some_and(Option::is_some),
             is_sure: &|list, name| is_sure(&format!("{}/{name}", <&str>::from(list))),
         };
-        self.plane.site.rows.ledger().versions.missing(&settings.plant.now(), &writer)
+        let present = self.model_texts.lock().of(settings.plant.now());
+        self.plane.site.rows.ledger().versions.missing(&present, &writer)
     }
 
     pub async fn write_versions(&self, is_sure: impl Fn(&str) -> bool) -> Result<(), ApiError> {

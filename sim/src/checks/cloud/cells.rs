@@ -39,6 +39,7 @@ fn totals(cloud: &str, below: &BTreeMap<&str, BTreeSet<&str>>, evidence: &Eviden
             let excused = awaited.filter(|_| warning.ends_with("it is still delivering"));
             let excused = excused.or_else(|| is_true_for_good(evidence, warning));
             let excused = excused.or_else(|| names_unknown_end(evidence, warning));
+            let excused = excused.or_else(|| revision_awaits_member(evidence, warning));
             lasting.add_unless(excused.or_else(|| names_last_copy(evidence, warning)), || warning.clone());
         }
         for (round, totals) in rounds.iter().filter(|(_, totals)| totals.warnings.is_empty()) {
@@ -96,6 +97,13 @@ fn names_unknown_end(evidence: &Evidence, warning: &str) -> Option<Excused> {
     let mut faults = evidence.injections.iter().map(|injection| &injection.fault);
     let loss = faults.find(|fault| is_cause(fault) && fault.node().is_some_and(is_named))?;
     Some(Excuse::NotCopiedYet.by(loss.name()))
+}
+
+/// A revision waits for a member that may have some of the events, until an administrator removes that member.
+fn revision_awaits_member(evidence: &Evidence, warning: &str) -> Option<Excused> {
+    let is_still_member = |fault: &Fault| matches!(fault, Fault::Destroy { removed: None, .. });
+    let loss = evidence.injections.iter().find(|injection| is_still_member(&injection.fault))?;
+    warning.contains("are being computed again").then(|| Excuse::Delayed.by(loss.fault.name()))
 }
 
 /// A file of the archive has rotted, and its site had lost those results with a disk before.
