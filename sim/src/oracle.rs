@@ -79,10 +79,11 @@ impl Notes {
     }
 }
 
-/// A rename and the end of an alert by hand take effect at the millisecond in which a node gets them.
+/// The rename of a device and the end of an alert by hand take effect at the millisecond in which a node gets them.
 fn is_dated_on_arrival(request: &Question) -> bool {
     let route = request.route();
-    route.ends_with("/rename") || route.starts_with("POST /v1/alerts/") && route.ends_with("/resolve")
+    let is = |start: &str, end: &str| route.starts_with(start) && route.ends_with(end);
+    is("POST /v1/devices/", "/rename") || is("POST /v1/alerts/", "/resolve")
 }
 
 /// An input that a node has acknowledged.

@@ -34,9 +34,9 @@ export class Intent {
 
 let running: Intent | undefined;
 
-/** `undefined` for a request that changes nothing. */
+/** `undefined` for a request that changes nothing, and for a piece of a file, which its content names. */
 export function keyFor(method: string, url: string, body: unknown): string | undefined {
   const isDryRun = /[?&]dry_run=true/.test(url) || (body as { dry_run?: boolean } | undefined)?.dry_run;
-  if (method === 'GET' || isDryRun) return undefined;
+  if (method === 'GET' || isDryRun || url === '/v1/ota/pieces') return undefined;
   return running?.keyFor(`${method} ${url}`) ?? randomKey();
 }

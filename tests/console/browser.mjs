@@ -54,8 +54,8 @@ function loseResponses(writes) {
 /** The console sends a write so often before it shows an error. */
 export const TRIES = 4;
 
-/** The requests that may write: all but those that only read with POST. */
-const WRITES = '^(POST|PUT|PATCH|DELETE) /v1/(?!scan$|sql$|setup/|.*/(preview|check)$)';
+/** The requests that may write: all but those that only read with POST, and the pieces of a file. */
+const WRITES = '^(POST|PUT|PATCH|DELETE) /v1/(?!scan$|sql$|ota/pieces$|setup/|.*/(preview|check)$)';
 
 /** An error on any of its pages fails the script, unless the script expects it: see errors.mjs. */
 export async function launch() {
