@@ -1,5 +1,5 @@
 // Definitions as text: TOML, or JSON as some programs write it.
-import { parse } from 'smol-toml';
+import { parse, stringify } from 'smol-toml';
 import { isObject } from '../device/patch';
 import type { Definitions, Json, JsonObject, NamedText } from '../types';
 
@@ -11,6 +11,8 @@ export function parsedDefinition(text: string): JsonObject {
   }
   return parse(text) as JsonObject;
 }
+
+export const written = (definition: JsonObject): string => stringify(definition);
 
 /** All definitions of a kind by name: those that were written here, and those of the configuration file. */
 export function everyDefinition({ texts, configured = [] }: Definitions): NamedText[] {

@@ -1,13 +1,12 @@
 // Makes or changes one definition, in a form or as text.
 
 import { useState } from 'preact/hooks';
-import { stringify } from 'smol-toml';
 import { ApiError, get, path, send } from '../api';
 import { Records } from '../audit/records';
 import type { Editing } from '../definitions/fields';
 import { EMPTY, FORM_FIELDS, hasForm, RuleForm, WindowForm } from '../definitions/forms';
 import { Preview, preview } from '../definitions/preview';
-import { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue } from '../definitions/text';
+import { everyDefinition, hasComments, parsedDefinition, problemsIn, withValue, written } from '../definitions/text';
 import { HelpLink } from '../help/link';
 import { ofForm } from '../help/topics';
 import { useLoaded } from '../loaded';
@@ -35,7 +34,7 @@ export function Definition({ kind, name }: { kind: string; name: string | undefi
   const known = Object.hasOwn(EMPTY, kind) ? (kind as DefinitionKind) : 'rules';
   const saved = data && everyDefinition(data).find((one) => one.name === name);
   const isConfigured = saved !== undefined && !data?.texts.includes(saved);
-  const text = name === undefined ? stringify(EMPTY[known]) : saved?.text;
+  const text = name === undefined ? written(EMPTY[known]) : saved?.text;
   const beginAgain = async () => {
     await reload();
     setRestores(restores + 1);
@@ -104,7 +103,7 @@ function Editor({ kind, name, loaded, isConfigured }: EditorProps) {
   const editing: Editing | undefined = definition && {
     definition,
     problems,
-    onChange: (next) => setText(stringify(next)),
+    onChange: (next) => setText(written(next)),
   };
 
   const isTypeOfAdmin = kind === 'device_types' && name !== undefined && can('configure');
@@ -140,7 +139,7 @@ function Editor({ kind, name, loaded, isConfigured }: EditorProps) {
   const tryOut = () =>
     run(async () => {
       const rule = withValue(parsedDefinition(text), 'name', own || 'preview');
-      setTried({ result: await preview(stringify(rule)), rule });
+      setTried({ result: await preview(written(rule)), rule });
     });
   return (
     <>
