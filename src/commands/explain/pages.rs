@@ -41,6 +41,7 @@ pub const PAGES: &[(&str, &str)] = &[
     ("MP0224", include_str!("../../../docs/errors/MP0224.md")),
     ("MP0225", include_str!("../../../docs/errors/MP0225.md")),
     ("MP0226", include_str!("../../../docs/errors/MP0226.md")),
+    ("MP0227", include_str!("../../../docs/errors/MP0227.md")),
     ("MP0301", include_str!("../../../docs/errors/MP0301.md")),
     ("MP0302", include_str!("../../../docs/errors/MP0302.md")),
     ("MP0303", include_str!("../../../docs/errors/MP0303.md")),
