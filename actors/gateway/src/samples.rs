@@ -53,7 +53,9 @@ impl Samples {
             None => samples.len() < TOPICS_MAX,
         };
         if has_room && payload.len() <= PAYLOAD_BYTES_MAX {
-            let (login, client, payload) = (login.to_owned(), client.to_owned(), Bytes::copy_from_slice(payload));
+            let login = login.to_owned();
+            let client = client.to_owned();
+            let payload = Bytes::copy_from_slice(payload);
             samples.insert(topic.into(), Sample { topic: topic.to_owned(), login, client, payload, received });
         }
     }

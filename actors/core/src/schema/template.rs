@@ -243,7 +243,8 @@ impl DeviceTypeSpec {
 /// The items of a type's list with those of a machine in their places, without those that say `omit = true`. `None` unless both
 /// are lists of items with names.
 fn merged_by_name(common: &Value, own: &Value) -> Option<Value> {
-    let (common, own) = (common.as_array()?, own.as_array()?);
+    let common = common.as_array()?;
+    let own = own.as_array()?;
     common.iter().chain(own).all(|item| item["name"].is_string()).then_some(())?;
     let mut merged = common.clone();
     for item in own {

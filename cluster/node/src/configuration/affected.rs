@@ -23,7 +23,8 @@ pub struct Side<'a> {
 }
 
 pub fn between([old, new]: &[Side<'_>; 2]) -> Vec<Affected> {
-    let (before, after) = (old.merged, new.merged);
+    let before = old.merged;
+    let after = new.merged;
     let changed_types =
         Vec::from_iter(after.config.device_types.iter().filter(|spec| old.named(&spec.name) != Some(spec)));
     let has_other_places = before.config.plant.places != after.config.plant.places;

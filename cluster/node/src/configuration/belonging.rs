@@ -124,7 +124,8 @@ fn renamed_in(before: &Value, after: &Value) -> Vec<(String, String)> {
             Some((name.as_str()?.to_owned(), item))
         }))
     };
-    let (before, after) = (items(before), items(after));
+    let before = items(before);
+    let after = items(after);
     let mut added = Vec::from_iter(after.iter().filter(|(name, _)| !before.contains_key(*name)));
     let successor = |(from, keys): (&String, &Value)| {
         let at = added.iter().position(|(_, other)| super::edits::is_same(keys, other))?;

@@ -127,7 +127,8 @@ impl Comparison<'_> {
         let [before, after] = self.sides.each_ref().map(|side| &side.merged.config.auth);
         let earlier = BTreeMap::from_iter(before.users.iter().map(|user| (&user.name, places_of(user, before))));
         for user in &after.users {
-            let (was, is) = (earlier.get(&user.name), places_of(user, after));
+            let was = earlier.get(&user.name);
+            let is = places_of(user, after);
             if is.is_none() && was.is_none_or(Option::is_none) {
                 continue;
             }

@@ -54,7 +54,8 @@ impl Configuration {
             let why = "the configuration has changed since the preview (hint: preview it again)";
             return Err(ApiError::Outdated(why.to_owned()));
         }
-        let (is_dry_run, purpose) = (changes.dry_run, changes.purpose.clone());
+        let is_dry_run = changes.dry_run;
+        let purpose = changes.purpose.clone();
         let own_object = changes.changes.first().filter(|_| purpose == Purpose::OneEntry);
         let own_object = own_object.map(|change| format!("{}/{}", change.kind, change.name));
         let with_secrets = logins::with_secrets(&changes);
